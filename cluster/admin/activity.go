@@ -75,6 +75,7 @@ func (h *handler) withFrontEnd(r *http.Request, f func(activeClients)) error {
 	if h.has.activity == nil {
 		return &statusError{http.StatusNotFound, "this node does not report the activity of its clients"}
 	}
+
 	return withSlot(r, h.inspecting, func() error {
 		err := h.cfg.Clients.Alive(aliveTimeout)
 		if err == nil {
@@ -103,7 +104,10 @@ func parseKeys(params url.Values) (key, prefix string, err error) {
 			return "", "", fmt.Errorf("parameter %s must be UTF-8 of at most %d bytes", name, fsm.MaxKeyLen)
 		}
 	}
-	if key, prefix = params.Get("key"), params.Get("prefix"); key != "" && prefix != "" {
+
+	key = params.Get("key")
+	prefix = params.Get("prefix")
+	if key != "" && prefix != "" {
 		err = errors.New("parameters key and prefix exclude each other: remove one")
 	}
 	return key, prefix, err
@@ -137,9 +141,12 @@ func parseListQuery(params url.Values) (q listQuery, err error) {
 	if q.key, q.prefix, err = parseKeys(params); err != nil {
 		return q, err
 	}
-	if q.by = params.Get("by"); groupings[q.by] == nil {
+
+	q.by = params.Get("by")
+	if groupings[q.by] == nil {
 		return q, fmt.Errorf("parameter by is %s: use label, identity or address", printable(q.by))
 	}
+
 	if q.offset, err = parseNumber(params, "offset", 0, 0, math.MaxInt32); err != nil {
 		return q, err
 	}
@@ -155,6 +162,7 @@ func serveList[T any](list func(*http.Request, listQuery) (T, error)) http.Handl
 			writeError(w, http.StatusBadRequest, "%v", err)
 			return
 		}
+
 		body, err := list(r, q)
 		writeResult(w, body, err)
 	}
@@ -165,9 +173,11 @@ func (h *handler) listWaiters(r *http.Request, q listQuery) (list activity.Waite
 	if err != nil {
 		return list, err
 	}
+
 	err = h.withFrontEnd(r, func(c activeClients) {
 		list.Source = h.source()
-		list.Waiters, list.Total = c.Queues(func(key string) bool { return q.matches(key) && visible(key) }, q.offset, q.limit)
+		selected := func(key string) bool { return q.matches(key) && visible(key) }
+		list.Waiters, list.Total = c.Queues(selected, q.offset, q.limit)
 		list.Truncated = list.Total > q.offset+q.limit
 	})
 	return list, err
@@ -178,9 +188,15 @@ func (h *handler) listContention(r *http.Request, q listQuery) (list activity.Co
 	if err != nil {
 		return list, err
 	}
+
 	err = h.withFrontEnd(r, func(c activeClients) {
-		keys := slices.DeleteFunc(c.Contention(), func(k activity.ContendedKey) bool { return !q.matches(k.Key) || !visible(k.Key) })
-		list = activity.ContentionList{Source: h.source(), WindowMS: activity.ContentionWindow.Milliseconds(), Keys: slices.Clone(keys[:min(len(keys), q.limit)])}
+		excluded := func(k activity.ContendedKey) bool { return !q.matches(k.Key) || !visible(k.Key) }
+		keys := slices.DeleteFunc(c.Contention(), excluded)
+		list = activity.ContentionList{
+			Source:   h.source(),
+			WindowMS: activity.ContentionWindow.Milliseconds(),
+			Keys:     slices.Clone(keys[:min(len(keys), q.limit)]),
+		}
 	})
 	return list, err
 }
@@ -201,7 +217,12 @@ func (h *handler) listClients(r *http.Request, q listQuery) (list activity.Clien
 		all := append(c.ClientActivity(), h.grantsByClient()...)
 		all = slices.DeleteFunc(all, func(c activity.Client) bool { return !everyKey && c.Identity != who })
 		all = activity.Group(all, groupings[q.by])
-		list = activity.ClientList{Source: h.source(), Total: len(all), Truncated: len(all) > q.limit, Clients: slices.Clone(all[:min(len(all), q.limit)])}
+		list = activity.ClientList{
+			Source:    h.source(),
+			Total:     len(all),
+			Truncated: len(all) > q.limit,
+			Clients:   slices.Clone(all[:min(len(all), q.limit)]),
+		}
 	})
 	return list, err
 }
@@ -219,16 +240,19 @@ func (h *handler) grantsByClient() []activity.Client {
 	if began.Before(h.grants.until) {
 		return h.grants.clients
 	}
+
 	counts := make(map[activity.Name]int)
 	isListed := func(n activity.Name) bool { return counts[n] > 0 }
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
 	view.Grants(func(g fsm.Grant) bool {
 		if g.Deadline > view.Clock() {
-			counts[activity.NameOf(g.Label, g.Identity, g.Addr).Merged(len(counts), isListed)]++
+			name := activity.NameOf(g.Label, g.Identity, g.Addr).Merged(len(counts), isListed)
+			counts[name]++
 		}
 		return true
 	})
+
 	h.grants = grantCounts{until: began.Add(20 * time.Since(began))}
 	for name, n := range counts {
 		h.grants.clients = append(h.grants.clients, activity.Client{Name: name, Grants: n})

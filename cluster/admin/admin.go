@@ -125,12 +125,14 @@ func (s *Server) Serve(ln net.Listener) error {
 	if s.h.cfg.TLS != nil {
 		ln = s.h.cfg.TLS.Listener(ln)
 	}
+
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() { s.h.eventLog.run(s.h.cfg, done) })
 	wg.Go(func() { s.h.delay.run(s.h.cfg.Node, done) })
 	defer wg.Wait()
 	defer close(done)
+
 	return s.Server.Serve(ln)
 }
 
@@ -150,14 +152,24 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	h := &handler{cfg: cfg, has: featuresOf(cfg), scan: make(chan struct{}, 1), large: make(chan struct{}, maxLargeLists), saving: make(chan struct{}, 1),
-		breaking: make(chan struct{}, 1)}
-	h.relays = make(chan struct{}, maxRelays)
-	h.reading, h.inspecting = make(chan struct{}, 1), make(chan struct{}, 1)
+
+	h := &handler{
+		cfg:        cfg,
+		has:        featuresOf(cfg),
+		relays:     make(chan struct{}, maxRelays),
+		scan:       make(chan struct{}, 1),
+		large:      make(chan struct{}, maxLargeLists),
+		saving:     make(chan struct{}, 1),
+		breaking:   make(chan struct{}, 1),
+		reading:    make(chan struct{}, 1),
+		inspecting: make(chan struct{}, 1),
+	}
 	if err := register(h); err != nil {
 		return nil, fmt.Errorf("admin: %w", err)
 	}
-	h.root, h.cookies = h.routes(), newCookieCipher()
+	h.root = h.routes()
+	h.cookies = newCookieCipher()
+
 	conns := connLimit{max: maxConns}
 	errorLog := log.New(&web.ErrorLog{Out: cfg.Logger}, "", 0)
 	return &Server{h: h, Server: &http.Server{
@@ -205,12 +217,16 @@ type endpoint struct {
 	maxBody    int64 // request body limit; 0 = maxBodyBytes
 }
 
+// isPlainRead reports whether the endpoint neither changes anything nor needs an administrator.
+func (e endpoint) isPlainRead() bool { return !e.mutates && !e.adminOnly }
+
 func (h *handler) endpoints() []endpoint {
 	metrics := promhttp.HandlerFor(h.cfg.Registry, promhttp.HandlerOpts{
 		ErrorLog:            slog.NewLogLogger(h.cfg.Logger.Handler(), slog.LevelWarn),
 		MaxRequestsInFlight: 4,
 		Timeout:             10 * time.Second,
 	})
+
 	list := []endpoint{
 		{path: "/", params: []string{"prefix", "after", "after_token"}, serve: h.overviewPage},
 		{path: "/locks", params: []string{"prefix", "after", "after_token"}, serve: h.locksPage},
@@ -245,9 +261,11 @@ func (h *handler) routes() http.Handler {
 			writeError(w, http.StatusForbidden, "unexpected Host header %s: use the node's IP address, localhost, or the name in --advertise-admin-addr", printable(r.Host))
 			return
 		}
+
 		member, route := splitNodePath(r.URL.Path)
+		direct := member == "" && !isRelayed(r)
 		i := slices.IndexFunc(endpoints, func(e endpoint) bool {
-			return e.path == route && (e.relayable() || member == "" && !isRelayed(r))
+			return e.path == route && (direct || e.relayable())
 		})
 		if i < 0 {
 			paths := make([]string, len(endpoints))
@@ -258,23 +276,30 @@ func (h *handler) routes() http.Handler {
 			return
 		}
 		e := endpoints[i]
-		allowed, ok := "GET, HEAD", r.Method == http.MethodGet || r.Method == http.MethodHead
+
+		allowed := "GET, HEAD"
+		ok := r.Method == http.MethodGet || r.Method == http.MethodHead
 		if e.mutates {
-			allowed, ok = "POST", r.Method == http.MethodPost
+			allowed = "POST"
+			ok = r.Method == http.MethodPost
 		}
 		if !ok {
 			w.Header().Set("Allow", allowed)
 			writeError(w, http.StatusMethodNotAllowed, "method %s is not allowed: use %s", printable(r.Method), allowed)
 			return
 		}
-		if member != "" && member != h.cfg.Node.Status().NodeID && !isRelayed(r) {
+
+		forOtherMember := member != "" && member != h.cfg.Node.Status().NodeID
+		if forOtherMember && !isRelayed(r) { // a read is relayed at most once
 			// The member checks the parameters, which depend on its version. Even a probe needs credentials,
 			// because it costs a connection.
 			e = endpoint{path: e.path, serve: func(w http.ResponseWriter, r *http.Request) { h.relay(w, r, member, route) }}
 		} else if e.path != "/metrics" && !checkParams(w, r, e.params) { // scrapers may add parameters of their own
 			return
 		}
-		if !e.mutates && !e.adminOnly {
+
+		// Browsers send cookies unasked, so a cookie must not authorize a change, a backup or a profile.
+		if e.isPlainRead() {
 			r = h.withCookie(r)
 		}
 		if h.admit(w, r, &e) && h.checkCluster(w, r) {
@@ -298,16 +323,23 @@ type connLimit struct {
 func (l *connLimit) state(c net.Conn, s http.ConnState) {
 	switch s {
 	case http.StateNew:
+		all := l.open.Add(1)
+		sameHost := l.hosts.Add(c, 1)
+
+		// Choose before c joins the idle connections, so that it does not evict itself.
 		var oldest net.Conn
-		if all, host := l.open.Add(1), l.hosts.Add(c, 1); host > maxHostConns {
-			if oldest = l.idle.OldestLike(c); oldest == nil {
+		if sameHost > maxHostConns {
+			oldest = l.idle.OldestLike(c)
+			if oldest == nil {
 				oldest = l.active.OldestLike(c)
 			}
 		} else if all > l.max {
-			if oldest = l.idle.Oldest(); oldest == nil {
+			oldest = l.idle.Oldest()
+			if oldest == nil {
 				oldest = l.active.Oldest()
 			}
 		}
+
 		l.idle.Enter(c)
 		if oldest != nil { // the server's read fails immediately and the connection reaches StateClosed
 			go oldest.Close() // a TLS close can block, and this function runs in the accept loop

@@ -13,15 +13,20 @@ import (
 
 // authEnabled reports whether changes require an authenticated identity.
 func (h *handler) authEnabled() bool {
-	return h.cfg.Access != nil || h.cfg.TLS != nil && h.cfg.TLS.Asks()
+	return h.cfg.Access != nil || h.readsNeedAuth()
 }
+
+// readsNeedAuth reports whether every endpoint that is not open requires an identity, as it does on a port with a CA.
+func (h *handler) readsNeedAuth() bool { return h.cfg.TLS != nil && h.cfg.TLS.Asks() }
 
 // identify returns the client's identity: the name in its certificate or the owner of its secret. It
 // returns "" if the request has no credentials and an error if they are invalid.
 func (h *handler) identify(r *http.Request) (string, error) {
 	if who, ok := r.Context().Value(relayedIdentity{}).(string); ok {
-		return who, nil
+		return who, nil // the relaying member has authenticated the client
 	}
+
+	// A secret takes precedence over a cookie, and a cookie over a certificate.
 	secret, given := web.Bearer(r)
 	signedIn, _ := r.Context().Value(cookieIdentity{}).(string)
 	switch {
@@ -35,6 +40,7 @@ func (h *handler) identify(r *http.Request) (string, error) {
 	case r.TLS == nil && !h.cfg.PlainSecrets && !isLocal(r):
 		return "", errors.New("secret was sent over an unencrypted connection (use TLS, and replace the secret)")
 	}
+
 	if who := h.cfg.Access.Who(secure.ProofOf([]byte(secret))); who != "" {
 		return who, nil
 	}
@@ -47,12 +53,15 @@ func (h *handler) admit(w http.ResponseWriter, r *http.Request, e *endpoint) boo
 	if !h.authEnabled() || e.open {
 		return true
 	}
+
 	who, err := h.identify(r)
+	needsIdentity := e.adminOnly || e.needsQuery || h.readsNeedAuth()
 	switch {
 	case err != nil:
 		h.unauthorized(w, err.Error())
-	case who == "" && (e.adminOnly || e.needsQuery || h.cfg.TLS != nil && h.cfg.TLS.Asks()):
-		if !e.mutates && !e.adminOnly && strings.Contains(r.Header.Get("Accept"), "text/html") {
+	case who == "" && needsIdentity:
+		fromBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
+		if e.isPlainRead() && fromBrowser {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			h.signInForm(w, r, http.StatusUnauthorized, r.URL.RequestURI(), "")
 		} else {
@@ -91,9 +100,10 @@ func (h *handler) mayQueryAny(r *http.Request) bool {
 // lets it query or break.
 func (h *handler) keyFilter(r *http.Request) func(key string) bool {
 	all := func(string) bool { return true }
-	if h.cfg.Access == nil || h.cfg.TLS == nil || !h.cfg.TLS.Asks() {
+	if h.cfg.Access == nil || !h.readsNeedAuth() {
 		return all
 	}
+
 	who, err := h.identify(r)
 	switch {
 	case err != nil: // the CA changed after admit accepted the request
@@ -133,6 +143,7 @@ func (h *handler) denyReason(cmd command) string {
 	case h.cfg.Access.Administers(who.Name):
 		return ""
 	}
+
 	h.cfg.Logger.Warn("operator change denied", "change", cmd.Path, "identity", who.Name, "from", who.Addr, "key", cmd.Change.Key)
 	return fmt.Sprintf("%s may not make this change: it requires %s in --access-file", printable(who.Name), need)
 }
@@ -142,6 +153,7 @@ func (h *handler) profiles() (list []endpoint) {
 	if !h.cfg.Profiles {
 		return nil
 	}
+
 	const dir = "/debug/pprof/"
 	add := func(name string, serve http.HandlerFunc) {
 		list = append(list, endpoint{path: dir + name, params: []string{"seconds", "debug", "gc"}, serve: serve, adminOnly: true})

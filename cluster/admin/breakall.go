@@ -45,18 +45,24 @@ type selection struct {
 }
 
 func (s *selection) matches(g *fsm.Grant) bool {
-	return strings.HasPrefix(g.Key, s.Prefix) && (s.Identity == "" || g.Identity == s.Identity) &&
-		g.Token <= s.through && g.Deadline > s.view.Clock()
+	holderMatches := s.Identity == "" || g.Identity == s.Identity
+	selected := holderMatches && strings.HasPrefix(g.Key, s.Prefix)
+	return selected && g.Token <= s.through && g.Deadline > s.view.Clock()
 }
 
 func (cmd *command) breaksMany() bool { return cmd.Path == breakAllPath || cmd.Path == gracefulAllPath }
 
 // checkSelectors rejects fields that the route would ignore, such as a dry run of another change.
 func (cmd *command) checkSelectors() error {
-	switch c := cmd.Change; {
-	case !cmd.breaksMany() && (c.Prefix != "" || c.Identity != "" || c.ThroughToken != "" || c.DryRun):
+	c := cmd.Change
+	selectsOne := c.Key != "" || c.Token != ""
+	selectsMany := c.Prefix != "" || c.Identity != ""
+	hasBreakAllField := selectsMany || c.ThroughToken != "" || c.DryRun
+
+	switch {
+	case !cmd.breaksMany() && hasBreakAllField:
 		return errors.New("only the break-all routes take prefix, identity, through_token and dry_run")
-	case cmd.breaksMany() && (c.Key != "" || c.Token != "" || c.Prefix == "" && c.Identity == ""):
+	case cmd.breaksMany() && (selectsOne || !selectsMany):
 		return errors.New("select the grants with prefix, identity or both")
 	}
 	return nil
@@ -78,22 +84,26 @@ func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
 	if h.cfg.Node.Status().Role != cluster.RoleLeader {
 		return Changed{}, cluster.ErrNotLeader
 	}
+
 	select { // each view can retain a copy of the table
 	case h.breaking <- struct{}{}:
 		defer releaseSlot(h.breaking)
 	case <-ctx.Done():
 		return Changed{}, errors.New("other locks are being broken: try again")
 	}
-	s := selection{Change: cmd.Change, view: h.cfg.Locks.Freeze(), mayBreak: func(key string) bool {
-		return h.cfg.Access.May(cmd.Operator.Name, secure.Break, []byte(key))
-	}}
+
+	mayBreak := func(key string) bool { return h.cfg.Access.May(cmd.Operator.Name, secure.Break, []byte(key)) }
+	s := selection{Change: cmd.Change, view: h.cfg.Locks.Freeze(), mayBreak: mayBreak}
 	defer s.view.Release()
-	if s.through = s.view.LastToken(); s.ThroughToken != "" {
+
+	s.through = s.view.LastToken()
+	if s.ThroughToken != "" {
 		var err error
 		if s.through, err = strconv.ParseUint(s.ThroughToken, 10, 64); err != nil {
 			return Changed{}, fmt.Errorf("%w: through_token %s is not a number", cluster.ErrRefused, printable(s.ThroughToken))
 		}
 	}
+
 	m := &Matched{ThroughToken: strconv.FormatUint(s.through, 10)}
 	if s.DryRun {
 		h.preview(m, &s, cmd.Operator.Name)
@@ -103,6 +113,7 @@ func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
 		}
 		return Changed{Done: verb + s.describe(m.Grants), Matched: m}, nil
 	}
+
 	breakSlice := h.breakSlice
 	if cmd.graceful() {
 		breakSlice = h.breakSliceGracefully
@@ -123,6 +134,8 @@ func (s *selection) slice(m *Matched, filter func(fsm.Grant) bool) iter.Seq[fsm.
 			if !s.matches(&g) || !s.mayBreak(g.Key) || !filter(g) {
 				return true
 			}
+
+			// Yield this grant even if the time is up, so that every request makes progress.
 			m.More = time.Now().After(end)
 			return yield(g) && !m.More
 		})
@@ -148,12 +161,14 @@ func (h *handler) breakSliceGracefully(ctx context.Context, m *Matched, s *selec
 		}
 		return !g.Released
 	}))
+
 	m.Grants = broken
 	done := Changed{Done: "gracefully broke " + s.describe(broken), Matched: m}
 	if skipped > 0 {
 		done.Done += fmt.Sprintf(", besides %d already ending", skipped)
 	}
-	return done.freeIn(ceilMS(max(deadline, last.Deadline) - h.cfg.Node.Status().Clock)), err
+	remaining := max(deadline, last.Deadline) - h.cfg.Node.Status().Clock
+	return done.freeIn(ceilMS(remaining)), err
 }
 
 // preview fills in what a dry run reports.
@@ -168,13 +183,18 @@ func (h *handler) preview(m *Matched, s *selection, who string) {
 			m.Forbidden++
 			continue
 		}
-		if m.Grants++; g.Identity != "" {
+
+		m.Grants++
+		if g.Identity != "" {
 			m.Identities[g.Identity]++
 		}
+
+		// Keep only the first previewLocks grants, in order. A full list drops its last one.
 		if i, _ := slices.BinarySearchFunc(first, g, compareGrants); i < previewLocks {
 			first = slices.Insert(first[:min(len(first), previewLocks-1)], i, g)
 		}
 	}
+
 	waiters := h.waiters(first, false)
 	for i, g := range first {
 		l := newLock(g, s.view.Clock())

@@ -63,6 +63,7 @@ func (h *handler) changes() map[string]changeFunc {
 			return Changed{Done: fmt.Sprintf(format, cmd.Change.Node)}, f(ctx, cmd.Change)
 		}
 	}
+
 	return map[string]changeFunc{
 		"/v1/members/add":     member("added member %s", func(ctx context.Context, c Change) error { return n.AddMember(ctx, c.Node, c.Addr) }),
 		"/v1/members/replace": member("replaced member %s", func(ctx context.Context, c Change) error { return n.ReplaceMember(ctx, c.Node, c.Addr) }),
@@ -87,6 +88,7 @@ func (h *handler) transfer(ctx context.Context, cmd command) (Changed, error) {
 	if err := h.cfg.Node.HandOver(ctx, cmd.Change.Node); err != nil {
 		return Changed{}, err
 	}
+
 	if leader := cmp.Or(cmd.Change.Node, h.cfg.Node.Status().LeaderID); leader != "" {
 		return Changed{Done: "transferred leadership to " + leader}, nil
 	}
@@ -99,6 +101,7 @@ func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
 	if err != nil {
 		return Changed{}, fmt.Errorf("%w: token %s is not a number", cluster.ErrRefused, printable(c.Token))
 	}
+
 	breakGrant := h.cfg.Clients.Break
 	if cmd.graceful() {
 		breakGrant = h.breakOneGracefully
@@ -107,6 +110,7 @@ func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
 	if err != nil {
 		return Changed{}, err
 	}
+
 	lock := newLock(g, h.cfg.Node.Status().Clock)
 	if !h.mayQuery(cmd.Operator.Name, c.Key) {
 		lock.hideValue()
@@ -115,6 +119,7 @@ func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
 		text := fmt.Sprintf("gracefully broke lock %s held by %s, token %d", Visible(c.Key), holder(g), token)
 		return Changed{Done: text, Lock: &lock}.freeIn(lock.RemainingMS), nil
 	}
+
 	format := "broke lock %s held by %s, token %d"
 	if g.Released {
 		format = "ended the delayed release of lock %s by %s, token %d"
@@ -129,6 +134,7 @@ func (h *handler) change(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
+
 	cmd := command{Path: r.URL.Path, Operator: who}
 	dec := json.NewDecoder(r.Body)
 	dec.DisallowUnknownFields()
@@ -144,13 +150,16 @@ func (h *handler) change(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, "decode request body: %v", err)
 		return
 	}
+
 	if reason := h.denyReason(cmd); reason != "" {
 		writeError(w, http.StatusForbidden, "%s", reason)
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
 	res := h.execute(ctx, cmd)
+	// Only a node that is not the leader answers 421.
 	if res.Code == http.StatusMisdirectedRequest {
 		res = h.forward(ctx, cmd)
 	}
@@ -176,10 +185,13 @@ func (h *handler) execute(ctx context.Context, cmd command) result {
 	if f == nil {
 		return result{http.StatusNotFound, errorBody{Error: "unknown change " + printable(cmd.Path) + ": the leader's version does not support it"}}
 	}
+
 	done, err := f(author.With(ctx, cmd.Operator.String()), cmd)
 	if errors.Is(err, cluster.ErrNotLeader) || errors.Is(err, frontend.ErrNotLeading) {
+		// The node that executes the change writes the audit log.
 		return h.errorResult(err)
 	}
+
 	if !cmd.Change.DryRun {
 		h.audit(cmd, done, err)
 	}
@@ -200,6 +212,7 @@ func (h *handler) forward(ctx context.Context, cmd command) result {
 	if errors.Is(err, cluster.ErrNotLeader) {
 		return h.errorResult(err)
 	}
+
 	var res struct {
 		Code int             `json:"code"`
 		Body json.RawMessage `json:"body"`
@@ -207,7 +220,8 @@ func (h *handler) forward(ctx context.Context, cmd command) result {
 	if err == nil {
 		err = json.Unmarshal(answer, &res)
 	}
-	if err != nil || res.Code < 200 || res.Code > 599 {
+	// The leader may have executed the command, so the outcome is unknown without a valid response.
+	if err != nil || !isFinalStatus(res.Code) {
 		return h.errorResult(fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
 	}
 	return result{res.Code, res.Body}
@@ -218,11 +232,13 @@ func (h *handler) forward(ctx context.Context, cmd command) result {
 func (s *Server) Relayed(ctx context.Context, from string, raw json.RawMessage) json.RawMessage {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+
 	var read relayedRead
 	if json.Unmarshal(raw, &read) == nil && read.URL != "" {
 		answer, _ := json.Marshal(s.h.serveRelayed(ctx, from, read)) // it has only numbers, strings and bytes
 		return answer
 	}
+
 	var cmd command
 	res := result{http.StatusBadRequest, errorBody{Error: "decode forwarded change: malformed request"}}
 	if json.Unmarshal(raw, &cmd) == nil {
@@ -233,6 +249,7 @@ func (s *Server) Relayed(ctx context.Context, from string, raw json.RawMessage) 
 			res = s.h.execute(ctx, cmd)
 		}
 	}
+
 	answer, err := json.Marshal(res)
 	if err != nil {
 		return nil
@@ -241,14 +258,19 @@ func (s *Server) Relayed(ctx context.Context, from string, raw json.RawMessage) 
 }
 
 func (h *handler) audit(cmd command, done Changed, err error) {
-	c, who := cmd.Change, cmd.Operator
+	c := cmd.Change
+	who := cmd.Operator
 	args := []any{"change", cmd.Path, "operator", who.Name, "from", who.Addr}
-	for _, f := range [][2]string{{"member", c.Node}, {"addr", c.Addr}, {"key", c.Key}, {"token", c.Token},
-		{"prefix", c.Prefix}, {"identity", c.Identity}, {"through_token", c.ThroughToken}} {
-		if f[1] != "" {
-			args = append(args, f[0], f[1])
+	fields := []struct{ name, value string }{
+		{"member", c.Node}, {"addr", c.Addr}, {"key", c.Key}, {"token", c.Token},
+		{"prefix", c.Prefix}, {"identity", c.Identity}, {"through_token", c.ThroughToken},
+	}
+	for _, f := range fields {
+		if f.value != "" {
+			args = append(args, f.name, f.value)
 		}
 	}
+
 	switch {
 	case errors.Is(err, fsm.ErrUnknown), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		h.cfg.Logger.Warn("operator change has an unknown outcome", append(args, "reason", err)...)
@@ -259,21 +281,30 @@ func (h *handler) audit(cmd command, done Changed, err error) {
 	default:
 		h.cfg.Logger.Warn("operator change applied", append(args, "done", done.Done)...)
 	}
-	h.eventLog.add(Event{At: time.Now(), Kind: EventOperator, Text: fmt.Sprintf("%s, by %s", done.Done, who), Key: cmp.Or(c.Key, c.Prefix), Token: c.Token})
+
+	h.eventLog.add(Event{
+		At:    time.Now(),
+		Kind:  EventOperator,
+		Text:  fmt.Sprintf("%s, by %s", done.Done, who),
+		Key:   cmp.Or(c.Key, c.Prefix),
+		Token: c.Token,
+	})
 }
 
 // errorResult maps the error of a change to a response: 421 not the leader, 409 rejected, 404 or 410 no such
 // grant, 504 outcome unknown, 503 retry.
 func (h *handler) errorResult(err error) result {
-	code, body := http.StatusServiceUnavailable, errorBody{Error: err.Error()}
+	code := http.StatusServiceUnavailable
+	body := errorBody{Error: err.Error()}
 	switch {
 	case errors.Is(err, cluster.ErrNotLeader), errors.Is(err, frontend.ErrNotLeading):
 		code = http.StatusMisdirectedRequest
 		s := h.cfg.Node.Status()
-		body.Leader, body.LeaderAdminAddr = s.LeaderID, s.LeaderAdminAddr
+		body.Leader = s.LeaderID
+		body.LeaderAdminAddr = s.LeaderAdminAddr
 	case errors.Is(err, cluster.ErrRefused):
 		code = http.StatusConflict
-	case errors.Is(err, errGrantGone):
+	case errors.Is(err, errGrantGone): // it wraps ErrNotHeld, so it must come first
 		code = http.StatusGone
 	case errors.Is(err, frontend.ErrNotHeld):
 		code = http.StatusNotFound

@@ -11,8 +11,8 @@
 //	ticker -> eventLog (rates, leader and membership changes)
 //
 // The server depends only on the interfaces [Node], [Clients] and [Locks], and on optional extensions
-// of them for the lock history, the queues and the clients' activity. Data that needs a call to other nodes or to the sequencer is cached for half
-// a second.
+// of them for the lock history, the queues and the clients' activity. Data that needs a call to other
+// nodes or to the sequencer is cached for half a second.
 //
 // # Changes
 //

@@ -22,6 +22,7 @@ func driftWarning(differences []drift.Difference) warning {
 	if len(differences) == 0 {
 		return warning{}
 	}
+
 	var texts []string
 	for _, d := range differences {
 		texts = append(texts, d.String())

@@ -72,6 +72,7 @@ func (j *eventLog) addLocked(e Event) {
 func (j *eventLog) run(cfg Config, done <-chan struct{}) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
+
 	for {
 		j.sample(time.Now(), cfg.Node.Status(), cfg.Clients.Stats())
 		select {
@@ -86,14 +87,17 @@ func (j *eventLog) run(cfg Config, done <-chan struct{}) {
 func (j *eventLog) sample(now time.Time, s cluster.Status, c frontend.Stats) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	if j.samples > 0 {
 		j.grants = appendSample(j.grants, c.Granted-j.last.Granted)
 		j.waits = appendSample(j.waits, c.Queued-j.last.Queued)
 		j.failed = appendSample(j.failed, c.Timeouts+c.Busy-j.last.Timeouts-j.last.Busy)
 		j.recordChanges(now, s)
 	}
+
 	j.samples++
-	j.last, j.status = c, s
+	j.last = c
+	j.status = s
 }
 
 func appendSample(list []uint64, n uint64) []uint64 {
@@ -108,15 +112,19 @@ func (j *eventLog) recordChanges(now time.Time, s cluster.Status) {
 	if s.LastHandover != was.LastHandover {
 		j.addLocked(Event{At: now, Kind: EventLeader, Text: s.LastHandover})
 	}
+
+	sameLeader := s.LeaderID == was.LeaderID
+	newEpoch := s.LeaderID != "" && s.Epoch != was.Epoch
 	switch {
-	case s.LeaderID == was.LeaderID && (s.Epoch == was.Epoch || s.LeaderID == ""):
+	case sameLeader && !newEpoch:
 	case s.LeaderID == "":
 		j.addLocked(Event{At: now, Kind: EventLeader, Text: "no leader"})
-	case s.LeaderID != was.LeaderID:
+	case !sameLeader:
 		j.addLocked(Event{At: now, Kind: EventLeader, Text: fmt.Sprintf("%s became leader in term %d", s.LeaderID, s.Term)})
 	case was.Epoch != 0 && s.Role == cluster.RoleLeader: // a follower learns the leader's name before its Takeover
 		j.addLocked(Event{At: now, Kind: EventLeader, Text: fmt.Sprintf("%s was re-elected in term %d", s.LeaderID, s.Term)})
 	}
+
 	if len(was.Members) == 0 {
 		return // the node has just bootstrapped or joined
 	}
@@ -131,6 +139,7 @@ func (j *eventLog) recordChanges(now time.Time, s cluster.Status) {
 			j.addLocked(Event{At: now, Kind: EventMember, Text: m.NodeID + " was promoted to voter"})
 		}
 	}
+
 	for _, m := range was.Members {
 		if !slices.ContainsFunc(s.Members, func(o cluster.Member) bool { return o.Incarnation == m.Incarnation }) {
 			j.addLocked(Event{At: now, Kind: EventMember, Text: fmt.Sprintf("%s (%s) was removed", m.NodeID, m.Incarnation)})
@@ -141,9 +150,15 @@ func (j *eventLog) recordChanges(now time.Time, s cluster.Status) {
 // read returns the rates and the events, newest first, merged with the given lease expiries.
 func (j *eventLog) read(expired []frontend.Lapsed) (Rates, []Event) {
 	j.mu.Lock()
-	rates := Rates{IntervalMS: sampleEvery.Milliseconds(), Grants: slices.Clone(j.grants), Waits: slices.Clone(j.waits), Failed: slices.Clone(j.failed)}
+	rates := Rates{
+		IntervalMS: sampleEvery.Milliseconds(),
+		Grants:     slices.Clone(j.grants),
+		Waits:      slices.Clone(j.waits),
+		Failed:     slices.Clone(j.failed),
+	}
 	events := slices.Clone(j.events)
 	j.mu.Unlock()
+
 	for _, l := range expired {
 		events = append(events, Event{
 			At: l.At, Kind: EventExpired, Key: l.Key, Token: fmt.Sprint(l.Token),

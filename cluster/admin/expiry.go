@@ -45,6 +45,7 @@ func expiryWarning(due []secure.Expiry) warning {
 	if more := len(warnings) - maxExpiryWarnings; more > 0 {
 		warnings = append(warnings[:maxExpiryWarnings], fmt.Sprintf(`run "holdfast status" to see %d more`, more))
 	}
+
 	if slices.ContainsFunc(due, func(e secure.Expiry) bool { return now.After(e.ExpiresAt) }) {
 		return warning{"A certificate has expired", warnings}
 	}
@@ -68,6 +69,7 @@ func (h *handler) collectExpiries(node string, out chan<- prometheus.Metric) {
 		}
 		due[series] = due[series] || e.Due(now)
 	}
+
 	for series, isDue := range due {
 		out <- prometheus.MustNewConstMetric(renewalDueDesc, gauge, boolValue(isDue), series.kind, series.name)
 	}

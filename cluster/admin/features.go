@@ -68,11 +68,13 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.ages, cfg.Node)
 	resolve(&f.rejections, cfg.Node)
 	resolve(&f.relay, cfg.Node)
+
 	resolve(&f.activity, cfg.Clients)
 	resolve(&f.tenants, cfg.Clients)
 	resolve(&f.busy, cfg.Clients)
 	resolve(&f.breaker, cfg.Clients)
 	resolve(&f.gracefulBreaker, cfg.Clients)
+
 	resolve(&f.lookup, cfg.Locks)
 	resolve(&f.holders, cfg.Locks)
 	resolve(&f.extendedTable, cfg.Locks)

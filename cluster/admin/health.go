@@ -52,16 +52,19 @@ func (h *handler) leader(w http.ResponseWriter, _ *http.Request) {
 
 // probe responds in plain text, because tools that report a failed probe print the body.
 func (h *handler) probe(w http.ResponseWriter, r *http.Request, negative string, checks ...check) {
-	code, verdict := http.StatusOK, "ok"
+	code := http.StatusOK
+	verdict := "ok"
 	var lines strings.Builder
 	for _, c := range checks {
 		if c.err == nil {
 			fmt.Fprintf(&lines, "[+] %s: ok\n", c.name)
 			continue
 		}
-		code, verdict = http.StatusServiceUnavailable, negative
+		code = http.StatusServiceUnavailable
+		verdict = negative
 		fmt.Fprintf(&lines, "[-] %s: %s\n", c.name, Visible(strings.ReplaceAll(c.err.Error(), "\n", "; ")))
 	}
+
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)
 	if r.URL.Query().Has("verbose") {

@@ -30,16 +30,26 @@ func (h *handler) oldestGrants(r *http.Request, q history.Query) (grants []fsm.G
 		holders, _ := h.holdersOf(q.Key, q.Limit)
 		return holders.Grants, holders.Count, nil
 	}
+
 	err = withSlot(r, h.scan, func() error {
 		view := h.cfg.Locks.Freeze()
 		defer view.Release()
+
 		view.Grants(func(g fsm.Grant) bool {
-			if strings.HasPrefix(g.Key, q.Prefix) && g.Deadline > view.Clock() && q.Visible(g.Key) {
-				if total++; len(grants) < q.Limit || g.Token < grants[q.Limit-1].Token {
-					i, _ := slices.BinarySearchFunc(grants, g.Token, func(g fsm.Grant, token uint64) int { return cmp.Compare(g.Token, token) })
-					g.Key = strings.Clone(g.Key)
-					grants = slices.Insert(grants[:min(len(grants), q.Limit-1)], i, g)
-				}
+			selected := strings.HasPrefix(g.Key, q.Prefix) && g.Deadline > view.Clock() && q.Visible(g.Key)
+			if !selected {
+				return true
+			}
+			total++
+
+			// Tokens increase, so the oldest grants have the lowest. A full list drops its newest.
+			amongOldest := len(grants) < q.Limit || g.Token < grants[q.Limit-1].Token
+			if amongOldest {
+				i, _ := slices.BinarySearchFunc(grants, g.Token, func(g fsm.Grant, token uint64) int {
+					return cmp.Compare(g.Token, token)
+				})
+				g.Key = strings.Clone(g.Key) // it would retain all keys of its shard
+				grants = slices.Insert(grants[:min(len(grants), q.Limit-1)], i, g)
 			}
 			return true
 		})
@@ -54,6 +64,7 @@ func parseHistoryQuery(params url.Values) (q history.Query, err error) {
 	if q.Key, q.Prefix, err = parseKeys(params); err != nil {
 		return q, err
 	}
+
 	now := time.Now().UTC()
 	if q.Since, err = history.ParseTime(params.Get("since"), now); err != nil {
 		return q, fmt.Errorf("parameter since: %w", err)
@@ -64,9 +75,12 @@ func parseHistoryQuery(params url.Values) (q history.Query, err error) {
 	if !q.Until.IsZero() && q.Since.After(q.Until) {
 		return q, errors.New("parameter since is later than until: swap them")
 	}
-	if q.Ended = params.Get("ended"); q.Ended != "" && !slices.Contains(history.Endings, q.Ended) {
+
+	q.Ended = params.Get("ended")
+	if q.Ended != "" && !slices.Contains(history.Endings, q.Ended) {
 		return q, fmt.Errorf("parameter ended is %s: use released, expired or broken", printable(q.Ended))
 	}
+
 	if text := params.Get("before"); text != "" {
 		if q.Before, err = history.ParseCursor(text); err != nil {
 			return q, fmt.Errorf("parameter before is %s: use the field next of the previous page", printable(text))
@@ -82,12 +96,14 @@ func (h *handler) history(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, "%v", err)
 		return
 	}
+
 	list, err := h.listHistory(r, q)
 	writeResult(w, list, err)
 }
 
 func (h *handler) listHistory(r *http.Request, q history.Query) (list history.List, err error) {
-	status, recorder := h.cfg.Node.Status(), h.has.recorder()
+	status := h.cfg.Node.Status()
+	recorder := h.has.recorder()
 	list = history.List{Node: status.NodeID, Stale: status.Role != cluster.RoleLeader, Held: []history.Grant{}}
 	if q.Visible, err = h.keysToQuery(r, q.Key); err != nil {
 		return list, err
@@ -95,8 +111,14 @@ func (h *handler) listHistory(r *http.Request, q history.Query) (list history.Li
 	if recorder == nil {
 		return list, &statusError{http.StatusConflict, fmt.Sprintf("node %s keeps no history: start it with a --history-bytes above 0", status.NodeID)}
 	}
+
+	firstPage := q.Before == (history.Cursor{})
+	selectsKeys := q.Key != "" || q.Prefix != ""
+	selectsPeriod := !q.Since.IsZero() || !q.Until.IsZero()
+	includesHolders := q.Ended == "" && firstPage && (selectsKeys || selectsPeriod)
+
 	// Read the holders first: one that ends meanwhile is then in both lists, and not in neither.
-	if q.Ended == "" && q.Before == (history.Cursor{}) && (q.Key+q.Prefix != "" || !q.Since.IsZero() || !q.Until.IsZero()) {
+	if includesHolders {
 		if err := checkReplayed(status); err != nil {
 			return list, fmt.Errorf("%w; to list only grants that have ended, say how they ended (--ended)", err)
 		}
@@ -104,19 +126,25 @@ func (h *handler) listHistory(r *http.Request, q history.Query) (list history.Li
 		if err != nil {
 			return list, err
 		}
+
 		list.MoreHeld = total - len(grants)
 		for _, g := range slices.Backward(grants) {
-			if held := recorder.Held(g); q.Until.IsZero() || held.StartedAt == nil || !held.StartedAt.After(q.Until) {
-				list.Held = append(list.Held, held)
+			held := recorder.Held(g)
+			beganAfterPeriod := !q.Until.IsZero() && held.StartedAt != nil && held.StartedAt.After(q.Until)
+			if beganAfterPeriod {
+				list.MoreHeld = 0 // the grants beyond the limit began later still
 			} else {
-				list.MoreHeld = 0 // they began later still
+				list.Held = append(list.Held, held)
 			}
 		}
 	}
+
 	err = withSlot(r, h.reading, func() (err error) {
 		list.Page, err = recorder.Query(r.Context(), q)
 		return err
 	})
+
+	// A grant that is in both lists has ended.
 	list.Held = slices.DeleteFunc(list.Held, func(g history.Grant) bool {
 		return slices.ContainsFunc(list.Rows, func(row history.Row) bool { return row.Token == g.Token })
 	})
@@ -128,6 +156,7 @@ func parseNumber(params url.Values, name string, fallback, lo, hi int) (int, err
 	if !params.Has(name) {
 		return fallback, nil
 	}
+
 	n, err := strconv.Atoi(params.Get(name))
 	if err != nil || n < lo || n > hi {
 		return 0, fmt.Errorf("parameter %s is %s: use a number from %d to %d", name, printable(params.Get(name)), lo, hi)

@@ -71,7 +71,10 @@ type Lock struct {
 	ValueHidden bool `json:"value_hidden,omitempty"` // it has a value, which the caller may not query
 }
 
-func (l *Lock) hideValue() { l.Value, l.ValueHidden = "", l.Value != "" }
+func (l *Lock) hideValue() {
+	l.ValueHidden = l.Value != ""
+	l.Value = ""
+}
 
 // Mode describes for display how the key is held. It is empty for an exclusive lock that is not released.
 func (l Lock) Mode() string {
@@ -144,6 +147,7 @@ func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, "%v", err)
 		return
 	}
+
 	list, err := h.listLocks(r, query)
 	if err != nil {
 		writeError(w, http.StatusServiceUnavailable, "%v", err)
@@ -158,6 +162,7 @@ func writeLockList(w http.ResponseWriter, list LockList) {
 		writeJSON(w, http.StatusOK, list)
 		return
 	}
+
 	var buf bytes.Buffer
 	encode := func(v any, indent string) []byte {
 		buf.Reset()
@@ -166,12 +171,18 @@ func writeLockList(w http.ResponseWriter, list LockList) {
 		_ = enc.Encode(v)
 		return bytes.TrimSuffix(buf.Bytes(), []byte("\n"))
 	}
+
+	// Encode the list without its locks, and cut off the closing brackets, so that the locks can follow.
 	locks := list.Locks
 	list.Locks = []Lock{} // the last field
 	w.Header().Set("Content-Type", "application/json")
-	_, err := w.Write(bytes.TrimSuffix(encode(list, ""), []byte("]\n}")))
-	for i, comma := 0, ""; i < len(locks) && err == nil; i, comma = i+1, "," {
+	head := bytes.TrimSuffix(encode(list, ""), []byte("]\n}"))
+	_, err := w.Write(head)
+
+	comma := ""
+	for i := 0; i < len(locks) && err == nil; i++ {
 		_, err = fmt.Fprintf(w, "%s\n    %s", comma, encode(locks[i], "    "))
+		comma = ","
 	}
 	_, _ = io.WriteString(w, "\n  ]\n}\n")
 }
@@ -197,12 +208,13 @@ type lockQuery struct {
 
 func parseLockQuery(params url.Values) (lockQuery, error) {
 	// Without after_token, the page starts after all the holders of a key.
-	q := lockQuery{prefix: params.Get("prefix"), after: position{params.Get("after"), math.MaxUint64}, limit: defaultLimit}
+	q := lockQuery{prefix: params.Get("prefix"), after: position{params.Get("after"), math.MaxUint64}}
 	for name, text := range map[string]string{"prefix": q.prefix, "after": q.after.key} {
 		if !utf8.ValidString(text) || len(text) > fsm.MaxKeyLen {
 			return q, fmt.Errorf("parameter %s must be UTF-8 of at most %d bytes, like a key", name, fsm.MaxKeyLen)
 		}
 	}
+
 	var err error
 	if text := params.Get("after_token"); text != "" {
 		if q.after.token, err = strconv.ParseUint(text, 10, 64); err != nil {
@@ -212,12 +224,9 @@ func parseLockQuery(params url.Values) (lockQuery, error) {
 			return q, errors.New("parameter after_token needs after: add the last key of the previous page")
 		}
 	}
-	if text := params.Get("limit"); params.Has("limit") {
-		if q.limit, err = strconv.Atoi(text); err != nil || q.limit < 1 || q.limit > maxLimit {
-			return q, fmt.Errorf("parameter limit is %s: use a number from 1 to %d", printable(text), maxLimit)
-		}
-	}
-	return q, nil
+
+	q.limit, err = parseNumber(params, "limit", defaultLimit, 1, maxLimit)
+	return q, err
 }
 
 // listLocks runs a lock query. It fails only while the node cannot answer.
@@ -246,7 +255,9 @@ func (h *handler) scanLocks(r *http.Request, query lockQuery) (list LockList, er
 		AppliedIndex: view.Index(), ClusterClockMS: view.Clock().Milliseconds(),
 		Total: total, Truncated: total > len(grants), Locks: make([]Lock, 0, len(grants)),
 	}
-	waiters, mayQuery := h.waiters(grants, list.Stale), h.queryFilter(r)
+
+	waiters := h.waiters(grants, list.Stale)
+	mayQuery := h.queryFilter(r)
 	for i, g := range grants {
 		l := h.heldLock(g, view.Clock())
 		if !mayQuery(g.Key) {
@@ -292,12 +303,15 @@ func (h *handler) digest(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer releaseSlot(h.scan)
+
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
-	status, members := h.cfg.Node.Status(), fnv.New64a()
+	status := h.cfg.Node.Status()
+	members := fnv.New64a()
 	for _, m := range status.Members {
 		fmt.Fprintln(members, m.NodeID, m.Incarnation, m.PeerAddr, m.Voter)
 	}
+
 	writeJSON(w, http.StatusOK, Digest{
 		Node: status.NodeID, AppliedIndex: view.Index(),
 		Digest: fmt.Sprintf("%016x", view.Hash()), Configuration: fmt.Sprintf("%016x", members.Sum64()),
@@ -309,6 +323,7 @@ func (h *handler) waiters(grants []fsm.Grant, stale bool) []int {
 	if stale || h.cfg.Clients.Alive(aliveTimeout) != nil {
 		return nil
 	}
+
 	keys := make([]string, len(grants))
 	for i, g := range grants {
 		keys[i] = g.Key
@@ -322,9 +337,12 @@ func (h *handler) waiters(grants []fsm.Grant, stale bool) []int {
 func firstGrants(view *fsm.Frozen, q lockQuery, visible func(key string) bool) (grants []fsm.Grant, total int) {
 	var first maxGrantHeap
 	view.Grants(func(g fsm.Grant) bool {
-		if !strings.HasPrefix(g.Key, q.prefix) || positionOf(g).compare(q.after) <= 0 || g.Deadline <= view.Clock() || !visible(g.Key) {
+		inRange := strings.HasPrefix(g.Key, q.prefix) && positionOf(g).compare(q.after) > 0
+		matches := inRange && g.Deadline > view.Clock() && visible(g.Key)
+		if !matches {
 			return true
 		}
+
 		total++
 		switch {
 		case len(first) < q.limit:
@@ -335,6 +353,7 @@ func firstGrants(view *fsm.Frozen, q lockQuery, visible func(key string) bool) (
 		}
 		return true
 	})
+
 	slices.SortFunc(first, compareGrants)
 	return first, total
 }

@@ -161,10 +161,12 @@ type series struct {
 }
 
 func register(h *handler) error {
-	c, cfg := &collector{handler: h}, h.cfg
+	c := &collector{handler: h}
+	cfg := h.cfg
 	build := prometheus.NewDesc("holdfast_build_info", "Always 1; the labels give the holdfast and Go versions.", nil,
 		prometheus.Labels{"version": cfg.Version, "goversion": runtime.Version()})
 	c.build = prometheus.MustNewConstMetric(build, gauge, 1)
+
 	for _, list := range [][]metric{nodeMetrics, clientMetrics} {
 		for _, m := range list {
 			var labels prometheus.Labels
@@ -174,6 +176,7 @@ func register(h *handler) error {
 			c.series = append(c.series, series{m, prometheus.NewDesc(m.name, m.help, nil, labels)})
 		}
 	}
+
 	for _, add := range []prometheus.Collector{
 		c, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	} {
@@ -228,13 +231,16 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		r.fsyncs = n.FsyncLatency()
 	}
 	if t := c.has.extendedTable; t != nil {
-		r.valueBytes, r.longestLease = t.ValueBytes(), t.LongestLease()
+		r.valueBytes = t.ValueBytes()
+		r.longestLease = t.LongestLease()
 	}
+
 	out <- c.build
 	for _, s := range c.series {
 		out <- prometheus.MustNewConstMetric(s.desc, s.kind, s.value(&r))
 	}
 	out <- prometheus.MustNewConstMetric(driftDesc, gauge, float64(len(c.drift().Differences)))
+
 	if files := c.cfg.Files; files != nil {
 		out <- prometheus.MustNewConstMetric(staleDesc, gauge, float64(files.Stale()))
 		for _, port := range files.Ports() {
@@ -242,6 +248,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 	c.collectExpiries(r.node.NodeID, out)
+
 	if clients := c.has.busy; clients != nil {
 		for limit, n := range clients.BusyReplies() {
 			out <- prometheus.MustNewConstMetric(busyDesc, counter, float64(n), limit)

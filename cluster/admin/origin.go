@@ -31,20 +31,23 @@ func (h *handler) authorize(w http.ResponseWriter, r *http.Request, content stri
 	authEnabled := h.authEnabled()
 	if authEnabled {
 		var err error
-		if who.Name, err = h.identify(r); err != nil || who.Name == "" {
+		who.Name, err = h.identify(r)
+		if err != nil || who.Name == "" {
 			h.unauthorized(w, "changes require authentication")
 			return who, false
 		}
 		who.Proven = true
 	}
+
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	localOnly := !authEnabled && !h.cfg.RemoteChanges
 	switch {
 	case web.FromPage(r):
 		// The status page is read-only, so no legitimate change comes from a browser.
 		writeError(w, http.StatusForbidden, "changes are not accepted from web pages: use the holdfast command")
 	case kind != content:
 		writeError(w, http.StatusUnsupportedMediaType, "unsupported content type: send the header Content-Type: %s", content)
-	case !authEnabled && !h.cfg.RemoteChanges && !isLocal(r):
+	case localOnly && !isLocal(r):
 		writeError(w, http.StatusForbidden, "changes are accepted from this machine only: run the command on node %s, or start the nodes with --admin-changes any", h.cfg.Node.Status().NodeID)
 	default:
 		return who, true
@@ -63,8 +66,14 @@ func isLocal(r *http.Request) bool {
 			return false // a local proxy forwarded it, so the client may be anywhere
 		}
 	}
+
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	ip := net.ParseIP(host)
+	if err != nil || ip == nil {
+		return false
+	}
+
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return err == nil && ip != nil && (ip.IsLoopback() || local != nil && local.IP.Equal(ip))
+	sameAddress := local != nil && local.IP.Equal(ip)
+	return ip.IsLoopback() || sameAddress
 }

@@ -78,17 +78,22 @@ const (
 )
 
 func (h *handler) cachedView(ctx context.Context) (cluster.Roster, frontend.View) {
-	g := &h.cache
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.outdated.Swap(false) || time.Since(g.at) > viewTTL {
-		g.roster, g.view = h.cfg.Node.Roster(context.WithoutCancel(ctx)), frontend.View{}
+	cache := &h.cache
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+
+	// Clear the flag before the lookup, so that a failure during it causes another one.
+	outdated := cache.outdated.Swap(false)
+	if outdated || time.Since(cache.at) > viewTTL {
+		// Other requests share the result, so this request's cancellation must not cut the lookup short.
+		cache.roster = h.cfg.Node.Roster(context.WithoutCancel(ctx))
+		cache.view = frontend.View{}
 		if h.cfg.Clients.Alive(aliveTimeout) == nil {
-			g.view = h.cfg.Clients.View(hotKeys)
+			cache.view = h.cfg.Clients.View(hotKeys)
 		}
-		g.at = time.Now()
+		cache.at = time.Now()
 	}
-	return g.roster, g.view
+	return cache.roster, cache.view
 }
 
 func (h *handler) members(w http.ResponseWriter, r *http.Request) {
@@ -110,6 +115,7 @@ func (h *handler) newMembers(r cluster.Roster) Members {
 		}
 		res.Members = append(res.Members, state)
 	}
+
 	for _, a := range r.Asking {
 		res.Asking = append(res.Asking, Asker{a.NodeID, a.PeerAddr, a.Removed})
 	}
@@ -129,8 +135,10 @@ func (h *handler) newOverview(r *http.Request) Overview {
 			o.Hot = append(o.Hot, HotKey{k.Key, k.Waiters})
 		}
 	}
+
 	o.Rates, o.Events = h.eventLog.read(view.Lapsed)
 	o.Events = slices.DeleteFunc(o.Events, func(e Event) bool { return e.Key != "" && !visible(e.Key) })
+
 	var voters quorum.View
 	if h.has.voters != nil {
 		voters = h.has.voters.View()
@@ -150,29 +158,37 @@ type Health struct {
 
 // assessHealth counts the voters that could take over. known has what the voters report beyond the list of members.
 func assessHealth(o Overview, known quorum.View) Health {
-	view, reachable := quorum.View{}, 0
+	view := quorum.View{}
+	reachable := 0
 	ownLinks := known[o.Status.Node].Links
 	for _, m := range o.Members.Members {
 		voter := known[m.Node]
 		// The list of members comes from new connections. A voter that still answers pings is part of the quorum.
 		onlyDialsFail := ownLinks[m.Node].Undialable && voter.Problem != quorum.Unreachable
+		// An older release reports no links, and does not judge its own lag.
+		reportsHealthy := voter.Links != nil && voter.Problem == ""
 		switch {
 		case !m.Voter:
 			continue
 		case m.Problem != "" && !onlyDialsFail:
 			voter.Problem = quorum.Unreachable
-		case m.Lag > cluster.InFlight && (voter.Links == nil || voter.Problem != ""): // an older release does not judge its own lag
+		case m.Lag > cluster.InFlight && !reportsHealthy:
 			voter.Problem = "is catching up"
 		default:
 			reachable++
 		}
 		view[m.Node] = voter
 	}
-	voters, needed, tolerated, problems := len(view), len(view)/2+1, view.Tolerated(), view.Problems()
-	detail := strings.Join(append(problems, ""), ". ")
+
+	voters := len(view)
+	needed := len(view)/2 + 1
+	tolerated := view.Tolerated()
+	problems := view.Problems()
+	detail := strings.Join(append(problems, ""), ". ") // the empty element ends the last sentence
 	if len(problems) == 0 {
 		detail = fmt.Sprintf("All %d voters are reachable. ", voters)
 	}
+
 	title := o.Status.Leader.Node + " is the leader"
 	for _, voter := range view {
 		if voter.UndialablePeers() > 0 {
@@ -183,6 +199,7 @@ func assessHealth(o Overview, known quorum.View) Health {
 		// Raft names a leader until its heartbeats stop. They use an open connection, which outlives a certificate.
 		title = fmt.Sprintf("%s cannot connect to %s, the last known leader", o.Status.Node, o.Status.Leader.Node)
 	}
+
 	switch {
 	case o.Status.Role == string(cluster.RoleRemoved):
 		return Health{"bad", "This node was removed", "It serves no clients. Stop it, or add it again: holdfast member add " + o.Status.Node}

@@ -57,7 +57,14 @@ type frame struct {
 
 func (h *handler) newFrame(r *http.Request, tab string) frame {
 	scope := h.scopeOf(r)
-	f := frame{Status: h.newStatus(), Now: time.Now().UTC(), Tab: tab, Identity: scope.Identity, CanSignIn: h.cfg.Access != nil && h.cfg.TLS != nil}
+	f := frame{
+		Status:    h.newStatus(),
+		Now:       time.Now().UTC(),
+		Tab:       tab,
+		Identity:  scope.Identity,
+		CanSignIn: h.cfg.Access != nil && h.cfg.TLS != nil,
+	}
+
 	visible := scope.Locks
 	if tab == "history" && f.Identity != "" {
 		visible = scope.Query
@@ -87,6 +94,7 @@ func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
 		h.locksPage(w, r)
 		return
 	}
+
 	o := h.newOverview(r)
 	f := h.newFrame(r, "")
 	hot, queuesKnown := h.longestQueues(r, o)
@@ -97,13 +105,15 @@ func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
 		Tenants:    slices.DeleteFunc(h.listTenants(r), func(t activity.Tenant) bool { return t.Percent() < 90 }),
 		Contention: newSection(h.listContention(r, listQuery{limit: stuckRows})),
 	}
+
 	if data.Contention.Problem != "" { // the lengths of the queues need no permission
 		for _, k := range o.Hot {
 			data.Contention.List.Keys = append(data.Contention.List.Keys, activity.ContendedKey{Key: k.Key, Waiters: k.Waiters})
 		}
 	}
 	for _, e := range o.Events {
-		data.Events = append(data.Events, eventRow{e, activity.FormatMillis(max(data.Now.Sub(e.At), 0).Milliseconds()) + " ago"})
+		age := max(data.Now.Sub(e.At), 0)
+		data.Events = append(data.Events, eventRow{e, activity.FormatMillis(age.Milliseconds()) + " ago"})
 	}
 	h.render(w, http.StatusOK, "page.html", data)
 }
@@ -132,12 +142,18 @@ func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
 	}
 	list, err := h.listLocks(r, query)
 
-	data := locksData{frame: h.newFrame(r, "locks"), Total: list.Total, Prefix: r.URL.Query().Get("prefix"), After: r.URL.Query().Get("after")}
+	data := locksData{
+		frame:  h.newFrame(r, "locks"),
+		Total:  list.Total,
+		Prefix: r.URL.Query().Get("prefix"),
+		After:  r.URL.Query().Get("after"),
+	}
 	data.Problem = newSection(list, err).Problem
 	data.Waiters = newSection(h.listWaiters(r, listQuery{prefix: data.Prefix, limit: queueRows}))
 	for _, l := range list.Locks {
 		data.Locks = append(data.Locks, h.newLockRow(l))
 	}
+
 	data.Split = len(list.Locks) > 0 && list.Locks[0].Key == data.After
 	if list.Truncated {
 		data.Next = &list.Locks[len(list.Locks)-1]
@@ -145,22 +161,32 @@ func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
 	h.render(w, http.StatusOK, "locks.html", data)
 }
 
+// clientsData is the input of clients.html.
+type clientsData struct {
+	frame
+	Tenants []activity.Tenant
+	Clients section[activity.ClientList]
+}
+
 func (h *handler) clientsPage(w http.ResponseWriter, r *http.Request) {
-	h.render(w, http.StatusOK, "clients.html", struct {
-		frame
-		Tenants []activity.Tenant
-		Clients section[activity.ClientList]
-	}{h.newFrame(r, "clients"), h.listTenants(r), newSection(h.listClients(r, listQuery{limit: defaultLimit}))})
+	data := clientsData{
+		frame:   h.newFrame(r, "clients"),
+		Tenants: h.listTenants(r),
+		Clients: newSection(h.listClients(r, listQuery{limit: defaultLimit})),
+	}
+	h.render(w, http.StatusOK, "clients.html", data)
 }
 
 // render responds with one of the pages in web/.
 func (h *handler) render(w http.ResponseWriter, code int, name string, data any) {
+	// Render into a buffer, so that an error can still change the status.
 	var page bytes.Buffer
 	if err := pageTemplate.ExecuteTemplate(&page, name, data); err != nil {
 		h.cfg.Logger.Error("failed to render the status page", "err", err)
 		writeError(w, http.StatusInternalServerError, "render status page: see the node's log for the cause; /v1/overview has the same content")
 		return
 	}
+
 	head := w.Header()
 	head.Set("Content-Type", "text/html; charset=utf-8")
 	head.Set("Content-Security-Policy", pagePolicy)
@@ -184,6 +210,7 @@ func memberRows(o Overview) (rows []memberRow) {
 			Share:  percent(int64(m.AppliedIndex), int64(max(o.Members.CommitIndex, m.AppliedIndex))),
 		})
 	}
+
 	slices.SortStableFunc(rows, func(a, b memberRow) int { return strings.Compare(a.Node, b.Node) })
 	return rows
 }
@@ -206,21 +233,26 @@ type sparkline struct {
 	Now, Peak  uint64
 }
 
-const sparkWidth, sparkHeight = samplesKept - 1, 32
+const (
+	sparkWidth  = samplesKept - 1
+	sparkHeight = 32
+)
 
 func newSparkline(counts []uint64) (s sparkline) {
 	if len(counts) == 0 {
 		return s
 	}
 	s.Peak = slices.Max(counts)
+
 	// A single second is noisy, so the number shown is the mean of the last three.
-	few := counts[max(0, len(counts)-3):]
-	for _, n := range few {
+	recent := counts[max(0, len(counts)-3):]
+	for _, n := range recent {
 		s.Now += n
 	}
-	s.Now = (s.Now + uint64(len(few))/2) / uint64(len(few))
+	s.Now = (s.Now + uint64(len(recent))/2) / uint64(len(recent))
+
 	var line strings.Builder
-	first := samplesKept - len(counts)
+	first := samplesKept - len(counts) // the newest sample is at the right edge
 	for i, n := range counts {
 		y := float64(sparkHeight) - 1
 		if s.Peak > 0 {
@@ -245,18 +277,19 @@ func formatCount(n any) string {
 // formatDuration formats a duration for display: 0.4 s, 12 s, 3 min 5 s, 2 h 10 min, 4 d 3 h.
 func formatDuration(d time.Duration) string {
 	d = max(d, 0)
-	two := func(big, small time.Duration, bigName, smallName string) string {
+	twoUnits := func(big, small time.Duration, bigName, smallName string) string {
 		return fmt.Sprintf("%d %s %d %s", d/big, bigName, d%big/small, smallName)
 	}
+
 	switch {
 	case d < 10*time.Second:
 		return fmt.Sprintf("%.1f s", d.Seconds())
 	case d < time.Minute:
 		return fmt.Sprintf("%d s", d/time.Second)
 	case d < time.Hour:
-		return two(time.Minute, time.Second, "min", "s")
+		return twoUnits(time.Minute, time.Second, "min", "s")
 	case d < 24*time.Hour:
-		return two(time.Hour, time.Minute, "h", "min")
+		return twoUnits(time.Hour, time.Minute, "h", "min")
 	}
-	return two(24*time.Hour, time.Hour, "d", "h")
+	return twoUnits(24*time.Hour, time.Hour, "d", "h")
 }

@@ -47,6 +47,7 @@ func (d historyData) BreakCommand() string {
 	if !slices.ContainsFunc(d.Holders.List, func(l lockRow) bool { return !l.Released }) {
 		return ""
 	}
+
 	token := "TOKEN"
 	if d.HolderN == 1 {
 		token = d.Holders.List[0].Token
@@ -75,12 +76,16 @@ func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {
 		list, err = h.listHistory(r, q)
 	}
 	data.Timeline = newSection(newTimeline(list, data.Now), err)
-	if data.Key = q.Key; q.Key != "" {
+
+	data.Key = q.Key
+	if q.Key != "" {
 		h.describeKey(r, &data)
 	}
+
 	link := func(path, before string) string {
 		params := r.URL.Query()
-		if params.Del("before"); before != "" {
+		params.Del("before")
+		if before != "" {
 			params.Set("before", before)
 		}
 		return path + "?" + params.Encode()
@@ -93,6 +98,7 @@ func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {
 	if list.Next != "" {
 		data.Older = link("history", list.Next)
 	}
+
 	h.render(w, code, "history.html", data)
 }
 
@@ -114,6 +120,7 @@ func (h *handler) describeKey(r *http.Request, data *historyData) {
 			data.Holders.List = append(data.Holders.List, h.newLockRow(l))
 		}
 	}
+
 	data.Waiters = newSection(h.listWaiters(r, listQuery{key: data.Key, limit: defaultLimit}))
 	if list, _ := h.listContention(r, listQuery{key: data.Key, limit: 1}); len(list.Keys) > 0 { // Waiters shows the error
 		data.Contention = list.Keys[0]
@@ -151,9 +158,14 @@ func newTimeline(list history.List, now time.Time) (t timeline) {
 			t.Rows = append(t.Rows, timelineRow{Gap: gap, Class: "gap", from: gap.From, to: gap.To})
 		} else {
 			detail := strings.TrimLeft(strings.TrimPrefix(item.Outcome(), item.Ended), ", ")
-			t.Rows = append(t.Rows, timelineRow{Grant: &item.Grant, Class: item.Ended, Detail: detail, EndedAt: item.EndedAt, from: item.StartedAt, to: item.EndedAt})
+			t.Rows = append(t.Rows, timelineRow{
+				Grant: &item.Grant, Class: item.Ended, Detail: detail, EndedAt: item.EndedAt,
+				from: item.StartedAt, to: item.EndedAt,
+			})
 		}
 	}
+
+	// The axis spans all rows, except for a gap without a start.
 	var times []time.Time
 	for _, row := range t.Rows {
 		if row.from != nil {
@@ -165,10 +177,14 @@ func newTimeline(list history.List, now time.Time) (t timeline) {
 	if len(times) == 0 {
 		return t
 	}
-	t.From, t.To = slices.MinFunc(times, time.Time.Compare), slices.MaxFunc(times, time.Time.Compare)
+	t.From = slices.MinFunc(times, time.Time.Compare)
+	t.To = slices.MaxFunc(times, time.Time.Compare)
+
 	const minWidth = 1.5
+	span := max(t.To.Sub(t.From), time.Millisecond) // never 0, because it is a divisor
 	at := func(when time.Time) float64 {
-		return min(max(100*when.Sub(t.From).Seconds()/max(t.To.Sub(t.From), time.Millisecond).Seconds(), 0), 100)
+		x := 100 * when.Sub(t.From).Seconds() / span.Seconds()
+		return min(max(x, 0), 100)
 	}
 	for i := range t.Rows {
 		row := &t.Rows[i]

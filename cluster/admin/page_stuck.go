@@ -41,10 +41,12 @@ func (h *handler) longestQueues(r *http.Request, own Overview) (hot []HotKey, kn
 	if leader == "" || leader == own.Status.Node {
 		return own.Hot, leader != ""
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), leaderWait)
 	defer cancel()
 	res := &relayedResponse{Headers: make(http.Header)}
 	h.relay(res, r.WithContext(ctx), leader, "/v1/overview")
+
 	var leaders Overview
 	err := json.Unmarshal(res.Content, &leaders)
 	return leaders.Hot, err == nil && leaders.Status.Leader.Node == leader
@@ -63,6 +65,7 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (ro
 		grants = append(grants, holders.Grants...)
 	}
 	slices.SortFunc(grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+
 	waiters := h.waiters(grants, h.source().Stale)
 	for i, g := range grants {
 		row := h.newLockRow(h.heldLock(g, 0))
@@ -75,10 +78,14 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (ro
 		case unfiltered:
 			row.Waiters = new(int)
 		}
+
+		// Show only the oldest holder of each key.
 		if !slices.ContainsFunc(rows, func(r lockRow) bool { return r.Key == g.Key }) {
 			rows = append(rows, row)
 		}
 	}
+
+	// Move the locks with waiters to the front. The stable sort keeps both groups in order of age.
 	slices.SortStableFunc(rows, func(a, b lockRow) int { return min(b.Queue(), 1) - min(a.Queue(), 1) })
 	return rows[:min(len(rows), stuckRows)], err
 }

@@ -28,6 +28,7 @@ func (h *handler) checkCluster(w http.ResponseWriter, r *http.Request) bool {
 // changed returns the response to a successful change, which names the cluster that made it.
 func (h *handler) changed(done Changed) result {
 	s := h.cfg.Node.Status()
-	done.Cluster, done.ClusterID = s.ClusterName, s.ClusterID
+	done.Cluster = s.ClusterName
+	done.ClusterID = s.ClusterID
 	return result{http.StatusOK, done}
 }

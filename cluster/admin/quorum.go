@@ -20,6 +20,7 @@ func (h *handler) serveQuorum(w http.ResponseWriter, r *http.Request) {
 	if h.has.voters != nil {
 		view = h.has.voters.View()
 	}
+
 	// News of a link between two other voters takes a ping of theirs and one of this node's.
 	for i := 0; i < 2 && len(view.Problems()) > 0; i++ {
 		select {
@@ -29,5 +30,7 @@ func (h *handler) serveQuorum(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	writeJSON(w, http.StatusOK, quorumReport{view.Tolerated(), append([]string{}, view.Problems()...)})
+
+	problems := append([]string{}, view.Problems()...) // never null in JSON
+	writeJSON(w, http.StatusOK, quorumReport{view.Tolerated(), problems})
 }

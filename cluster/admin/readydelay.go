@@ -33,6 +33,7 @@ func (d *readyDelay) run(node Node, done <-chan struct{}) {
 		case <-time.After(readyPollInterval):
 		}
 	}
+
 	now := time.Now()
 	d.since.Store(&now)
 }
@@ -45,6 +46,7 @@ func (d *readyDelay) check(cfg Config) error {
 	if since := d.since.Load(); since != nil {
 		left -= time.Since(*since)
 	}
+
 	if left <= 0 || cfg.Node.Status().Role == cluster.RoleLeader {
 		return nil
 	}

@@ -47,7 +47,8 @@ func (r *relayedResponse) Header() http.Header  { return r.Headers }
 func (r *relayedResponse) WriteHeader(code int) { r.Status = cmp.Or(r.Status, code) }
 
 func (r *relayedResponse) Write(p []byte) (int, error) {
-	if r.overflowed = r.overflowed || len(r.Content)+len(p) > maxRelayedBytes; r.overflowed {
+	r.overflowed = r.overflowed || len(r.Content)+len(p) > maxRelayedBytes
+	if r.overflowed {
 		return 0, errors.New("response is too large to relay")
 	}
 	r.Content = append(r.Content, p...)
@@ -56,8 +57,9 @@ func (r *relayedResponse) Write(p []byte) (int, error) {
 
 // splitNodePath returns the member that a path names, if any, and the route.
 func splitNodePath(path string) (member, route string) {
-	rest, ok := strings.CutPrefix(path, nodesPath)
-	if member, route, found := strings.Cut(rest, "/"); ok && found && member != "" {
+	rest, hasPrefix := strings.CutPrefix(path, nodesPath)
+	member, route, hasRoute := strings.Cut(rest, "/")
+	if hasPrefix && hasRoute && member != "" {
 		return member, "/" + route
 	}
 	return "", path
@@ -65,7 +67,7 @@ func splitNodePath(path string) (member, route string) {
 
 // relayable reports whether other members may request the endpoint. Backups and profiles are too large, and
 // changes have their own way to the leader.
-func (e endpoint) relayable() bool { return !e.mutates && !e.adminOnly }
+func (e endpoint) relayable() bool { return e.isPlainRead() }
 
 // relay responds with another member's response to a read of route.
 func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route string) {
@@ -78,6 +80,7 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 		h.unauthorized(w, err.Error())
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), relayTimeout)
 	defer cancel()
 	select {
@@ -87,9 +90,11 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 		writeError(w, http.StatusServiceUnavailable, "too many reads of other members are in progress: retry")
 		return
 	}
+
 	target := url.URL{Path: route, RawQuery: r.URL.RawQuery}
 	request, _ := json.Marshal(relayedRead{target.RequestURI(), who}) // it has only strings
 	answer, err := h.has.relay.RelayTo(ctx, member, request)
+
 	var res relayedResponse
 	switch {
 	case errors.Is(err, cluster.ErrRefused):
@@ -97,7 +102,7 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 	case err != nil:
 		h.cache.outdated.Store(true) // the client may ask /v1/members for the reason
 		writeError(w, http.StatusBadGateway, "%v", err)
-	case json.Unmarshal(answer, &res) != nil || res.Status < 200 || res.Status > 599:
+	case json.Unmarshal(answer, &res) != nil || !isFinalStatus(res.Status):
 		writeError(w, http.StatusBadGateway, "%s runs a version that serves reads only on its own admin port", printable(member))
 	default:
 		maps.Copy(w.Header(), res.Headers)
@@ -110,18 +115,20 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 // endpoint checks the client's permissions as usual.
 func (h *handler) serveRelayed(ctx context.Context, from string, read relayedRead) *relayedResponse {
 	res := &relayedResponse{Headers: make(http.Header)}
-	r, err := http.NewRequestWithContext(context.WithValue(ctx, relayedIdentity{}, read.Identity), http.MethodGet, read.URL, http.NoBody)
+	ctx = context.WithValue(ctx, relayedIdentity{}, read.Identity)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, read.URL, http.NoBody)
 	if err != nil {
 		writeError(res, http.StatusBadRequest, "decode relayed read: %v", err)
 		return res
 	}
+
 	r.RemoteAddr = "via " + from
 	h.root.ServeHTTP(res, r)
 	if res.overflowed {
 		res = &relayedResponse{Headers: make(http.Header)}
 		writeError(res, http.StatusBadGateway, "the response is too large to relay: lower the limit, or use the admin port of %s", h.cfg.Node.Status().NodeID)
 	}
-	res.WriteHeader(http.StatusOK)
+	res.WriteHeader(http.StatusOK) // has no effect if a status is already set
 	return res
 }
 

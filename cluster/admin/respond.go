@@ -37,6 +37,9 @@ func newEncoder(w io.Writer) *json.Encoder {
 	return enc
 }
 
+// isFinalStatus reports whether a code from another member is an HTTP status that can end a response.
+func isFinalStatus(code int) bool { return code >= 200 && code <= 599 }
+
 // checkParams rejects unknown and repeated query parameters, so that a misspelled limit is not silently
 // ignored.
 func checkParams(w http.ResponseWriter, r *http.Request, known []string) bool {

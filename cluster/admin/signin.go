@@ -52,12 +52,21 @@ func (h *handler) withCookie(r *http.Request) *http.Request {
 	if err != nil || h.signInObstacle(r) != "" {
 		return r
 	}
+
 	sealed, _ := base64.RawURLEncoding.DecodeString(cookie.Value)
 	plain, err := h.cookies.Open(nil, nil, sealed, nil)
-	if err != nil || time.Now().Unix() >= int64(binary.BigEndian.Uint64(plain[sha256.Size:])) {
+	if err != nil {
 		return r
 	}
-	return r.WithContext(context.WithValue(r.Context(), cookieIdentity{}, h.cfg.Access.Who(secure.Proof(plain))))
+
+	// Only signIn seals with this key, so plain is a hash followed by an expiry.
+	expiry := int64(binary.BigEndian.Uint64(plain[sha256.Size:]))
+	if time.Now().Unix() >= expiry {
+		return r
+	}
+
+	who := h.cfg.Access.Who(secure.Proof(plain))
+	return r.WithContext(context.WithValue(r.Context(), cookieIdentity{}, who))
 }
 
 // signInObstacle says why the sender cannot sign in, or returns "".
@@ -90,17 +99,22 @@ func (h *handler) signInEndpoints() []endpoint {
 
 func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 	next := "/"
-	if u, err := url.Parse(r.PostFormValue("next")); err == nil { // only a path on this server
-		next = (&url.URL{Path: "/" + strings.TrimLeft(u.Path, "/"), RawQuery: u.RawQuery}).RequestURI()
+	if u, err := url.Parse(r.PostFormValue("next")); err == nil {
+		// Redirect only to a path on this server. A browser would read two leading slashes as the start of a host.
+		local := url.URL{Path: "/" + strings.TrimLeft(u.Path, "/"), RawQuery: u.RawQuery}
+		next = local.RequestURI()
 	}
+
 	proof := secure.ProofOf([]byte(strings.TrimSpace(r.PostFormValue("secret"))))
 	if h.signInObstacle(r) != "" || h.cfg.Access.Who(proof) == "" {
 		w.Header().Set("Connection", "close") // each guess costs a handshake
 		h.signInForm(w, r, http.StatusForbidden, next, "Unknown secret. Enter the secret itself, not its hash from the access file.")
 		return
 	}
+
 	h.cfg.Logger.Info("signed in to the status page", "identity", h.cfg.Access.Who(proof), "from", r.RemoteAddr)
-	plain := binary.BigEndian.AppendUint64(proof[:], uint64(time.Now().Add(signInLife).Unix()))
+	expiry := time.Now().Add(signInLife).Unix()
+	plain := binary.BigEndian.AppendUint64(proof[:], uint64(expiry))
 	setCookie(w, r, h.cookies.Seal(nil, nil, plain, nil), 0)
 	http.Redirect(w, r, next, http.StatusSeeOther)
 }

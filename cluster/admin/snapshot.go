@@ -37,6 +37,7 @@ func (h *handler) save(w http.ResponseWriter, r *http.Request) {
 			`keep your existing backups, stop this node and use "holdfast recover"`, node.NodeID)
 		return
 	}
+
 	select {
 	case h.saving <- struct{}{}:
 		defer func() { <-h.saving }()
@@ -44,11 +45,13 @@ func (h *handler) save(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusServiceUnavailable, "%s is already sending a backup: try again, or use another node", node.NodeID)
 		return
 	}
+
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(backupTimeout))
 	w.Header().Set("Content-Type", backupType)
 	if r.Method == http.MethodHead {
 		return
 	}
+
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
 	m := backup.Manifest{Version: h.cfg.Version, Cluster: node.ClusterName, Node: node.NodeID, Taken: time.Now(), Origin: node.Origin}
@@ -71,11 +74,14 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusForbidden, "%s", reason)
 		return
 	}
+
+	// A large backup can take longer than the server's usual deadlines.
 	end := time.Now().Add(backupTimeout)
 	_ = http.NewResponseController(w).SetReadDeadline(end)
 	_ = http.NewResponseController(w).SetWriteDeadline(end)
 	ctx, cancel := context.WithDeadline(r.Context(), end)
 	defer cancel()
+
 	m, table, err := h.readBackup(r.Body)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", cluster.ErrRefused, err)
@@ -85,6 +91,7 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	var done Changed
 	if err == nil {
 		var res cluster.Restoration
@@ -92,6 +99,7 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 		done.Done = restoreSummary(m, res)
 	}
 	h.audit(cmd, done, err)
+
 	res := h.changed(done)
 	if err != nil {
 		res = h.errorResult(err)
@@ -105,9 +113,12 @@ func (h *handler) readBackup(r io.Reader) (backup.Manifest, *fsm.Table, error) {
 	if stats.MemoryBudget == 0 {
 		return backup.Read(r)
 	}
+
 	limit := stats.MemoryBudget + stats.MemoryBudget/10 // the backup of a full table must fit
 	m, table, err := backup.ReadWithin(r, limit)
-	if errors.Is(err, fsm.ErrSnapshotTooLarge) || err == nil && stats.MemoryUsed+h.addedBytes(table) > limit {
+	tooLargeAlone := errors.Is(err, fsm.ErrSnapshotTooLarge)
+	tooLargeTogether := err == nil && stats.MemoryUsed+h.addedBytes(table) > limit
+	if tooLargeAlone || tooLargeTogether {
 		_, _ = io.Copy(io.Discard, r) // the sender would otherwise miss the response
 		return m, nil, fmt.Errorf("the backup's %d locks do not fit in the memory budget of %s, of which %s are in use: "+
 			"give the nodes more memory (see --memory-budget)", m.Locks, bytesize.Format(stats.MemoryBudget), bytesize.Format(stats.MemoryUsed))
@@ -121,6 +132,7 @@ func (h *handler) addedBytes(saved *fsm.Table) int {
 	if h.has.lookup == nil || saved.Len() == 0 {
 		return saved.Bytes()
 	}
+
 	missing := 0
 	for g := range saved.Freeze().Grants {
 		if _, held := h.has.lookup.Lookup(g.Key); !held {
@@ -136,12 +148,15 @@ func (h *handler) takeLeadership(ctx context.Context, who operator) result {
 	if own.Role == cluster.RoleLeader {
 		return result{Code: http.StatusOK}
 	}
+
 	transferCtx, cancel := context.WithTimeout(ctx, changeTimeout) // the leader may fail in the meantime
 	defer cancel()
 	res := h.forward(transferCtx, command{Path: transferPath, Change: Change{Node: own.NodeID}, Operator: who})
 	if res.Code != http.StatusOK {
 		return res
 	}
+
+	// The old leader may respond before this node has taken over.
 	ctx, cancel = context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()
 	for h.cfg.Node.Status().Role != cluster.RoleLeader {
@@ -161,6 +176,7 @@ func restoreSummary(m backup.Manifest, res cluster.Restoration) string {
 	if held := res.Locks - res.Restored - res.Present; held > 0 {
 		text += fmt.Sprintf("; skipped %d whose keys are currently held", held)
 	}
+
 	switch {
 	case res.Restored == 0:
 	case res.Tokens:

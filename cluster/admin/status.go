@@ -98,11 +98,13 @@ func (h *handler) status(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *handler) newStatus() Status {
-	node, clients, ready := h.cfg.Node.Status(), h.cfg.Clients.Stats(), h.cfg.Node.Ready()
+	node := h.cfg.Node.Status()
+	clients := h.cfg.Clients.Stats()
+	readyErr := h.cfg.Node.Ready()
 	s := Status{
 		Node: node.NodeID, Incarnation: node.Incarnation, Version: h.cfg.Version,
 		Cluster: node.ClusterName, ClusterID: node.ClusterID, HTTPAddr: node.HTTPAddr,
-		Role: string(node.Role), Ready: ready == nil, Waiting: node.Waiting,
+		Role: string(node.Role), Ready: readyErr == nil, Waiting: node.Waiting,
 		Leader: Leader{node.LeaderID, node.LeaderClientAddr, node.LeaderAdminAddr, node.LeaderHTTPAddr},
 		Term:   node.Term, Epoch: node.Epoch,
 		AppliedIndex: node.AppliedIndex, CommitIndex: node.CommitIndex, LastIndex: node.LastIndex,
@@ -110,19 +112,22 @@ func (h *handler) newStatus() Status {
 		Members:        make([]Member, 0, len(node.Members)),
 		Grants:         h.cfg.Locks.Len(), Waiters: clients.Waiters, Sessions: clients.Sessions, Watchers: clients.Watchers,
 	}
+
 	h.addProtocol2(&s)
 	if node.Replaying {
 		s.Replaying = true
 		s.LongestLeaseMS = ceilMS(node.LongestLease)
 	}
+
 	s.CertificatesDue = h.certificatesDue(node.NodeID)
 	s.RejectedFiles = h.rejectedFiles(node.NodeID)
 	s.Problems = node.Problems
 	if limit := clients.SessionLimitWarning; limit != "" {
 		s.Problems = append(s.Problems, problem.Problem{Kind: problem.SessionLimit, Text: "node " + node.NodeID + " " + limit})
 	}
-	if ready != nil {
-		s.NotReady = ready.Error()
+
+	if readyErr != nil {
+		s.NotReady = readyErr.Error()
 	}
 	if node.LastContact >= 0 {
 		ms := int64(node.LastContact / time.Millisecond)
@@ -140,13 +145,15 @@ func (h *handler) addProtocol2(s *Status) {
 		return
 	}
 	s.LongestLeaseMS = ceilMS(table.LongestLease())
+
 	if h.has.extendedOps == nil || s.ClusterID == "" { // a node that has not joined knows no members
 		return
 	}
 	if table.Extended() {
 		s.Protocol2 = Protocol2InUse
 	} else if err := h.has.extendedOps.CheckExtendedOps(); err != nil {
-		s.Protocol2, s.Protocol2Problem = Protocol2Unavailable, err.Error()
+		s.Protocol2 = Protocol2Unavailable
+		s.Protocol2Problem = err.Error()
 	} else {
 		s.Protocol2 = Protocol2Available
 	}

@@ -26,6 +26,7 @@ func withWarnings(health Health, warnings ...warning) Health {
 			sentences = append(sentences, sentence(s))
 		}
 	}
+
 	text := strings.Join(sentences, " ")
 	switch {
 	case text == "":
@@ -52,7 +53,8 @@ var problemTitles = map[problem.Kind]string{
 // heads the summary. The others are warnings.
 func withProblems(health Health, problems []problem.Problem) Health {
 	for _, p := range problems {
-		if p.Kind == problem.FilesMissing || p.Kind == problem.SecondCluster {
+		canLoseLocks := p.Kind == problem.FilesMissing || p.Kind == problem.SecondCluster
+		if canLoseLocks {
 			health = Health{"bad", problemTitles[p.Kind], sentence(p.Text) + " " + health.Title + ". " + health.Text}
 		} else {
 			health = withWarnings(health, warning{problemTitles[p.Kind], []string{p.Text}})
