@@ -80,7 +80,11 @@ func (m Manifest) LongestLease() time.Duration {
 // fills in the other fields.
 func Write(w io.Writer, m Manifest, view *fsm.Frozen) error {
 	id := view.ClusterID()
-	m.Format, m.ClusterID, m.Index, m.Locks, m.LastToken = format, hex.EncodeToString(id[:]), view.Index(), view.Len(), view.LastToken()
+	m.Format = format
+	m.ClusterID = hex.EncodeToString(id[:])
+	m.Index = view.Index()
+	m.Locks = view.Len()
+	m.LastToken = view.LastToken()
 	m.LongestLeaseMS = view.LongestLease().Milliseconds()
 	m.Taken = m.Taken.UTC().Truncate(time.Second)
 	manifest, err := json.MarshalIndent(m, "", "  ")

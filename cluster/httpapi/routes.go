@@ -53,7 +53,8 @@ func acquire(f *fields) *wire.Request {
 		Limit:   uint32(f.integer("limit", 1, 1, wire.MaxLimit)),
 	}
 	if f.boolean("shared") {
-		if req.Limit = wire.Unlimited; f.given("limit") {
+		req.Limit = wire.Unlimited
+		if f.given("limit") {
 			f.failf("shared and limit cannot be combined: shared allows any number of holders; remove one of them")
 		}
 	}
@@ -129,7 +130,8 @@ func (x *exchange) call() {
 	if f == nil {
 		return
 	}
-	req, label := x.route.request(f), f.text("label", defaultLabel, wire.MaxLabelLen)
+	req := x.route.request(f)
+	label := f.text("label", defaultLabel, wire.MaxLabelLen)
 	if f.err != nil {
 		x.fail(badRequest, "%v", f.err)
 		return

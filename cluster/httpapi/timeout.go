@@ -40,7 +40,8 @@ func (x *exchange) explainTimeout(conn *connection, identity, label string, key 
 	}
 	body := timeoutBody{errorBody: errorBody{timeout.code, fmt.Sprintf("the lock was not available within the wait of %s", x.waiting.total)}}
 	if len(state.Holders) > 0 {
-		body.Holders, body.Total = state.Holders[:min(len(state.Holders), namedHolders)], state.Total
+		body.Holders = state.Holders[:min(len(state.Holders), namedHolders)]
+		body.Total = state.Total
 		body.Error += ": the key is held by " + describeHolders(body.Holders, int(state.Total))
 		if state.Waiters > 0 { // a queue keeps out even a request that fits beside the holders
 			body.Error += fmt.Sprintf(", with %d waiting in its queue", state.Waiters)

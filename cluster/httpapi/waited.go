@@ -37,7 +37,8 @@ func (x *exchange) readWaited() bool {
 		return false
 	}
 	query.Del(waitedParameter)
-	x.r.URL.RawQuery, x.waiting.earlier = query.Encode(), time.Duration(ms)*time.Millisecond
+	x.r.URL.RawQuery = query.Encode()
+	x.waiting.earlier = time.Duration(ms) * time.Millisecond
 	return true
 }
 

@@ -74,10 +74,12 @@ func (b *bootClock) readSystemClock() time.Duration {
 			continue // preempted between the reads
 		}
 		// Go reads the wall clock first, so preemption inside time.Now only lowers the difference.
-		s, old := &offsets{at: mono, wall: max(wall-mono, wallAfter-after)}, b.cache.Load()
+		s := &offsets{at: mono, wall: max(wall-mono, wallAfter-after)}
+		old := b.cache.Load()
 		switch {
 		case ok:
-			s.wall, s.boot = wall-mono, boot-mono
+			s.wall = wall - mono
+			s.boot = boot - mono
 		case old != nil:
 			s.boot = old.boot + max(s.wall-old.wall, 0)
 		}

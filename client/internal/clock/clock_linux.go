@@ -64,6 +64,7 @@ func (u *slewCorrected) compare() {
 		u.correction.Add(int64(u.behind))
 		u.behind = 0
 	}
-	u.lastClock, u.lastRaw = at, raw
+	u.lastClock = at
+	u.lastRaw = raw
 	u.due.Store(int64(at + compareInterval))
 }

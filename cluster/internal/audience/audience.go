@@ -84,7 +84,8 @@ func (t *Tracker) Closed(c Client, epoch uint64) {
 func (t *Tracker) Redirected(c Client, epoch uint64) {
 	t.update(c, epoch, func(r record, now time.Time) record {
 		if now.Sub(r.redirected) >= minReturn {
-			r.prior, r.redirected = r.redirected, now
+			r.prior = r.redirected
+			r.redirected = now
 		}
 		return r
 	})
@@ -109,7 +110,7 @@ func (t *Tracker) Stranded(epoch uint64) Stranded {
 // Lost reports whether the leader of an epoch should give way to the follower whose report arrived at the given time:
 // most of its own clients are stranded there, or some client is and it serves none.
 func (t *Tracker) Lost(epoch uint64, stranded Stranded, at time.Time) bool {
-	if len(stranded) == 0 || t.Backlogged != nil && t.Backlogged() {
+	if len(stranded) == 0 || (t.Backlogged != nil && t.Backlogged()) {
 		return false
 	}
 	missing := func(c Client, r record) bool {

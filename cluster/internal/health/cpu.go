@@ -80,7 +80,7 @@ func cgroupLimits(root fs.FS) (limits []float64) {
 	}
 	for line := range strings.Lines(read("proc/self/cgroup")) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(fields) < 3 || fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "cpu") {
+		if len(fields) < 3 || (fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "cpu")) {
 			continue
 		}
 		for dir := path.Join("/", fields[2]); ; dir = path.Dir(dir) {

@@ -75,7 +75,8 @@ func (m *meter) run(ctx context.Context, interval time.Duration, operation func(
 		if !sleep.For(ctx, pause) {
 			return
 		}
-		if pause = errorPause; operation() == nil {
+		pause = errorPause
+		if operation() == nil {
 			pause = Jitter(interval)
 			m.complete(pause)
 		}
@@ -87,7 +88,9 @@ func (m *meter) complete(pause time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	m.total, m.count, m.due = m.total+now.Sub(m.due), m.count+1, now.Add(pause)
+	m.total += now.Sub(m.due)
+	m.count++
+	m.due = now.Add(pause)
 }
 
 // take returns the mean since the last call, and whether no operation has completed. The operation in progress
@@ -96,6 +99,8 @@ func (m *meter) take() (mean time.Duration, stalled bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	mean = max(m.total/time.Duration(max(m.count, 1)), (m.total+time.Since(m.due))/time.Duration(m.count+1))
-	stalled, m.total, m.count = m.count == 0, 0, 0
+	stalled = m.count == 0
+	m.total = 0
+	m.count = 0
 	return mean, stalled
 }

@@ -75,7 +75,8 @@ type Delays [3]time.Duration
 func (d *Delays) Add(longest time.Duration) time.Duration {
 	*d = Delays{longest, d[0], d[1]}
 	sorted := *d
-	if slices.Sort(sorted[:]); sorted[2] >= severeDelay {
+	slices.Sort(sorted[:])
+	if sorted[2] >= severeDelay {
 		return sorted[2]
 	}
 	return sorted[1]
@@ -97,7 +98,8 @@ type Handover struct {
 func (p *Policy) Judge(now time.Time, r Round) Decision {
 	for _, report := range r.Reports {
 		if at := now.Add(-report.Since); report.Streak > 0 && at.After(p.handedOverAt) {
-			p.streak, p.handedOverAt = report.Streak, at
+			p.streak = report.Streak
+			p.handedOverAt = at
 		}
 	}
 	if r.Reports[p.leader].Stalled {
@@ -120,7 +122,9 @@ func (p *Policy) Judge(now time.Time, r Round) Decision {
 	since := now.Sub(p.handedOverAt)
 	for _, winner := range winners {
 		if since >= Pause(p.streak) && p.countWins(winner.Node) >= winsNeeded {
-			p.wins, p.streak, p.handedOverAt = nil, NextStreak(p.streak, since), now
+			p.wins = nil
+			p.streak = NextStreak(p.streak, since)
+			p.handedOverAt = now
 			return Decision{Handover: &Handover{From: own, To: winner, Streak: p.streak}}
 		}
 	}

@@ -26,7 +26,8 @@ func (s *Stalls) Extend(d time.Duration) { s.current += d }
 func (s *Stalls) End(now time.Time) {
 	s.past = slices.DeleteFunc(s.past, func(old stall) bool { return now.Sub(old.ended) > stallMemory })
 	if s.current > 0 {
-		s.past, s.current = append(s.past, stall{s.current, now}), 0
+		s.past = append(s.past, stall{s.current, now})
+		s.current = 0
 	}
 }
 

@@ -37,7 +37,9 @@ func (l *Limiter) Allow(key string) (ok bool, suppressed int) {
 			k.suppressed++
 			return false, 0
 		}
-		suppressed, k.suppressed, k.logged = k.suppressed, 0, now
+		suppressed = k.suppressed
+		k.suppressed = 0
+		k.logged = now
 		return true, suppressed
 	}
 	if l.keys == nil || len(l.keys) >= maxKeys {

@@ -37,7 +37,8 @@ func slogLevel(l hclog.Level) slog.Level {
 }
 
 func (r *raftLog) Log(level hclog.Level, msg string, args ...any) {
-	ctx, sl := context.Background(), slogLevel(level)
+	ctx := context.Background()
+	sl := slogLevel(level)
 	if !r.out.Enabled(ctx, sl) {
 		return
 	}

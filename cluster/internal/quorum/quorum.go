@@ -63,7 +63,8 @@ func (s State) QuorumFsync(voters int, without string) (slowest time.Duration, o
 			fsyncs = append(fsyncs, link.Fsync)
 		}
 	}
-	if slices.Sort(fsyncs); len(fsyncs) <= voters/2 {
+	slices.Sort(fsyncs)
+	if len(fsyncs) <= voters/2 {
 		return 0, false
 	}
 	slowest = max(s.Fsync, fsyncs[voters/2])
@@ -137,7 +138,8 @@ func (v View) Tolerated() int {
 		return -1
 	}
 
-	nodes, fatal := slices.Collect(maps.Keys(v)), len(v)
+	nodes := slices.Collect(maps.Keys(v))
+	fatal := len(v)
 	for set := range uint(1) << len(nodes) { // a cluster has at most nine members
 		if bits.OnesCount(set) >= fatal {
 			continue

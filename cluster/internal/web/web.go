@@ -85,7 +85,8 @@ const (
 // CheckCluster returns an error if the request names another cluster. A node that has not joined yet has no ID
 // to compare.
 func CheckCluster(r *http.Request, status func() cluster.Status) error {
-	name, id := r.Header.Get(ClusterHeader), r.Header.Get(ClusterIDHeader)
+	name := r.Header.Get(ClusterHeader)
+	id := r.Header.Get(ClusterIDHeader)
 	if name == "" && id == "" {
 		return nil
 	}
@@ -137,7 +138,7 @@ type ErrorLog struct {
 
 func (l *ErrorLog) Write(line []byte) (int, error) {
 	now := time.Now().Unix()
-	if bytes.HasPrefix(line, []byte("http: panic")) || !secure.EndsInHangup(string(line)) && l.last.Swap(now) != now {
+	if bytes.HasPrefix(line, []byte("http: panic")) || (!secure.EndsInHangup(string(line)) && l.last.Swap(now) != now) {
 		l.Out.Warn(strings.TrimSpace(string(line)))
 	}
 	return len(line), nil
