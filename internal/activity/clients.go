@@ -49,7 +49,8 @@ func (n Name) Merged(listed int, isListed func(Name) bool) Name {
 	if listed < MaxListed || isListed(n) {
 		return n
 	}
-	if n.Label = OtherName; listed >= 2*MaxListed && !isListed(n) {
+	n.Label = OtherName
+	if listed >= 2*MaxListed && !isListed(n) {
 		n.Addr = OtherName
 	}
 	return n // the identities are bounded by the access file or the CA
@@ -79,10 +80,12 @@ func (t *tally) advance(step int64) {
 	if step <= t.step {
 		return
 	}
-	if t.previous = t.current; step > t.step+1 {
+	t.previous = t.current
+	if step > t.step+1 {
 		t.previous = counts{}
 	}
-	t.step, t.current = step, counts{}
+	t.step = step
+	t.current = counts{}
 }
 
 // Count counts one reply.
@@ -133,7 +136,8 @@ func (cs *Clients) Join(name Name, now time.Duration) *Counter {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	c := cs.counter(name, now)
-	if c.sessions++; c.sessions == 1 {
+	c.sessions++
+	if c.sessions == 1 {
 		cs.idle--
 	}
 	return c
@@ -160,7 +164,8 @@ func (cs *Clients) Leave(c *Counter, now time.Duration) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	cs.sweep(now)
-	if c.sessions--; c.sessions > 0 {
+	c.sessions--
+	if c.sessions > 0 {
 		return
 	}
 	delete(cs.byName, c.name)
@@ -201,9 +206,11 @@ func (cs *Clients) List(now time.Duration) []Client {
 	for i, c := range counters {
 		t, firstAt := c.read(now)
 		seconds := max(min(rateStep+now%rateStep, now-firstAt), time.Second).Seconds()
-		rates, totals := list[i].Rates.fields(), list[i].Totals.fields()
+		rates := list[i].Rates.fields()
+		totals := list[i].Totals.fields()
 		for o := range outcomeCount {
-			*rates[o], *totals[o] = float64(t.current[o]+t.previous[o])/seconds, t.total[o]
+			*rates[o] = float64(t.current[o]+t.previous[o]) / seconds
+			*totals[o] = t.total[o]
 		}
 	}
 	return list

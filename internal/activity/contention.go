@@ -49,7 +49,8 @@ func (c *Contention) Add(key string, w Waiting, now time.Duration) {
 	if m.keys == nil || m.number != number {
 		*m = minute{number, make(map[string]Waiting)}
 	}
-	if m.keys[key] = m.keys[key].Plus(w); len(m.keys) <= keysPerMinute {
+	m.keys[key] = m.keys[key].Plus(w)
+	if len(m.keys) <= keysPerMinute {
 		return
 	}
 	scores := make([]float64, 0, len(m.keys))

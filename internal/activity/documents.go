@@ -110,15 +110,20 @@ func (o *Outcomes[N]) add(more Outcomes[N]) {
 // Group adds up the clients to which name gives the same name. It returns the busiest first: by rate, then by what
 // they hold and wait for, then by their total.
 func Group(clients []Client, name func(Name) Name) []Client {
-	groups, index := []Client{}, make(map[Name]int)
+	groups := []Client{}
+	index := make(map[Name]int)
 	for _, c := range clients {
 		n := name(c.Name)
 		i, ok := index[n]
 		if !ok {
-			i, index[n], groups = len(groups), len(groups), append(groups, Client{Name: n})
+			i = len(groups)
+			index[n] = len(groups)
+			groups = append(groups, Client{Name: n})
 		}
 		g := &groups[i]
-		g.Sessions, g.Grants, g.Waiters = g.Sessions+c.Sessions, g.Grants+c.Grants, g.Waiters+c.Waiters
+		g.Sessions += c.Sessions
+		g.Grants += c.Grants
+		g.Waiters += c.Waiters
 		g.Rates.add(c.Rates)
 		g.Totals.add(c.Totals)
 	}

@@ -38,7 +38,8 @@ func Format(n int) string {
 		if n < 10<<10 {
 			break
 		}
-		n, unit = n>>10, larger
+		n >>= 10
+		unit = larger
 	}
 	return strconv.Itoa(n) + unit
 }

@@ -99,7 +99,8 @@ func (m *Monitor) poll(ctx context.Context, last map[string]Settings) map[string
 	var wg sync.WaitGroup
 	for i, node := range others {
 		wg.Go(func() {
-			if answers[i] = m.Fetch(ctx, node); answers[i] == nil {
+			answers[i] = m.Fetch(ctx, node)
+			if answers[i] == nil {
 				answers[i] = last[node]
 			}
 		})
@@ -134,7 +135,8 @@ func compare(members map[string]Settings) (found []Difference) {
 func (m *Monitor) record(found []Difference) {
 	streaks := map[string]int{}
 	for _, d := range found {
-		if streaks[d.Setting] = m.streaks[d.Setting] + 1; streaks[d.Setting] == Rounds {
+		streaks[d.Setting] = m.streaks[d.Setting] + 1
+		if streaks[d.Setting] == Rounds {
 			m.Log.Warn("settings differ; "+Advice, "difference", d.String())
 		}
 	}

@@ -56,7 +56,8 @@ func Parse(text string) (time.Duration, error) {
 
 // goUnit expresses a unit as a multiple of one that time.ParseDuration knows. It returns "" for an unknown unit.
 func goUnit(name string) (unit string, factor time.Duration) {
-	switch name = strings.ToLower(name); name {
+	name = strings.ToLower(name)
+	switch name {
 	case "ns", "us", "µs", "μs":
 		return name, 1
 	case "ms", "msec", "msecs", "millisecond", "milliseconds":

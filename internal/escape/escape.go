@@ -53,13 +53,15 @@ const maxMarks = 4
 // replace escapes the invalid bytes of s, its hidden characters except those in keep, and runs of marks beyond markLimit.
 func replace(s, keep string, markLimit int, escape escapeFunc) string {
 	var b strings.Builder
-	copied, marks := 0, 0
+	copied := 0
+	marks := 0
 	for i := 0; i < len(s); {
 		r, size := utf8.DecodeRuneInString(s[i:])
-		if marks++; r < 0x300 || !unicode.In(r, unicode.Mn, unicode.Me) {
+		marks++
+		if r < 0x300 || !unicode.In(r, unicode.Mn, unicode.Me) {
 			marks = 0
 		}
-		if r == utf8.RuneError && size == 1 || marks > markLimit || hidden(r) && !strings.ContainsRune(keep, r) {
+		if (r == utf8.RuneError && size == 1) || marks > markLimit || (hidden(r) && !strings.ContainsRune(keep, r)) {
 			b.WriteString(s[copied:i])
 			b.WriteString(escape(s[i : i+size]))
 			copied = i + size
@@ -72,7 +74,7 @@ func replace(s, keep string, markLimit int, escape escapeFunc) string {
 	return b.String() + s[copied:]
 }
 
-func hidden(r rune) bool { return !unicode.IsGraphic(r) || r != ' ' && unicode.IsSpace(r) }
+func hidden(r rune) bool { return !unicode.IsGraphic(r) || (r != ' ' && unicode.IsSpace(r)) }
 
 type writer struct {
 	out    io.Writer

@@ -40,7 +40,8 @@ func (g *Gate) Admit(raw net.Conn, config *tls.Config, caller Caller) (net.Conn,
 	if g == nil {
 		return raw, config
 	}
-	c, config := &conn{Conn: raw, gate: g, caller: caller}, config.Clone()
+	c := &conn{Conn: raw, gate: g, caller: caller}
+	config = config.Clone()
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, c.begin() }
 	config.VerifyConnection = func(tls.ConnectionState) error {
 		c.gated.Store(false)

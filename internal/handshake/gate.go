@@ -141,7 +141,8 @@ func (g *Gate) noteShed() {
 	g.noteOverload()
 	total := shedTotal.Add(1)
 	g.mu.Lock()
-	waiting, warn := g.fresh.Len(), time.Since(g.loggedAt) >= logInterval
+	waiting := g.fresh.Len()
+	warn := time.Since(g.loggedAt) >= logInterval
 	if warn {
 		g.loggedAt = time.Now()
 	}

@@ -79,7 +79,8 @@ func (r *Recorder) load() error {
 		}
 		if i, s := parseName(f.Name()); i >= 0 {
 			list := &r.streams[i].segments
-			if s.size = info.Size(); s.owner != "" {
+			s.size = info.Size()
+			if s.owner != "" {
 				list = &r.streams[i].archives
 			}
 			*list = append(*list, s)
@@ -102,7 +103,8 @@ func (r *Recorder) loadTail(stream int) error {
 		}
 		if blocks, size := parseBlocks(data); size > 0 {
 			end := blocks[len(blocks)-1].through
-			s.open, last.size = block{after: end, through: end}, size
+			s.open = block{after: end, through: end}
+			last.size = size
 			return os.Truncate(r.path(stream, *last), size)
 		}
 		if err := os.Remove(r.path(stream, *last)); err != nil {
@@ -215,7 +217,8 @@ var errNoSpace = errors.New("not enough space: raise --history-bytes, or free so
 func (w *writer) write(stream int, b *block) error {
 	s := &w.streams[stream]
 	w.buf = b.appendTo(w.buf[:0])
-	size, share := int64(len(w.buf)), w.share(stream)
+	size := int64(len(w.buf))
+	share := w.share(stream)
 	if size > share {
 		return errNoSpace
 	}
@@ -259,7 +262,8 @@ func (w *writer) create(stream int, list *[]segment, next segment, blocks []byte
 		_ = os.Remove(w.path(stream, next))
 		return err
 	}
-	next.size, next.intact = int64(len(blocks)), true
+	next.size = int64(len(blocks))
+	next.intact = true
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// The new segment is the newest, unless load could not read where the stream ends.

@@ -56,7 +56,8 @@ func parseBlocks(data []byte) (blocks []block, size int64) {
 		}
 		field := func(i int) uint64 { return binary.BigEndian.Uint64(body[8*i:]) }
 		blocks = append(blocks, block{after: field(0), through: field(1), from: int64(field(2)), to: int64(field(3)), entries: body[headerLen:]})
-		data, size = data[frameLen+n:], size+frameLen+n
+		data = data[frameLen+n:]
+		size = size + frameLen + n
 	}
 	return blocks, size
 }
@@ -93,9 +94,11 @@ func (w *rowWriter) add(e *ending, held int64) {
 	if held >= 0 {
 		flags, b = flags|hasHeld, binary.AppendUvarint(b, uint64(held))
 	}
-	h, delay := holder{e.Label, e.Addr, e.Identity, e.Limit, e.Lease}, e.Delay
+	h := holder{e.Label, e.Addr, e.Identity, e.Limit, e.Lease}
+	delay := e.Delay
 	if e.Released { // the table has replaced the lease with the delay
-		h.lease, delay = 0, e.Lease
+		h.lease = 0
+		delay = e.Lease
 	}
 	if w.rows == 0 || h != w.last {
 		flags, b = flags|hasHolder, appendText(appendText(appendText(b, h.label), h.addr), h.identity)
@@ -121,7 +124,8 @@ func (w *rowWriter) copyRow(r *rawRow) {
 	start := len(w.buf)
 	w.buf = append(w.buf, r.encoded...)
 	if w.by != string(r.by) {
-		if w.by = string(r.by); r.flags&hasBy == 0 {
+		w.by = string(r.by)
+		if r.flags&hasBy == 0 {
 			w.buf = appendText(w.buf, r.by)
 			w.buf[start] |= hasBy
 		}
@@ -162,7 +166,9 @@ func (b *block) eachRow(f func(*rawRow)) {
 	for entries := (decoder{b: b.entries}); len(entries.b) > 0; {
 		r = rawRow{index: entries.number(), at: int64(entries.number())}
 		for d := (decoder{b: entries.text()}); len(d.b) > 0; {
-			r.encoded, r.flags, d.b = d.b, d.b[0], d.b[1:]
+			r.encoded = d.b
+			r.flags = d.b[0]
+			d.b = d.b[1:]
 			r.token, r.key = d.number(), d.text()
 			r.held = int64(d.numberIf(r.flags&hasHeld != 0))
 			if r.flags&hasHolder != 0 {
@@ -190,7 +196,8 @@ func (r *rawRow) row(ended string, at Cursor) Row {
 	}
 	row.Mode, row.Limit = activity.ModeOf(uint32(r.limit))
 	if r.flags&hasHeld != 0 {
-		row.StartedAt, row.DurationMS = new(timeOf(r.at-r.held)), new(r.held)
+		row.StartedAt = new(timeOf(r.at - r.held))
+		row.DurationMS = new(r.held)
 	}
 	return row
 }
@@ -224,7 +231,8 @@ func (d *decoder) text() (text []byte) {
 	if n := d.number(); n > uint64(len(d.b)) {
 		*d = decoder{failed: true}
 	} else {
-		text, d.b = d.b[:n], d.b[n:]
+		text = d.b[:n]
+		d.b = d.b[n:]
 	}
 	return text
 }

@@ -65,7 +65,10 @@ func (r *Recorder) Query(ctx context.Context, q Query) (Page, error) {
 	r.mu.Unlock()
 	for i := range all {
 		if q.Ended == "" || q.Ended == streamKinds[i].ended {
-			s.stream, s.found, s.newer, s.archived = i, 0, nil, false
+			s.stream = i
+			s.found = 0
+			s.newer = nil
+			s.archived = false
 			s.scanStream(ctx, r, &all[i])
 		}
 	}
@@ -102,9 +105,11 @@ func (s *search) scanStream(ctx context.Context, r *Recorder, st *stream) {
 		for n < len(archives) && archives[n].owner == archives[0].owner {
 			n++
 		}
-		s.found, s.newer = 0, oldest
+		s.found = 0
+		s.newer = oldest
 		s.scanSegments(ctx, r, archives[:n])
-		if archives = archives[n:]; len(s.page.Rows) > 2*s.Limit {
+		archives = archives[n:]
+		if len(s.page.Rows) > 2*s.Limit {
 			slices.SortFunc(s.page.Rows, newestFirst)
 			s.page.Rows = s.page.Rows[:s.Limit+1]
 		}
@@ -141,7 +146,8 @@ func (s *search) scanBlocks(blocks []block) bool {
 			if b.after >= s.newer.after {
 				continue
 			}
-			if last = min(last, s.newer.after); last < s.newer.after && !s.archived {
+			last = min(last, s.newer.after)
+			if last < s.newer.after && !s.archived {
 				s.addGap(&b)
 			}
 		}
@@ -155,7 +161,8 @@ func (s *search) scanBlocks(blocks []block) bool {
 				}
 			})
 		}
-		if s.newer = &b; s.found > s.Limit && (!s.carried || s.archived) { // the gap may belong on this page
+		s.newer = &b
+		if s.found > s.Limit && (!s.carried || s.archived) { // the gap may belong on this page
 			return false
 		}
 	}
@@ -187,7 +194,8 @@ func (s *search) addGap(older *block) {
 	}
 	i := slices.IndexFunc(s.page.Gaps, func(g Gap) bool { return g.at == gap.at && (g.From == nil) == (gap.From == nil) })
 	if i < 0 {
-		i, s.page.Gaps = len(s.page.Gaps), append(s.page.Gaps, gap)
+		i = len(s.page.Gaps)
+		s.page.Gaps = append(s.page.Gaps, gap)
 	}
 	same := &s.page.Gaps[i]
 	if gap.From != nil && gap.From.Before(*same.From) {

@@ -133,7 +133,8 @@ func ApplyEntry(r *Recorder, e Entry, apply func() fsm.Result) fsm.Result {
 	defer r.mu.Unlock()
 	r.index, r.now = e.Index, e.Appended.UnixMilli()
 	r.appliedAt = time.Now()
-	r.endings, r.keys = r.endings[:0], r.keys[:0]
+	r.endings = r.endings[:0]
+	r.keys = r.keys[:0]
 	res := apply()
 	if res.Err != nil {
 		return res
@@ -159,10 +160,11 @@ func ApplyEntry(r *Recorder, e Entry, apply func() fsm.Result) fsm.Result {
 		if len(s.open.entries) >= blockBytes {
 			r.rotate(s)
 		}
-		if s.open.from == 0 || s.open.after == s.open.through && r.now < s.open.from {
+		if s.open.from == 0 || (s.open.after == s.open.through && r.now < s.open.from) {
 			s.open.from = r.now
 		}
-		s.open.through, s.open.to = e.Index, max(s.open.to, r.now)
+		s.open.through = e.Index
+		s.open.to = max(s.open.to, r.now)
 		s.entry.moveTo(&s.open, e.Index, r.now)
 	}
 	return res

@@ -53,9 +53,11 @@ func (w *writer) remove(stream int, list *[]segment, i int) error {
 
 // oldestOfLargest returns the index of the first segment of the owner with the most bytes.
 func oldestOfLargest(archives []segment) int {
-	sizes, largest := make(map[string]int64), ""
+	sizes := make(map[string]int64)
+	largest := ""
 	for _, s := range archives {
-		if sizes[s.owner] += s.size; sizes[s.owner] > sizes[largest] {
+		sizes[s.owner] += s.size
+		if sizes[s.owner] > sizes[largest] {
 			largest = s.owner
 		}
 	}
@@ -64,7 +66,8 @@ func oldestOfLargest(archives []segment) int {
 
 // archive appends blocks to the newest segment of next's owner if that stays within maxSize, or else creates next.
 func (w *writer) archive(stream int, next segment, blocks []byte, maxSize int64) error {
-	s, size := &w.streams[stream], int64(len(blocks))
+	s := &w.streams[stream]
+	size := int64(len(blocks))
 	if i, _ := slices.BinarySearchFunc(s.archives, next, compareSegments); i > 0 {
 		last := &s.archives[i-1]
 		if last.owner == next.owner && last.intact && last.size+size <= maxSize && w.extend(stream, last, blocks) {
@@ -105,7 +108,8 @@ func quietRows(b *block, limit int) *block {
 	b.eachRow(func(r *rawRow) { sizes[string(r.identity)] += entryHeader + len(r.encoded) + len(r.by) })
 	bySize := func(x, y string) int { return cmp.Or(cmp.Compare(sizes[x], sizes[y]), cmp.Compare(x, y)) }
 	for _, identity := range slices.SortedFunc(maps.Keys(sizes), bySize) {
-		if limit -= sizes[identity]; limit < 0 {
+		limit -= sizes[identity]
+		if limit < 0 {
 			delete(sizes, identity)
 		}
 	}
@@ -129,7 +133,8 @@ type excerpt struct {
 func (e *excerpt) add(r *rawRow) {
 	if e.index != r.index {
 		e.finish()
-		e.index, e.at = r.index, r.at
+		e.index = r.index
+		e.at = r.at
 	}
 	e.entry.copyRow(r)
 }

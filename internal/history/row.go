@@ -56,7 +56,8 @@ func (g Grant) ModeText() string { return activity.DescribeMode(g.Mode, g.Limit)
 
 // Outcome describes for display how the grant ended. The text is not escaped.
 func (r Row) Outcome() string {
-	text, delay := r.Ended, activity.FormatMillis(r.DelayMS)
+	text := r.Ended
+	delay := activity.FormatMillis(r.DelayMS)
 	if r.BrokenBy != "" {
 		text += " by " + r.BrokenBy
 	}

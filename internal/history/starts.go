@@ -25,7 +25,8 @@ type starts struct {
 // add records a grant. Tokens must increase.
 func (s *starts) add(token uint64, at int64) {
 	if s.dead == len(s.runs) { // also drops the saved runs if the log is replayed from its beginning
-		s.runs, s.dead = s.runs[:0], 0
+		s.runs = s.runs[:0]
+		s.dead = 0
 	}
 	if n := len(s.runs); n > 0 {
 		if r := &s.runs[n-1]; r.at == at && r.live > 0 && r.first+uint64(r.count) == token {
@@ -55,15 +56,18 @@ func (s *starts) find(token uint64) *run {
 
 // remove records that a grant of r has left the table. It invalidates r.
 func (s *starts) remove(r *run) {
-	if r.live--; r.live == 0 {
-		if s.dead++; 4*s.dead > len(s.runs) {
+	r.live--
+	if r.live == 0 {
+		s.dead++
+		if 4*s.dead > len(s.runs) {
 			s.compact()
 		}
 	}
 }
 
 func (s *starts) compact() {
-	s.runs, s.dead = slices.DeleteFunc(s.runs, func(r run) bool { return r.live == 0 }), 0
+	s.runs = slices.DeleteFunc(s.runs, func(r run) bool { return r.live == 0 })
+	s.dead = 0
 	if cap(s.runs) > 4*len(s.runs)+1024 {
 		s.runs = slices.Clone(s.runs)
 	}
@@ -94,7 +98,8 @@ func (s *starts) encode() []byte {
 	for _, r := range s.runs {
 		if r.live > 0 {
 			b = binary.AppendUvarint(binary.AppendUvarint(b, r.first-prev.first), uint64(r.count))
-			b, prev = binary.AppendUvarint(b, uint64(r.at-prev.at)), r
+			b = binary.AppendUvarint(b, uint64(r.at-prev.at))
+			prev = r
 		}
 	}
 	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], crcTable))

@@ -73,7 +73,7 @@ func parseDate(s string, loc *time.Location) (time.Time, bool) {
 	}
 	digitsOnly := strings.Trim(s, "0123456789") == ""
 	for _, layout := range layouts {
-		if t, err := time.ParseInLocation(layout, s, loc); err == nil && (!digitsOnly || t.Year()/100 == 20 && len(s) == len(layout)) {
+		if t, err := time.ParseInLocation(layout, s, loc); err == nil && (!digitsOnly || (t.Year()/100 == 20 && len(s) == len(layout))) {
 			return t, true
 		}
 	}

@@ -21,9 +21,12 @@ type Local struct {
 // election at once, and no pause costs it the leadership. The long store timeout outlasts a busy disk.
 func LocalDefaults() cluster.Config {
 	c := cluster.DefaultConfig()
-	c.NodeID, c.ClusterName = "n1", "dev"
-	c.HeartbeatTimeout, c.CommitTimeout = 20*time.Millisecond, 20*time.Millisecond
-	c.StoreTimeout, c.ProposeTimeout = time.Minute, time.Minute
+	c.NodeID = "n1"
+	c.ClusterName = "dev"
+	c.HeartbeatTimeout = 20 * time.Millisecond
+	c.CommitTimeout = 20 * time.Millisecond
+	c.StoreTimeout = time.Minute
+	c.ProposeTimeout = time.Minute
 	return c
 }
 
@@ -50,9 +53,11 @@ func StartLocal(ctx context.Context, cfg Config) (*Local, error) {
 			closeAll()
 			return nil, err
 		}
-		*port.listener, *port.addr = l, l.Addr().String()
+		*port.listener = l
+		*port.addr = l.Addr().String()
 	}
-	c.PeerAddr, c.Peers = c.AdvertisePeerAddr, []cluster.Peer{{ID: c.NodeID, Addr: c.AdvertisePeerAddr}}
+	c.PeerAddr = c.AdvertisePeerAddr
+	c.Peers = []cluster.Peer{{ID: c.NodeID, Addr: c.AdvertisePeerAddr}}
 	n, err := Open(cfg)
 	if err == nil {
 		err = n.Start(ln)

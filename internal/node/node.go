@@ -76,9 +76,14 @@ func Open(cfg Config) (*Node, error) {
 	n.ages = monitored.Ages
 	n.drift = monitored.monitor
 	web := cfg.Admin
-	web.Node, web.Clients, web.Locks, web.Registry = monitored, n.FrontEnd, member.Table(), prometheus.NewRegistry()
-	web.Version, web.Addr = cfg.Cluster.Version, cfg.Cluster.AdvertiseAdminAddr
-	web.Access, web.PlainSecrets = cfg.FrontEnd.Access, cfg.FrontEnd.PlainSecrets
+	web.Node = monitored
+	web.Clients = n.FrontEnd
+	web.Locks = member.Table()
+	web.Registry = prometheus.NewRegistry()
+	web.Version = cfg.Cluster.Version
+	web.Addr = cfg.Cluster.AdvertiseAdminAddr
+	web.Access = cfg.FrontEnd.Access
+	web.PlainSecrets = cfg.FrontEnd.PlainSecrets
 	web.Registry.MustRegister(&holds.Collector{
 		Prefixes: cfg.Prefixes, Ages: n.ages, FrontEnd: n.FrontEnd, Ready: member.Ready,
 	})

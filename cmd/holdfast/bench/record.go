@@ -76,7 +76,8 @@ func (t *tally) locked(start, now time.Time) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.times[t.n] = uint32(min(now.Sub(start), maxLatency).Microseconds())
-		if t.n++; t.n == len(t.times) {
+		t.n++
+		if t.n == len(t.times) {
 			t.flush()
 		}
 	}
@@ -101,7 +102,8 @@ func (t *tally) flush() {
 		_ = r.recent.RecordValue(int64(us))
 	}
 	r.pairs += t.pairs
-	t.n, t.pairs = 0, 0
+	t.n = 0
+	t.pairs = 0
 }
 
 // collect flushes all tallies.
@@ -181,7 +183,8 @@ func latency(h *hdrhistogram.Histogram) Latency {
 func rounded(v, parts float64) float64 { return math.Round(v*parts) / parts }
 
 func (r *recorder) result() *Result {
-	if r.collect(); r.cutOff > r.all.Max() {
+	r.collect()
+	if r.cutOff > r.all.Max() {
 		_ = r.all.RecordValue(r.cutOff)
 	}
 	took := max(0, min(time.Since(r.begin), r.end.Sub(r.begin))).Seconds()

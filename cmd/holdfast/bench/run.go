@@ -100,7 +100,8 @@ func (r *run) work(l Locker, key string, counts *tally) {
 			r.failed(err)
 			r.pause()
 		}
-		if now = r.now(); err == nil {
+		now = r.now()
+		if err == nil {
 			counts.unlocked(now)
 		}
 	}
@@ -134,10 +135,12 @@ func (r *run) pace() {
 	defer close(r.due)
 	begin := r.begin.Add(-r.cfg.Warmup)
 	due := func(i int) time.Time { return begin.Add(time.Duration(float64(i) / r.cfg.Rate * float64(time.Second))) }
-	i, woke := 0, begin
+	i := 0
+	woke := begin
 	for ; r.ctx.Err() == nil && due(i).Before(r.end); i++ {
 		if time.Now().Before(due(i)) {
-			if woke = woke.Add(shortestPause); woke.Before(due(i)) {
+			woke = woke.Add(shortestPause)
+			if woke.Before(due(i)) {
 				woke = due(i)
 			}
 			sleepUntil(woke)

@@ -97,7 +97,8 @@ func (w *Waiting) one(ctx context.Context, cl *client.Client, key string, q *que
 	case ctx.Err() != nil:
 		return
 	case errors.Is(err, client.ErrTimeout):
-		late, times = now.Sub(start)-wait, w.timeouts
+		late = now.Sub(start) - wait
+		times = w.timeouts
 	default:
 		w.mu.Lock()
 		w.errors++

@@ -128,9 +128,11 @@ func (c *Chart) area(p *Panel, x axis, top int) area {
 				pen = "M"
 				continue
 			}
-			px, py := across(c.X[j]), up(v)
+			px := across(c.X[j])
+			py := up(v)
 			fmt.Fprintf(&d, "%s%.1f %.1f", pen, px, py)
-			pen, one.NameY = "L", py
+			pen = "L"
+			one.NameY = py
 			if len(l.Y) <= 30 {
 				one.Dots = append(one.Dots, dot{px, py, fmt.Sprintf("%s: %s", compact(c.X[j]), compact(v))})
 			}
@@ -153,14 +155,17 @@ type axis struct {
 // newAxis returns an axis that covers the values. A linear axis starts at 0; a logarithmic one ignores
 // values that are not positive.
 func newAxis(log bool, values []float64) axis {
-	low, high := math.Inf(1), 0.0
+	low := math.Inf(1)
+	high := 0.0
 	for _, v := range values {
 		if v > 0 {
-			low, high = min(low, v), max(high, v)
+			low = min(low, v)
+			high = max(high, v)
 		}
 	}
 	if high == 0 {
-		low, high = 1, 1
+		low = 1
+		high = 1
 	}
 	if !log {
 		step := niceCeil(high / 4)

@@ -156,7 +156,8 @@ func writeCommand(w io.Writer, cmd *cobra.Command, tables []*settings.Table, sha
 // writeTables renders the selected settings: first those that are flags only, then those that also
 // have an environment variable.
 func writeTables(w io.Writer, tables []*settings.Table, selected func(*settings.Setting) bool) {
-	local, global := settings.NewLocal(), settings.New()
+	local := settings.NewLocal()
+	global := settings.New()
 	for _, t := range tables {
 		if t.Local() {
 			local.Include(t, selected)

@@ -25,7 +25,8 @@ func helpText(env *cli.Env, cmd *cobra.Command) string {
 	}
 	summary, details, _ := strings.Cut(text, "\n\n")
 	if !cmd.HasParent() {
-		summary, details = text, ""
+		summary = text
+		details = ""
 	} else if details != "" {
 		details = "\n" + details + "\n"
 	}
@@ -49,12 +50,15 @@ func flagHelp(tables []*settings.Table) (text string) {
 			}
 		}
 	}
-	heading, help := "", &settings.Setting{Name: "help", Short: "h", Kind: "bool", Usage: "Show this help"}
+	heading := ""
+	help := &settings.Setting{Name: "help", Short: "h", Kind: "bool", Usage: "Show this help"}
 	for _, s := range append(slices.Concat(grouped, own, shared), help) {
 		if group := cmp.Or(s.Group, "Flags"); group != heading {
-			heading, text = group, text+"\n"+group+":\n"
+			heading = group
+			text += "\n" + group + ":\n"
 		}
-		term, usage := strings.TrimSuffix("--"+s.Name+" "+s.Kind, " bool"), s.Usage
+		term := strings.TrimSuffix("--"+s.Name+" "+s.Kind, " bool")
+		usage := s.Usage
 		if s.Short != "" {
 			term = "-" + s.Short + ", " + term
 		}

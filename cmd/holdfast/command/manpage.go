@@ -68,7 +68,8 @@ func (p *manPage) flags(table *settings.Table) {
 			p.help(s.Group + ":")
 		}
 		group = s.Group
-		term, text := bold("--"+s.Name), s.Usage+"."
+		term := bold("--" + s.Name)
+		text := s.Usage + "."
 		if s.Short != "" {
 			term = bold("-"+s.Short) + ", " + term
 		}

@@ -50,7 +50,8 @@ of a cluster agree on who holds each key; clients may connect to any node.
 	group := func(title string, lists ...[]*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title})
 		for _, cmd := range slices.Concat(lists...) {
-			cmd.GroupID, commands = title, append(commands, cmd)
+			cmd.GroupID = title
+			commands = append(commands, cmd)
 		}
 	}
 	group("Node commands:", servecmd.Commands(env), devcmd.Commands(env), setupcmd.Commands(env), certcmd.Commands(env), datacmd.Commands(env))

@@ -44,7 +44,8 @@ func (h *holders) count(ctx context.Context) holderTally {
 	all := h.locks
 	h.locks = nil
 	for _, lock := range all {
-		if _ = lock.Keep(ctx); lock.Err() == nil {
+		_ = lock.Keep(ctx)
+		if lock.Err() == nil {
 			h.locks = append(h.locks, lock)
 		}
 	}
@@ -73,7 +74,8 @@ func (t holderTally) String() string {
 
 // addHolders records the tally. A loss is a violation unless the scenario takes the quorum away.
 func (r *Result) addHolders(t holderTally, outage bool) {
-	if r.holders = t; t.Lost > 0 && !outage {
+	r.holders = t
+	if t.Lost > 0 && !outage {
 		r.Violations = append(r.Violations, verify.Violation{Check: checkHolders, Text: t.String()})
 	}
 }

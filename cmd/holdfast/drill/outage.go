@@ -82,7 +82,8 @@ func startOutageJobs(ctx context.Context, cl *client.Client, prefix string) (*ou
 	var untilOutage context.Context
 	untilOutage, j.finish = context.WithCancel(j.ctx)
 	for i := range jobsPerKind {
-		running, finished := fmt.Sprint("running", i), fmt.Sprint("finished", i)
+		running := fmt.Sprint("running", i)
+		finished := fmt.Sprint("finished", i)
 		err := j.start(running, runningLease, j.ctx.Done())
 		if err == nil {
 			err = j.start(finished, finishedLease, untilOutage.Done())

@@ -124,7 +124,8 @@ func isCaller(op *verify.Op) bool { return op.Client >= firstCaller && op.Kind =
 
 // add measures the round that has just ended. Its gap may start before the fault and end after it.
 func (r *Result) add(h *verify.History, faults []verify.Fault) {
-	from, to := faults[0].From, faults[len(faults)-1].To
+	from := faults[0].From
+	to := faults[len(faults)-1].To
 	var names []string
 	for _, f := range faults {
 		names = append(names, strings.TrimSpace(f.Kind+" "+f.Node))
@@ -133,7 +134,7 @@ func (r *Result) add(h *verify.History, faults []verify.Fault) {
 	var last time.Duration
 	for i := range h.Ops { // in order of return
 		op := &h.Ops[i]
-		if !isCaller(op) || op.Return < from && op.Result != verify.Acquired {
+		if !isCaller(op) || (op.Return < from && op.Result != verify.Acquired) {
 			continue
 		}
 		switch {

@@ -45,7 +45,8 @@ func variables(environ []string) map[string]string {
 	env := make(map[string]string)
 	for _, pair := range environ {
 		name, text, _ := strings.Cut(pair, "=")
-		if text = strings.TrimRight(text, "\r\n"); strings.HasPrefix(name, Prefix) && text != "" {
+		text = strings.TrimRight(text, "\r\n")
+		if strings.HasPrefix(name, Prefix) && text != "" {
 			env[name] = text
 		}
 	}

@@ -96,7 +96,8 @@ func (t *Table) LoadMapping(path string, root *yaml.Node) error {
 	var first error
 	seen := make(map[string]bool)
 	for i := 0; i+1 < len(root.Content); i += 2 {
-		key, value := root.Content[i], root.Content[i+1]
+		key := root.Content[i]
+		value := root.Content[i+1]
 		first = cmp.Or(first, t.loadKey(path, key, value, seen))
 	}
 	return first
@@ -127,7 +128,8 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 	}
 	seen[s.Name] = true
 	if s.section != nil {
-		*s.section, s.given = *value, true
+		*s.section = *value
+		s.given = true
 		return nil
 	}
 	text, ok := scalar(value)
@@ -187,7 +189,8 @@ func resolve(n *yaml.Node) *yaml.Node {
 
 // scalar returns the text of a single value, which is empty for null.
 func scalar(n *yaml.Node) (text string, ok bool) {
-	if n = resolve(n); n.Tag == "!!null" {
+	n = resolve(n)
+	if n.Tag == "!!null" {
 		return "", true
 	}
 	return n.Value, n.Kind == yaml.ScalarNode
@@ -195,7 +198,8 @@ func scalar(n *yaml.Node) (text string, ok bool) {
 
 // listItems converts a sequence or a mapping to the items of the equivalent flag.
 func listItems(n *yaml.Node) (items []string, ok bool) {
-	if n = resolve(n); n.Kind == yaml.MappingNode {
+	n = resolve(n)
+	if n.Kind == yaml.MappingNode {
 		return pairs(n)
 	}
 	for _, child := range n.Content {

@@ -21,7 +21,7 @@ func ExpandPath(path string) (string, error) {
 	literal := "./" + path
 	home, err := homeDir(name)
 	switch {
-	case err != nil && (exists(literal) || name != "" && !isDir): // a file name such as ~backup.tar
+	case err != nil && (exists(literal) || (name != "" && !isDir)): // a file name such as ~backup.tar
 		return literal, nil
 	case err != nil:
 		return "", fmt.Errorf("expand %q: %w; write the full path", path, err)

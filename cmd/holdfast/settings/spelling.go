@@ -61,7 +61,8 @@ func closest(wrong string, known []string, limit func(length int) int) (best str
 			d = distance(fold(wrong), fold(name))
 		}
 		if d <= limit(len(fold(name))) && (best == "" || d < fewest) {
-			best, fewest = name, d
+			best = name
+			fewest = d
 		}
 	}
 	return best
@@ -86,7 +87,8 @@ func distance(a, b string) int {
 				}
 			}
 		}
-		before, previous = previous, row
+		before = previous
+		previous = row
 	}
 	return previous[len(b)]
 }

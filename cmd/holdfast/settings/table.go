@@ -106,8 +106,10 @@ func (t *Table) Size(p *int, name, usage string) { t.add(number(p, name, usage, 
 
 func number[T int | uint64](p *T, name, usage string, isSize bool) *Setting {
 	s := &Setting{Name: name, Kind: "int", Usage: usage, Default: fmt.Sprint(*p), hint: fmt.Sprint("use an integer such as ", max(*p, 1))}
-	if isSize = isSize || strings.HasSuffix(name, "-bytes"); isSize {
-		s.Kind, s.hint = "size", "use bytes, or a number with a unit, such as 256MiB or 2GB"
+	isSize = isSize || strings.HasSuffix(name, "-bytes")
+	if isSize {
+		s.Kind = "size"
+		s.hint = "use bytes, or a number with a unit, such as 256MiB or 2GB"
 		if *p > 0 && *p%(1<<20) == 0 {
 			s.Default = fmt.Sprint(*p>>20, "MiB")
 		}
@@ -174,7 +176,8 @@ func (t *Table) Choice(p *string, name, usage string, choices ...string) *Settin
 func (t *Table) List(p *[]string, name, kind, usage string) {
 	t.list(p, name, kind, usage, func(text string) (list []string) {
 		for item := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				list = append(list, item)
 			}
 		}

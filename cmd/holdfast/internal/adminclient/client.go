@@ -182,7 +182,9 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 	if lost && !rejected && (errors.Is(err, ErrUnavailable) || errors.Is(err, ErrRefused)) {
 		err = Errorf(ErrIndeterminate, "the change may have been applied by a node that did not respond; last error: %v", err)
 	}
-	done.Cluster, done.ClusterID = c.pinned.name, c.pinned.id // older nodes do not report them
+	// Older nodes do not report these.
+	done.Cluster = c.pinned.name
+	done.ClusterID = c.pinned.id
 	return done, err
 }
 

@@ -125,7 +125,8 @@ const (
 // probeEndpoint opens sessions at endpoint until one is redirected or the cluster's nodes have counted
 // them. It returns nil if the endpoint leads to the cluster.
 func (c *Client) probeEndpoint(ctx context.Context, endpoint string, local []NodeStatus, advertised []string) error {
-	addr, matches := endpoint, 0
+	addr := endpoint
+	matches := 0
 	before := c.countSessions(ctx, local)
 	for range probeRounds {
 		for range probeSessions {

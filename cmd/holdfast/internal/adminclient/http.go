@@ -27,9 +27,11 @@ func NormalizeEndpoint(endpoint string) (string, error) {
 		_, err = tcp.NormalizeEndpoint(u.Host, tcp.DefaultAdminPort)
 		return endpoint, err
 	}
-	addr, path := endpoint, ""
+	addr := endpoint
+	path := ""
 	if i := strings.IndexByte(endpoint, '/'); !hasScheme && i > 0 {
-		addr, path = endpoint[:i], strings.TrimSuffix(endpoint[i:], "/")
+		addr = endpoint[:i]
+		path = strings.TrimSuffix(endpoint[i:], "/")
 	}
 	addr, err := tcp.NormalizeEndpoint(addr, tcp.DefaultAdminPort)
 	if err != nil {

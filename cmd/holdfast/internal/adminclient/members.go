@@ -32,7 +32,7 @@ func (c *Client) MemberStatuses(ctx context.Context, peers []string, timeout tim
 	for i, s := range guessed {
 		before := len(missing)
 		missing = slices.DeleteFunc(missing, func(m admin.Member) bool {
-			return s.Responded() && s.sameCluster(local) && m.Incarnation == s.Incarnation || !s.Responded() && m.PeerAddr == peers[i]
+			return (s.Responded() && s.sameCluster(local) && m.Incarnation == s.Incarnation) || (!s.Responded() && m.PeerAddr == peers[i])
 		})
 		if s.Responded() || s.Refused || len(missing) < before {
 			statuses = append(statuses, s)
@@ -65,12 +65,14 @@ func (c *Client) relayedStatuses(ctx context.Context, addr string, members []adm
 				s.Status = status
 				return
 			}
-			s.Member, s.Error = &admin.MemberState{Member: m}, fmt.Sprint(err)
+			s.Member = &admin.MemberState{Member: m}
+			s.Error = fmt.Sprint(err)
 			for _, state := range roster().Members {
 				if state.Incarnation != m.Incarnation {
 					continue
 				}
-				if s.Member = &state; state.Problem != "" {
+				s.Member = &state
+				if state.Problem != "" {
 					s.Error = fmt.Sprintf("%s: %s", m.PeerAddr, admin.Visible(state.Problem))
 				} else {
 					s.Error = "only its role is known; for the rest, run this command on its host, or upgrade all nodes"

@@ -120,7 +120,9 @@ func (c *Client) History(ctx context.Context, q Query) (all history.List, err er
 		if all.Node == "" {
 			all = page
 		} else {
-			all.Rows, all.Gaps, all.Next = append(all.Rows, page.Rows...), append(all.Gaps, page.Gaps...), page.Next
+			all.Rows = append(all.Rows, page.Rows...)
+			all.Gaps = append(all.Gaps, page.Gaps...)
+			all.Next = page.Next
 		}
 		if all.Next == "" || len(all.Rows) >= q.Limit {
 			return all, nil
@@ -188,7 +190,7 @@ func (c *Client) Break(ctx context.Context, key, token string, graceful bool) (a
 // BreakAll ends or previews the selected grants. Unless it fails, the result has Matched.
 func (c *Client) BreakAll(ctx context.Context, selection admin.Change, graceful bool) (admin.Changed, error) {
 	done, err := c.change(ctx, breakRoute("/v1/locks/break-all", graceful), selection)
-	if errors.Is(err, ErrNotHeld) || err == nil && done.Matched == nil { // no grant is named, so a 404 is for the route
+	if errors.Is(err, ErrNotHeld) || (err == nil && done.Matched == nil) { // no grant is named, so a 404 is for the route
 		return done, Errorf(ErrRefused, "the cluster's version cannot break several locks at once: upgrade all nodes, or break one KEY at a time")
 	}
 	return done, err

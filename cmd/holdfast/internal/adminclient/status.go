@@ -52,7 +52,7 @@ func (s NodeStatus) IsLeader() bool {
 
 // HasLeader reports whether the node is the leader or a ready follower of one.
 func (s NodeStatus) HasLeader() bool {
-	return s.IsLeader() || s.Status != nil && s.Ready && s.Leader.Node != ""
+	return s.IsLeader() || (s.Status != nil && s.Ready && s.Leader.Node != "")
 }
 
 // CheckHasLeader returns nil if a node is the leader or follows one.

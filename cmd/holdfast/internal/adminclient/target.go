@@ -87,7 +87,7 @@ func (c *Client) exclude(ctx context.Context, statuses []NodeStatus) {
 
 // checkClientEndpoints refuses a node at a default address unless the client endpoints lead to its cluster.
 func (c *Client) checkClientEndpoints(ctx context.Context, s NodeStatus, statuses []NodeStatus) error {
-	if c.ClientEndpoints == "" || s.ClusterID != "" && s.identity() == c.confirmed {
+	if c.ClientEndpoints == "" || (s.ClusterID != "" && s.identity() == c.confirmed) {
 		return nil
 	}
 	local := slices.DeleteFunc(slices.Clone(statuses), func(other NodeStatus) bool {
@@ -105,7 +105,7 @@ func (c *Client) checkClientEndpoints(ctx context.Context, s NodeStatus, statuse
 func checkOneCluster(statuses []NodeStatus) error {
 	for i, a := range statuses {
 		for _, b := range statuses[:i] {
-			if a.Cluster != b.Cluster || !a.sameCluster(b) && a.HasLeader() && b.HasLeader() {
+			if a.Cluster != b.Cluster || (!a.sameCluster(b) && a.HasLeader() && b.HasLeader()) {
 				both := fmt.Sprintf("%s belongs to cluster %s and %s to %s", b.Address, b.identity(), a.Address, a.identity())
 				remedy := "list only one cluster in --admin-endpoints"
 				if a.Cluster != b.Cluster {

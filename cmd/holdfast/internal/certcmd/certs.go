@@ -180,7 +180,8 @@ func certPeer(item string) (id, host string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	if host, _, _ = net.SplitHostPort(peer.Addr); host == "" {
+	host, _, _ = net.SplitHostPort(peer.Addr)
+	if host == "" {
 		return "", "", fmt.Errorf("%q has no host; use id=host:port, as in n1=10.0.0.1:7421", item)
 	}
 	if plain != item {

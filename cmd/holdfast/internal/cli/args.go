@@ -68,7 +68,7 @@ func ProtectKey(root *cobra.Command, args []string) []string {
 	switch key := operands[0]; {
 	case slices.Contains(usage, "--"): // lock, where "--" leaves only one word that can be the key
 		named := slices.ContainsFunc(flags, func(word string) bool { return strings.HasPrefix(word, "--"+KeyFlag) })
-		if named || len(operands) != 1 || len(rest) == 0 || strings.HasPrefix(key, "--") && strings.Contains(key, "=") {
+		if named || len(operands) != 1 || len(rest) == 0 || (strings.HasPrefix(key, "--") && strings.Contains(key, "=")) {
 			return args
 		}
 	case len(operands) != len(usage) || len(rest) > 0 || strings.HasPrefix(key, "--"):
@@ -113,7 +113,7 @@ func LookUpFlag(known *pflag.FlagSet, word string) (f *pflag.Flag, value string,
 		return f, value, f.NoOptDefVal == "" && !hasValue
 	}
 	f = known.ShorthandLookup(word[1:2])
-	if f == nil || f.NoOptDefVal != "" && len(word) > 2 { // takes no value: -h is a flag, -hourly is not
+	if f == nil || (f.NoOptDefVal != "" && len(word) > 2) { // takes no value: -h is a flag, -hourly is not
 		return nil, "", false
 	}
 	return f, strings.TrimPrefix(word[2:], "="), f.NoOptDefVal == "" && len(word) == 2

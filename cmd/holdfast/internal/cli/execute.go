@@ -27,7 +27,8 @@ func Assemble(env *Env, root *cobra.Command, commands ...*cobra.Command) *cobra.
 			cmd.Args = checkingSlips(env, cmd.Args)
 		}
 	}
-	root.SilenceErrors, root.SilenceUsage = true, true
+	root.SilenceErrors = true
+	root.SilenceUsage = true
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
 	root.SetErr(env.Err)

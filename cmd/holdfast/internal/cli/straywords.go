@@ -36,7 +36,8 @@ func splitRuns(flags *pflag.FlagSet, args []string) (keys []string, runs []keyRu
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
 		flag, value, takesNext := LookUpFlag(flags, args[i])
 		if flag == nil {
-			keys, run.words = append(keys, args[i]), append(run.words, args[i])
+			keys = append(keys, args[i])
+			run.words = append(run.words, args[i])
 			continue
 		}
 		if takesNext {
@@ -46,7 +47,8 @@ func splitRuns(flags *pflag.FlagSet, args []string) (keys []string, runs []keyRu
 		if flag.Name == KeyFlag {
 			keys = append(keys, value)
 		}
-		runs, run = append(runs, run), keyRun{flag: flag, value: value}
+		runs = append(runs, run)
+		run = keyRun{flag: flag, value: value}
 	}
 	return keys, append(runs, run)
 }
@@ -133,12 +135,13 @@ var (
 
 // wholeFlag returns the flag as it should be written if the run begins with the rest of its value, or "".
 func (r keyRun) wholeFlag(keys []string) string {
-	name, word := "--"+r.flag.Name, r.words[0]
+	name := "--" + r.flag.Name
+	word := r.words[0]
 	// Lists of keys are written in one piece. If there are keys elsewhere too, a weaker likeness is enough.
 	apart := len(r.words) < len(keys)
-	strayNumber := numeral.MatchString(word) && (word == "000" || apart && slices.ContainsFunc(keys, func(key string) bool {
+	strayNumber := numeral.MatchString(word) && (word == "000" || (apart && slices.ContainsFunc(keys, func(key string) bool {
 		return !numeral.MatchString(key)
-	}))
+	})))
 	switch kind := r.flag.Value.Type(); {
 	case kind == "duration":
 		return r.wholeDuration(strayNumber)
@@ -158,7 +161,7 @@ func (r keyRun) wholeFlag(keys []string) string {
 	case strings.Contains(kind, "|") && slices.Contains(strings.Split(kind, "|"), strings.ToLower(word)):
 		return name + " with one choice"
 	case kind == "text":
-		if apart && !strings.Contains(r.value, " ") || endsMidText(r.value) {
+		if (apart && !strings.Contains(r.value, " ")) || endsMidText(r.value) {
 			return name + " " + ShellWord(r.value+" "+strings.Join(r.words, " "))
 		}
 	case strings.HasSuffix(r.flag.Name, "endpoints") && continuesAddresses(r.value, word):
@@ -182,7 +185,7 @@ func (r keyRun) wholeDuration(strayNumber bool) string {
 	previous := r.value
 	for _, word := range r.words { // "1 week", "1 30m", "1h and 30m", "1 1/2 hours"
 		word = strings.TrimRight(word, ".,;")
-		if hasUnit(word) || numeral.MatchString(previous) && !numeral.MatchString(word) && (hasUnit("1"+word) || otherUnit.MatchString(word)) {
+		if hasUnit(word) || (numeral.MatchString(previous) && !numeral.MatchString(word) && (hasUnit("1"+word) || otherUnit.MatchString(word))) {
 			return name + example
 		}
 		if !numeral.MatchString(word) && word != "and" && word != "+" {
@@ -226,7 +229,7 @@ func hasUnit(text string) bool {
 func endsMidText(value string) bool {
 	letters := []rune(value)
 	isQuote := func(r rune) bool { return unicode.Is(unicode.Quotation_Mark, r) }
-	return value == "=" || len(letters) > 0 && isQuote(letters[0]) && !slices.ContainsFunc(letters[1:], isQuote)
+	return value == "=" || (len(letters) > 0 && isQuote(letters[0]) && !slices.ContainsFunc(letters[1:], isQuote))
 }
 
 // continuesAddresses reports whether word looks like the next address of a list.
@@ -235,7 +238,7 @@ func continuesAddresses(list, word string) bool {
 	next, _, _ := strings.Cut(word, ",")
 	_, lastPort, _ := net.SplitHostPort(last)
 	_, nextPort, _ := net.SplitHostPort(next)
-	return strings.TrimSpace(last) == "" || strings.HasPrefix(word, ",") || lastPort != "" && lastPort == nextPort ||
+	return strings.TrimSpace(last) == "" || strings.HasPrefix(word, ",") || (lastPort != "" && lastPort == nextPort) ||
 		digits.ReplaceAllString(last, "0") == digits.ReplaceAllString(next, "0")
 }
 
@@ -254,9 +257,13 @@ func mistypedFlag(flags *pflag.FlagSet, word string, following []string) string 
 	if strings.HasPrefix(visible, settings.Prefix) && strings.Contains(visible, "=") {
 		return `for a variable, put it before "holdfast"`
 	}
-	name, value, separator := visible, "", " "
+	name := visible
+	value := ""
+	separator := " "
 	if i := strings.IndexAny(visible, "=: "); i >= 0 {
-		name, value, separator = visible[:i], visible[i+1:], visible[i:i+1]
+		name = visible[:i]
+		value = visible[i+1:]
+		separator = visible[i : i+1]
 	}
 	next := slices.IndexFunc(following, func(w string) bool { return w != "=" })
 	if value == "" && next >= 0 {
@@ -269,9 +276,9 @@ func mistypedFlag(flags *pflag.FlagSet, word string, following []string) string 
 	// The less a word looks like a flag, the more its value must: "lease:42" and "shard=1" are keys.
 	kind := flag.Value.Type()
 	switch {
-	case exact && (separator == "=" || strings.Contains(flag.Name, "-") && separator == " "):
+	case exact && (separator == "=" || (strings.Contains(flag.Name, "-") && separator == " ")):
 	case (kind == "duration" || kind == "time") && hasUnit(value):
-	case (kind == "duration" && exact || kind == "int") && separator != ":" && numeral.MatchString(value):
+	case ((kind == "duration" && exact) || kind == "int") && separator != ":" && numeral.MatchString(value):
 	default:
 		return ""
 	}

@@ -43,7 +43,8 @@ type snapshotSummary struct {
 }
 
 func newInspect(env *cli.Env) *cobra.Command {
-	limit, key := 50, ""
+	limit := 50
+	key := ""
 	cmd := &cobra.Command{
 		Use:   "inspect DATA-DIR",
 		Short: "Show a stopped node's log and snapshots",
@@ -95,7 +96,9 @@ func inspect(d *cluster.Stopped, limit int, key string) *inspection {
 		s := &d.Snapshots[i]
 		sum := snapshotSummary{ID: s.ID, Index: s.Index, Term: s.Term, Members: s.Members}
 		if t := s.Table(); t != nil {
-			sum.Locks, sum.LastToken, sum.LongestLeaseMS = t.Len(), t.LastToken(), t.LongestLease().Milliseconds()
+			sum.Locks = t.Len()
+			sum.LastToken = t.LastToken()
+			sum.LongestLeaseMS = t.LongestLease().Milliseconds()
 		}
 		if s.Problem != nil {
 			sum.Problem = exit.OneLine(s.Problem)
@@ -116,7 +119,8 @@ func inspect(d *cluster.Stopped, limit int, key string) *inspection {
 				continue
 			}
 		}
-		if v.Entries = append(v.Entries, r); limit > 0 && len(v.Entries) > 2*limit {
+		v.Entries = append(v.Entries, r)
+		if limit > 0 && len(v.Entries) > 2*limit {
 			v.Entries = slices.Delete(v.Entries, 0, limit)
 		}
 	}
@@ -158,7 +162,8 @@ func (v *inspection) lines() (lines []string) {
 			row(r.Type, "-", "")
 		}
 		for _, o := range r.Operations {
-			outcome, token := o.Outcome, "-"
+			outcome := o.Outcome
+			token := "-"
 			if o.Token != 0 {
 				token = fmt.Sprint(o.Token)
 			}

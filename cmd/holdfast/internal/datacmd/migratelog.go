@@ -29,7 +29,8 @@ nothing, so run it again.`,
 		if err != nil {
 			return err
 		}
-		dir, of := escape.Text(args[0]), escape.Text(name)
+		dir := escape.Text(args[0])
+		of := escape.Text(name)
 		m, err := cluster.MigrateLog(cmd.Context(), args[0], to)
 		switch {
 		case err != nil:

@@ -93,7 +93,8 @@ func refuseExisting(env *cli.Env, oldDir, newDir string) error {
 		return nil // Recover reports any other error
 	}
 	dirs := append([]string{filepath.Clean(oldDir)}, datadir.Nested(oldDir)...)
-	if newDir = filepath.Clean(newDir); !slices.Contains(dirs, newDir) {
+	newDir = filepath.Clean(newDir)
+	if !slices.Contains(dirs, newDir) {
 		dirs = append(dirs, newDir)
 	}
 	printDirectories(env, dirs)

@@ -78,7 +78,8 @@ func sendControl(path, line string) error {
 	_ = conn.SetDeadline(time.Now().Add(controlTimeout))
 	fmt.Fprintln(conn, line)
 	answer, err := bufio.NewReader(conn).ReadString('\n')
-	switch answer = strings.TrimSpace(answer); {
+	answer = strings.TrimSpace(answer)
+	switch {
 	case err != nil:
 		return exit.Errorf(exit.Unavailable, "no response from \"holdfast dev\": %v", err)
 	case answer != "ok":
@@ -136,7 +137,8 @@ func (f *fleet) handleControl(words []string) error {
 	n := f.nodes[i]
 	running := f.running[n]
 	if words[0] == "start" {
-		exiting, ended := running && n.stopRequested, n.ended
+		exiting := running && n.stopRequested
+		ended := n.ended
 		f.mu.Unlock()
 		if exiting { // just stopped: wait for the old process to exit
 			select {

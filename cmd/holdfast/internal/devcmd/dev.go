@@ -199,7 +199,8 @@ func watchFleet(ctx context.Context, env *cli.Env, cfg devConfig, fleet *fleet, 
 // printReady announces the leader and suggests commands to try. Scripts wait for the word "leads".
 func printReady(env *cli.Env, cfg devConfig, leader string) {
 	endpoints := strings.Join(connect.DevAddrs(cfg.basePort, connect.ClientPort), ",")
-	flag, admin := "", ""
+	flag := ""
+	admin := ""
 	if cfg.basePort != connect.DevBasePort {
 		flag = " --endpoints " + endpoints
 		admin = " --admin-endpoints " + strings.Join(connect.DevAddrs(cfg.basePort, connect.AdminPort), ",")
@@ -230,7 +231,8 @@ func devTLS(dir string, cfg *devConfig) error {
 	if err != nil {
 		return err
 	}
-	cfg.user.Files, cfg.nodeTLS = certcmd.Files(dir, user), certcmd.Files(dir, node)
+	cfg.user.Files = certcmd.Files(dir, user)
+	cfg.nodeTLS = certcmd.Files(dir, node)
 	var flags []string
 	for _, port := range []string{"client", "peer", "admin"} {
 		f := cfg.nodeTLS
@@ -275,7 +277,7 @@ func devDir(cfg devConfig) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if st, ok := info.Sys().(*syscall.Stat_t); !info.IsDir() || ok && int(st.Uid) != os.Getuid() {
+	if st, ok := info.Sys().(*syscall.Stat_t); !info.IsDir() || (ok && int(st.Uid) != os.Getuid()) {
 		return "", fmt.Errorf("%s is not a directory owned by this user: choose another directory", dir)
 	}
 	return dir, nil

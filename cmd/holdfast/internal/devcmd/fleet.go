@@ -114,9 +114,12 @@ func (f *fleet) start(n *devNode) error {
 		return nil
 	}
 	cmd := exec.Command(n.argv[0], n.argv[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = n.environ, log, log
+	cmd.Env = n.environ
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = childAttributes()
-	started, ended := make(chan error), make(chan struct{})
+	started := make(chan error)
+	ended := make(chan struct{})
 	f.watches.Go(func() {
 		// Linux sends the parent-death signal when the thread that forked a process exits, so that thread waits for it.
 		runtime.LockOSThread()
@@ -132,7 +135,10 @@ func (f *fleet) start(n *devNode) error {
 	if n.cmd == nil {
 		f.nodes = append(f.nodes, n)
 	}
-	n.cmd, n.startedAt, n.stopRequested, n.ended = cmd, time.Now(), false, ended
+	n.cmd = cmd
+	n.startedAt = time.Now()
+	n.stopRequested = false
+	n.ended = ended
 	f.running[n] = true
 	return nil
 }

@@ -104,7 +104,8 @@ func printEndpoints(out *cli.Output, n *node.Local, redisURL string) error {
 // watchParent returns a channel that is closed when the parent process has exited. It polls, because Linux's
 // parent-death signal also fires when only the thread that started us exits, as threads of Java and Python do.
 func watchParent(ctx context.Context) <-chan struct{} {
-	parent, exited := os.Getppid(), make(chan struct{})
+	parent := os.Getppid()
+	exited := make(chan struct{})
 	go func() {
 		for os.Getppid() == parent {
 			if !sleep.For(ctx, 100*time.Millisecond) {

@@ -152,7 +152,8 @@ func (c *benchConfig) check() error {
 		return err
 	}
 	c.Rate = float64(c.rate)
-	switch c.keys = strings.ToLower(c.keys); c.keys {
+	c.keys = strings.ToLower(c.keys)
+	switch c.keys {
 	case keysOwn:
 	case keysShared:
 		c.Keys = 1

@@ -141,7 +141,8 @@ func runDrill(env *cli.Env, cmd *cobra.Command, cfg drillConfig) error {
 	if err := cfg.complete(cmd.Flags().Changed("scenarios")); err != nil {
 		return err
 	}
-	cfg.Progress, cfg.DrillVersion = env.Out, env.Version
+	cfg.Progress = env.Out
+	cfg.DrillVersion = env.Version
 	endpoints, _ := cfg.adminEndpoints()
 	cfg.Inspector = drillcheck.Inspector{Admin: cfg.user.Admin(endpoints...), Nodes: len(cfg.Nodes)}
 	if err := cfg.Check(); err != nil {

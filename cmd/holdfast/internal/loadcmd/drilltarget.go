@@ -74,14 +74,16 @@ const identifyTimeout = 3 * time.Second
 func identify(ctx context.Context, cfg *drillConfig) {
 	endpoints, nodeAt := cfg.adminEndpoints()
 	for place, s := range cfg.user.Admin(endpoints...).Statuses(ctx, identifyTimeout) {
-		if !s.Responded() || cfg.ClusterID != "" && s.ClusterID != cfg.ClusterID {
+		if !s.Responded() || (cfg.ClusterID != "" && s.ClusterID != cfg.ClusterID) {
 			continue
 		}
-		cfg.Cluster, cfg.ClusterID = s.Cluster, s.ClusterID
+		cfg.Cluster = s.Cluster
+		cfg.ClusterID = s.ClusterID
 		// The names in --nodes are for the stop command, and need not be node IDs.
 		i, known := nodeAt[s.Address]
 		if !known {
-			if i = slices.IndexFunc(cfg.Nodes, func(n drill.Node) bool { return n.Name == s.Node }); i < 0 {
+			i = slices.IndexFunc(cfg.Nodes, func(n drill.Node) bool { return n.Name == s.Node })
+			if i < 0 {
 				i = place
 			}
 		}

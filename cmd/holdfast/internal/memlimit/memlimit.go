@@ -15,7 +15,8 @@ import (
 func Of(root fs.FS) (bytes int, source string) {
 	lower := func(n int, from string) {
 		if n > 0 && (bytes == 0 || n < bytes) {
-			bytes, source = n, from
+			bytes = n
+			source = from
 		}
 	}
 	for line := range strings.Lines(read(root, "proc/meminfo")) {
@@ -28,9 +29,11 @@ func Of(root fs.FS) (bytes int, source string) {
 		if len(f) != 3 {
 			continue
 		}
-		mount, file := "sys/fs/cgroup", "memory.max"
+		mount := "sys/fs/cgroup"
+		file := "memory.max"
 		if slices.Contains(strings.Split(f[1], ","), "memory") { // version 1
-			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+			mount = "sys/fs/cgroup/memory"
+			file = "memory.limit_in_bytes"
 		} else if f[1] != "" {
 			continue
 		}

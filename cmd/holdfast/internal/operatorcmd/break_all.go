@@ -50,19 +50,22 @@ func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, 
 			return err
 		}
 	}
-	change.DryRun, change.ThroughToken = false, preview.Matched.ThroughToken
+	change.DryRun = false
+	change.ThroughToken = preview.Matched.ThroughToken
 	for total := 0; ; {
 		done, err := o.BreakAll(ctx, change, graceful)
 		if err != nil {
 			fmt.Fprintf(out.Err, "stopped after breaking at least %d of %d; repeat the command for the rest\n", total, preview.Matched.Grants)
 			return err
 		}
-		if total += done.Matched.Grants; done.Matched.More {
+		total += done.Matched.Grants
+		if done.Matched.More {
 			fmt.Fprintf(out.Err, "broke %d of %d so far\n", total, preview.Matched.Grants)
 			continue
 		}
 		if total != done.Matched.Grants {
-			done.Done, done.Matched.Grants = fmt.Sprintf("broke %d of %d locks", total, preview.Matched.Grants), total
+			done.Done = fmt.Sprintf("broke %d of %d locks", total, preview.Matched.Grants)
+			done.Matched.Grants = total
 			if done.FreeInMS != nil { // it covers the earlier requests too
 				done.Done = fmt.Sprintf("gracefully %s; free in %s", done.Done, activity.FormatMillis(*done.FreeInMS))
 			}

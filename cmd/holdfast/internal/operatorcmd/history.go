@@ -35,7 +35,9 @@ records. Another node may have them: see --node.`,
   holdfast history --prefix jobs/ --ended expired --since 03:00 --until 04:00`,
 		Args: cli.RangeArgs(0, "KEY"),
 	}
-	q, since, until := adminclient.Query{Limit: 100}, "", ""
+	q := adminclient.Query{Limit: 100}
+	since := ""
+	until := ""
 	t := env.Flags(cmd)
 	t.String(&q.Prefix, "prefix", "text", "Show only keys with this prefix")
 	t.String(&since, "since", "time", "Show only grants that were held at or after this time")
@@ -98,9 +100,11 @@ func historyLines(list history.List) []string {
 	rows := 0
 	add := func(g history.Grant, outcome string) {
 		rows++
-		start, held := "unknown", "unknown"
+		start := "unknown"
+		held := "unknown"
 		if g.StartedAt != nil && g.DurationMS != nil {
-			start, held = localTime(*g.StartedAt), activity.FormatMillis(*g.DurationMS)
+			start = localTime(*g.StartedAt)
+			held = activity.FormatMillis(*g.DurationMS)
 		}
 		t.Add(g.Key, g.Token, clientName(g.HolderLabel, g.HolderIdentity, g.HolderAddr), g.ModeText(), start, held, outcome)
 	}

@@ -70,7 +70,7 @@ func readKeys(in io.Reader, quit func()) {
 	b := make([]byte, 64)
 	for {
 		n, err := in.Read(b)
-		if err != nil || string(b[:n]) == "\x1b" || n > 0 && b[0] != '\x1b' && bytes.ContainsAny(b[:n], "qQ\x03\x04") {
+		if err != nil || string(b[:n]) == "\x1b" || (n > 0 && b[0] != '\x1b' && bytes.ContainsAny(b[:n], "qQ\x03\x04")) {
 			quit()
 			return
 		}

@@ -22,7 +22,8 @@ import (
 )
 
 func newLocks(env *cli.Env) *cobra.Command {
-	q, watch := adminclient.Query{Limit: 100}, false
+	q := adminclient.Query{Limit: 100}
+	watch := false
 	cmd := &cobra.Command{
 		Use:   "locks",
 		Short: "List the locks that are held",

@@ -186,7 +186,8 @@ func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Cl
 	if err != nil || wait == 0 {
 		return done, err
 	}
-	end, printed := time.Now().Add(wait), ""
+	end := time.Now().Add(wait)
+	printed := ""
 	for {
 		text := "waiting for a leader"
 		if m, err := o.Members(ctx); errors.Is(err, adminclient.ErrRefused) {

@@ -26,7 +26,8 @@ const maxListRows = 100_000
 // report completes a read-only command. fetch is retried for --timeout. Its result is printed as JSON, or as
 // render describes it.
 func report[T any](env *cli.Env, cmd *cobra.Command, fetch func(*adminclient.Client, context.Context) (T, error), render renderer[T]) *cobra.Command {
-	o, out := connect.RetryFlags(env, cmd, 0), cli.OutputFlag(env, cmd)
+	o := connect.RetryFlags(env, cmd, 0)
+	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var result T
 		err := o.Retry(cmd.Context(), func() (err error) {
@@ -60,7 +61,8 @@ func printReport[T any](out *cli.Output, result T, render renderer[T]) error {
 func listing[T any](env *cli.Env, cmd *cobra.Command, q *adminclient.Query, maxLimit int,
 	list func(*adminclient.Client, context.Context, adminclient.Query) (T, error), render renderer[T]) *cobra.Command {
 	cmd.Args = cobra.MatchAll(cmd.Args, func(_ *cobra.Command, args []string) error {
-		switch q.Key = strings.Join(args, ""); {
+		q.Key = strings.Join(args, "")
+		switch {
 		case len(args) > 0 && q.Key == "":
 			return exit.Usagef("KEY is empty: leave it out to show all keys")
 		case q.Key != "" && q.Prefix != "":
@@ -91,7 +93,8 @@ func noMatch(what string, q adminclient.Query) []string {
 
 // change completes a command that changes the cluster through its leader.
 func change(env *cli.Env, cmd *cobra.Command, apply func(ctx context.Context, o *adminclient.Client, args []string) (admin.Changed, error)) *cobra.Command {
-	o, out := connect.LeaderFlags(env, cmd), cli.OutputFlag(env, cmd)
+	o := connect.LeaderFlags(env, cmd)
+	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		done, err := apply(cmd.Context(), o, args)
 		if err != nil {

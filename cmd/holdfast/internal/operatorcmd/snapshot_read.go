@@ -96,7 +96,8 @@ func gzipError(err error) error { return fmt.Errorf("the gzip data is truncated 
 
 func (c *content) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
-	switch c.read += n; {
+	c.read += n
+	switch {
 	case c.read > c.limit:
 		c.err = errTooLarge(c.limit)
 	case err == nil || err == io.EOF:

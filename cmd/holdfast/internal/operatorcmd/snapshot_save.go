@@ -142,7 +142,7 @@ func saveDestination(arg string, keep int) (path string, inDir bool, err error) 
 	}
 	switch st, err := os.Stat(path); {
 	case err != nil:
-		inDir = strings.HasSuffix(path, "/") || keep > 0 && filepath.Ext(path) != ".tar"
+		inDir = strings.HasSuffix(path, "/") || (keep > 0 && filepath.Ext(path) != ".tar")
 	case st.IsDir():
 		inDir = true
 	case !st.Mode().IsRegular():

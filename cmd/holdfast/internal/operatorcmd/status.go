@@ -49,7 +49,9 @@ certificates that are due for renewal.`,
 		Args: cli.ExactArgs(),
 	}
 	o, shared := connect.AdminFlags(env, cmd)
-	voters, expect, local := 0, env.Declare(cmd, settings.New()), env.Flags(cmd)
+	voters := 0
+	expect := env.Declare(cmd, settings.New())
+	local := env.Flags(cmd)
 	expect.Int(&voters, "expect-voters", "Exit with 69 unless the cluster has exactly this many voters and all are healthy; 0 = no check")
 	var accessFile string
 	expect.String(&accessFile, "expect-access", "file",
@@ -86,11 +88,13 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 	t := table.New("ADMIN", "NODE", "ROLE", "LEADER", "TERM", "APPLIED", "GRANTS", "WAITERS", "SESSIONS", "LONGEST-LEASE", "PROTOCOL-2", "HTTP")
 	for _, st := range statuses {
 		if st.Status == nil {
-			node, role := "-", "unreachable"
+			node := "-"
+			role := "unreachable"
 			if st.Refused {
 				role = "refused"
 			} else if st.Member != nil {
-				node, role = st.Member.Node, cmp.Or(st.Member.Role, role)
+				node = st.Member.Node
+				role = cmp.Or(st.Member.Role, role)
 			}
 			t.Add(st.Address, node, role)
 			continue

@@ -123,7 +123,8 @@ func (cs *callers) open(ctx context.Context, name callerName) (*client.Client, e
 func (cs *callers) leave(c *caller) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if c.users--; c.users > 0 || cs.byName[c.name] != c {
+	c.users--
+	if c.users > 0 || cs.byName[c.name] != c {
 		return
 	}
 	if c.idle != nil {
@@ -162,7 +163,8 @@ func (cs *callers) remove(c *caller) {
 	}
 	c.cancel()
 	cs.closing.Go(func() {
-		if <-c.ready; c.client != nil {
+		<-c.ready
+		if c.client != nil {
 			c.client.Close()
 		}
 	})

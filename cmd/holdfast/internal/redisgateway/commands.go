@@ -53,7 +53,7 @@ func errExpireTime(name string) redisError {
 }
 
 func fits(arity int, args []string) bool {
-	return len(args) == arity || arity < 0 && len(args) >= -arity
+	return len(args) == arity || (arity < 0 && len(args) >= -arity)
 }
 
 func unknownCommand(name string, args []string) reply {
@@ -126,17 +126,21 @@ func parseSetOptions(args []string) (o setOptions, ok bool) {
 		case "nx", "xx":
 			option = &o.condition
 		case "ifeq", "ifne":
-			option, value = &o.condition, &o.expected
+			option = &o.condition
+			value = &o.expected
 		case "keepttl":
 			option = &o.expiry
 		case "ex", "px", "exat", "pxat":
-			option, value = &o.expiry, &o.ttl
+			option = &o.expiry
+			value = &o.ttl
 		}
-		if option == nil || *option != "" && *option != word || value != nil && len(args) == 0 {
+		if option == nil || (*option != "" && *option != word) || (value != nil && len(args) == 0) {
 			return o, false
 		}
-		if *option = word; value != nil {
-			*value, args = args[0], args[1:]
+		*option = word
+		if value != nil {
+			*value = args[0]
+			args = args[1:]
 		}
 	}
 	return o, true
@@ -179,7 +183,8 @@ func setForever(v *view, l *lock, args []string) reply {
 func (o setOptions) apply(v *view, l *lock, command, value string) (result reply) {
 	var ms int64
 	if o.expiry != "" && o.expiry != "keepttl" {
-		if ms, result = parseTTL(command, o.ttl, o.expiry[0] == 'e'); result == nil && ms <= 0 {
+		ms, result = parseTTL(command, o.ttl, o.expiry[0] == 'e')
+		if result == nil && ms <= 0 {
 			result = errExpireTime(command)
 		} else if result == nil && strings.HasSuffix(o.expiry, "at") {
 			ms, result = v.ttlUntil(ms)
@@ -224,7 +229,8 @@ func expire(v *view, l *lock, args []string) reply {
 		if option == nil {
 			return redisError(fmt.Sprintf("ERR Unsupported option %.128s", word))
 		}
-		*option, v.sawTTL = true, true
+		*option = true
+		v.sawTTL = true
 	}
 	ms, err := parseTTL(args[0], args[2], args[0][0] != 'p')
 	if strings.HasSuffix(args[0], "at") && ms > wire.MaxLeaseMS { // a time in 1970 is a way to delete a key
@@ -271,7 +277,7 @@ func del(_ *view, l *lock, _ []string) reply {
 func delex(v *view, l *lock, args []string) reply {
 	if len(args) > 2 {
 		condition := strings.ToLower(args[2])
-		if len(args) != 4 || condition != "ifeq" && condition != "ifne" {
+		if len(args) != 4 || (condition != "ifeq" && condition != "ifne") {
 			return errSyntax
 		}
 		if !v.meets(condition, args[3]) {
@@ -311,7 +317,8 @@ func getRange(v *view, _ *lock, args []string) reply {
 	if end < 0 {
 		end = max(n+end, 0)
 	}
-	if end = min(end, n-1); start > end {
+	end = min(end, n-1)
+	if start > end {
 		return ""
 	}
 	return value[start : end+1]

@@ -64,7 +64,8 @@ func (c *conn) serve() {
 		c.stream = secured
 		ctx, cancel := context.WithTimeout(context.Background(), frameTimeout)
 		err := secure.Handshake(ctx, secured)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			if !secure.IsHangup(err) {
 				c.srv.warn("rejected a connection; callers need a rediss:// URL", "from", c.raw.RemoteAddr(), "reason", err)
 			}
@@ -188,7 +189,8 @@ func (c *conn) start(args []string) {
 		c.finish(cmd, err)
 		return
 	}
-	cmd.key, cmd.program = guessed.key, p
+	cmd.key = guessed.key
+	cmd.program = p
 	cmd.execution = &execution{command: cmd, guessed: guessed}
 	cmd.expiry.start(cmd)
 	previous := c.enqueue(cmd, guessed.reply)
@@ -203,7 +205,8 @@ func (c *conn) readAhead(took time.Duration) {
 	before := c.arrivals
 	c.frameDeadline = time.Now().Add(time.Millisecond)
 	_, err := c.in.Peek(c.in.Size())
-	if c.arrivals = before; err == nil {
+	c.arrivals = before
+	if err == nil {
 		c.arrivals.waited(took)
 	} else if !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.hangUp()
@@ -269,7 +272,9 @@ func (a *arrivalClock) waited(d time.Duration) {
 }
 
 func (a *arrivalClock) read() {
-	a.readAt, a.delay, a.heldUp = time.Now(), a.delay+a.heldUp, 0
+	a.readAt = time.Now()
+	a.delay = a.delay + a.heldUp
+	a.heldUp = 0
 	if a.readAt.Sub(a.resumedAt) > slowCommand {
 		a.delay = 0
 	}

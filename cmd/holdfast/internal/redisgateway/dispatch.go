@@ -100,7 +100,8 @@ func (c *conn) authenticate(secret string) (err error) {
 		return refusal("WRONGPASS the password must be a holdfast secret")
 	}
 	c.disconnect()
-	c.secret, c.authDeadline = secret, time.Time{}
+	c.secret = secret
+	c.authDeadline = time.Time{}
 	if err := c.connect(); err != nil {
 		return err
 	}
@@ -124,7 +125,8 @@ func (c *conn) hello(args []string) reply {
 	for rest := args[min(2, len(args)):]; len(rest) > 0; {
 		switch option := strings.ToLower(rest[0]); {
 		case option == "auth" && len(rest) >= 3:
-			secret, rest = &rest[2], rest[3:]
+			secret = &rest[2]
+			rest = rest[3:]
 		case option == "setname" && len(rest) >= 2:
 			if r := c.setName(rest[1]); r != replyOK {
 				return r

@@ -48,7 +48,8 @@ func (e *execution) complete(previous *command) {
 // follow waits for the previous command, and takes over what that has learned.
 func (e *execution) follow(previous *command) {
 	<-previous.done
-	e.guessed, e.polling = e.try(e.program, e.conn.srv.recent.guess), !previous.changed
+	e.guessed = e.try(e.program, e.conn.srv.recent.guess)
+	e.polling = !previous.changed
 	if r := previous.lastRead; r != nil && e.number <= r.upTo {
 		e.lastRead = r
 	}
@@ -75,7 +76,8 @@ func (e *execution) execute(ctx context.Context) (reply, error) {
 		if !errors.Is(err, errConflict) {
 			return r, err
 		}
-		e.lastRead, confirm = nil, true // a confirmation also waits for the commit that caused the conflict
+		e.lastRead = nil
+		confirm = true // a confirmation also waits for the commit that caused the conflict
 	}
 	return nil, errConflict
 }
@@ -183,7 +185,8 @@ func (e *execution) vouchFor(ctx context.Context, current *reading) error {
 		e.lastRead = nil
 		err := protect(ctx, e.command, current.lock)
 		if isForbidden(err) { // the lock of another identity, which the queued commands cannot adopt either
-			e.lastRead, current.neverRenewed = current, false
+			e.lastRead = current
+			current.neverRenewed = false
 		} else if err != nil {
 			return err
 		}

@@ -42,9 +42,12 @@ func (p *pipeline) add(cmd *command, more bool) (previous *command) {
 		p.changed.Wait()
 	}
 	cmd.first = len(p.queue) == 0
-	p.queue, p.bytes, p.reading = append(p.queue, cmd), p.bytes+cmd.size, more
+	p.queue = append(p.queue, cmd)
+	p.bytes = p.bytes + cmd.size
+	p.reading = more
 	if cmd.key != "" {
-		previous, p.latest[cmd.key] = p.latest[cmd.key], cmd
+		previous = p.latest[cmd.key]
+		p.latest[cmd.key] = cmd
 	}
 	p.changed.Broadcast()
 	return previous
@@ -79,14 +82,17 @@ func (p *pipeline) advance() *command {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	cmd := p.queue[0]
-	p.queue[0], p.queue, p.bytes = nil, p.queue[1:], p.bytes-cmd.size
+	p.queue[0] = nil
+	p.queue = p.queue[1:]
+	p.bytes = p.bytes - cmd.size
 	if p.latest[cmd.key] == cmd {
 		delete(p.latest, cmd.key)
 	}
 	if cmd.hasSlot {
 		<-p.slots
 	}
-	if p.changed.Broadcast(); len(p.queue) == 0 {
+	p.changed.Broadcast()
+	if len(p.queue) == 0 {
 		return nil
 	}
 	return p.queue[0]
@@ -132,6 +138,7 @@ func (p *pipeline) closeIfIdle() bool {
 func (p *pipeline) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.closed, p.reading = true, false
+	p.closed = true
+	p.reading = false
 	p.changed.Broadcast()
 }

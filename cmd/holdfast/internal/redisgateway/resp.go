@@ -63,7 +63,8 @@ func readCommand(r *bufio.Reader) ([]string, error) {
 	case n > maxArgs:
 		return nil, errTooLarge
 	}
-	args, room := make([]string, max(n, 0)), maxFrame
+	args := make([]string, max(n, 0))
+	room := maxFrame
 	for i := range args {
 		if args[i], err = readBulk(r, room); err != nil {
 			return nil, err
@@ -164,7 +165,8 @@ func appendReply(b []byte, r reply, resp3 bool) []byte {
 		header('*', int64(len(r)))
 		elements = r
 	case pairs:
-		if elements = r; resp3 {
+		elements = r
+		if resp3 {
 			header('%', int64(len(r)/2))
 		} else {
 			header('*', int64(len(r)))

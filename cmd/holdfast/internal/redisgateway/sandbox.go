@@ -58,7 +58,8 @@ func init() { close(closed) }
 // Done counts steps: the Lua state calls it before each instruction. After a refusal every instruction fails, so
 // pcall cannot get past one.
 func (in *interpreter) Done() <-chan struct{} {
-	if in.steps += 1 + in.longest/bytesPerStep; in.steps > maxSteps {
+	in.steps += 1 + in.longest/bytesPerStep
+	if in.steps > maxSteps {
 		in.view.refuse(refusef("the script ran for more than %d steps; %s", maxSteps, purpose))
 	}
 	if in.view.refused != "" {
@@ -72,7 +73,8 @@ func (in *interpreter) Err() error { return context.Canceled }
 // charge reports whether the run may allocate another value of n bytes.
 func (in *interpreter) charge(n int) bool {
 	in.longest = max(in.longest, n)
-	if in.bytes += valueCost + n; in.bytes > maxAllocated {
+	in.bytes += valueCost + n
+	if in.bytes > maxAllocated {
 		in.view.refuse(refusef("the script used more than %d bytes; %s", maxAllocated, purpose))
 	}
 	return in.view.refused == ""
@@ -119,7 +121,10 @@ func newInterpreter() *interpreter {
 // library returns a read-only value with these members. Reading any other is refused.
 func (in *interpreter) library(prefix string, members map[string]lua.LValue) lua.LValue {
 	L := in.state
-	table, missing, meta, library := L.NewTable(), L.NewTable(), L.NewTable(), L.NewUserData()
+	table := L.NewTable()
+	missing := L.NewTable()
+	meta := L.NewTable()
+	library := L.NewUserData()
 	for name, member := range members {
 		table.RawSetString(name, member)
 	}
@@ -132,7 +137,8 @@ func (in *interpreter) library(prefix string, members map[string]lua.LValue) lua
 		L.RaiseError("Attempt to modify a readonly table")
 		return 0
 	}))
-	table.Metatable, library.Metatable = missing, meta
+	table.Metatable = missing
+	library.Metatable = meta
 	return library
 }
 
@@ -207,8 +213,13 @@ func longestConstant(code *lua.FunctionProto) (n int) {
 }
 
 func (in *interpreter) run(v *view, code *lua.FunctionProto, keys, args []string) reply {
-	L, db := in.state, v.db
-	in.view, in.keys, in.steps, in.bytes, v.atomic = v, keys, 0, 0, true
+	L := in.state
+	db := v.db
+	in.view = v
+	in.keys = keys
+	in.steps = 0
+	in.bytes = 0
+	v.atomic = true
 	in.longest = longestConstant(code)
 	defer func() {
 		v.db = db // SELECT lasts until the end of the script
@@ -224,7 +235,8 @@ func (in *interpreter) run(v *view, code *lua.FunctionProto, keys, args []string
 	}
 	L.Push(L.NewFunctionFromProto(code))
 	err := L.PCall(0, 1, nil)
-	if in.bytes = maxAllocated - 2*maxFrame; err == nil { // what is left is for the reply
+	in.bytes = maxAllocated - 2*maxFrame
+	if err == nil { // what is left is for the reply
 		return in.fromLua(L.Get(-1), 0)
 	}
 	thrown := lua.LValue(lua.LString(err.Error()))
@@ -249,7 +261,8 @@ func (in *interpreter) call(L *lua.LState, raise bool) int {
 }
 
 func (in *interpreter) command(L *lua.LState) reply {
-	v, args := in.view, make([]string, L.GetTop())
+	v := in.view
+	args := make([]string, L.GetTop())
 	for i := range args {
 		var ok bool
 		if args[i], ok = luaText(L.Get(i+1), 17); !ok {

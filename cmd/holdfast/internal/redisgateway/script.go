@@ -31,7 +31,8 @@ type scriptCache struct {
 
 func (c *scriptCache) get(sha string) *lua.FunctionProto {
 	c.mu.Lock()
-	code, old := c.young[sha], c.old[sha]
+	code := c.young[sha]
+	old := c.old[sha]
 	c.mu.Unlock()
 	if code == nil && old != nil {
 		c.put(sha, old)
@@ -52,7 +53,8 @@ func (c *scriptCache) put(sha string, code *lua.FunctionProto) {
 func (c *scriptCache) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.young, c.old = nil, nil
+	c.young = nil
+	c.old = nil
 }
 
 func scriptSHA(source string) string {
@@ -62,12 +64,14 @@ func scriptSHA(source string) string {
 
 // load returns a script's code from the cache, or compiles and adds it.
 func (s *Server) load(sha, source string) (code *lua.FunctionProto, failure reply) {
-	if code = s.scripts.get(sha); code != nil {
+	code = s.scripts.get(sha)
+	if code != nil {
 		return code, nil
 	}
 	turn := <-s.lua // compiling takes memory too
 	defer func() { s.lua <- turn }()
-	if code, failure = compileScript(source); failure == nil {
+	code, failure = compileScript(source)
+	if failure == nil {
 		s.scripts.put(sha, code)
 	}
 	return code, failure
@@ -78,7 +82,8 @@ func (c *conn) script(args []string) reply {
 	case sub == "load" && len(args) == 3:
 		sha := scriptSHA(args[2])
 		if c.srv.scripts.get(sha) == nil {
-			if c.loaded++; c.loaded > maxLoadsPerConn {
+			c.loaded++
+			if c.loaded > maxLoadsPerConn {
 				c.quit = true // a driver that has met many evictions starts afresh
 				return refusef("a connection may load %d scripts; %s", maxLoadsPerConn, purpose)
 			}
@@ -123,7 +128,8 @@ func (s *Server) eval(args []string) program {
 		case args[0] == "eval":
 			code, failure = s.load(scriptSHA(args[1]), args[1])
 		default:
-			if code = s.scripts.get(strings.ToLower(args[1])); code == nil {
+			code = s.scripts.get(strings.ToLower(args[1]))
+			if code == nil {
 				failure = redisError("NOSCRIPT No matching script. Please use EVAL.")
 			}
 		}
@@ -156,7 +162,8 @@ func compileScript(source string) (code *lua.FunctionProto, failure reply) {
 		return nil, syntaxError(err)
 	}
 	var w rewriter
-	if w.walk(reflect.ValueOf(chunk), 0); w.problem != "" {
+	w.walk(reflect.ValueOf(chunk), 0)
+	if w.problem != "" {
 		return nil, unsupported(w.problem)
 	}
 	if code, err = lua.Compile(chunk, "user_script"); err != nil {
@@ -178,7 +185,8 @@ func (w *rewriter) walk(v reflect.Value, depth int) {
 	}
 	switch v.Kind() {
 	case reflect.Interface:
-		if w.nodes++; w.nodes > maxScriptNodes || depth > maxScriptDepth {
+		w.nodes++
+		if w.nodes > maxScriptNodes || depth > maxScriptDepth {
 			w.problem = "a script of this size or depth"
 		}
 		if e, ok := v.Interface().(*ast.StringConcatOpExpr); ok {
@@ -189,7 +197,8 @@ func (w *rewriter) walk(v reflect.Value, depth int) {
 		w.walk(v.Elem(), depth+1)
 	case reflect.Pointer:
 		if f, ok := v.Interface().(*ast.FunctionExpr); ok && f != nil {
-			if w.functions++; w.functions > maxScriptFunctions || f.ParList.HasVargs {
+			w.functions++
+			if w.functions > maxScriptFunctions || f.ParList.HasVargs {
 				w.problem = "a script with many functions, or with variable arguments,"
 			}
 		}

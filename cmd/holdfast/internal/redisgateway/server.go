@@ -75,7 +75,8 @@ type Server struct {
 func New(cfg Config) *Server {
 	cfg.MaxConnections, cfg.CommandTimeout = cmp.Or(cfg.MaxConnections, DefaultMaxConnections), cmp.Or(cfg.CommandTimeout, DefaultCommandTimeout)
 	s := &Server{cfg: cfg, lua: newInterpreters(), conns: map[*conn]bool{}, slots: make(chan struct{}, sharedSlots)}
-	s.callers.cfg, s.callers.byName = &s.cfg, map[callerName]*caller{}
+	s.callers.cfg = &s.cfg
+	s.callers.byName = map[callerName]*caller{}
 	s.recent.seed = maphash.MakeSeed()
 	s.registerMetrics()
 	return s

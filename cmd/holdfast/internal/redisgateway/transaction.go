@@ -30,7 +30,8 @@ func (c *conn) watch(args []string) reply {
 			c.tx.failure = errAborted
 			return err
 		}
-		c.tx.watchedKey, c.tx.watched = key, l
+		c.tx.watchedKey = key
+		c.tx.watched = l
 	}
 	return replyOK
 }
@@ -102,7 +103,8 @@ func (c *conn) exec([]string) reply {
 	if !tx.open {
 		return redisError("ERR EXEC without MULTI")
 	}
-	if c.tx = (transaction{}); tx.failure != nil {
+	c.tx = (transaction{})
+	if tx.failure != nil {
 		return tx.failure
 	}
 	return program(tx.run)
@@ -116,10 +118,12 @@ func (tx *transaction) run(v *view) reply {
 		}
 	}
 	v.atomic = true
-	replies, size := make([]reply, len(tx.queue)), 0
+	replies := make([]reply, len(tx.queue))
+	size := 0
 	for i, p := range tx.queue {
 		replies[i] = p(v)
-		if size += len(appendReply(nil, replies[i], false)); size > 2*maxFrame {
+		size += len(appendReply(nil, replies[i], false))
+		if size > 2*maxFrame {
 			return v.refuse(refusef("the reply to the transaction is too large"))
 		}
 	}

@@ -30,7 +30,7 @@ func escapeBinary(s string) string {
 	var b strings.Builder
 	for len(s) > 0 {
 		r, n := utf8.DecodeRuneInString(s)
-		if r == '%' || r == '\n' || r == utf8.RuneError && n == 1 {
+		if r == '%' || r == '\n' || (r == utf8.RuneError && n == 1) {
 			fmt.Fprintf(&b, "%%%02X", s[0])
 		} else {
 			b.WriteString(s[:n])
@@ -59,12 +59,13 @@ var stranger = lock{held: true, value: "\x00holdfast\xffstranger\x00", ttl: wire
 
 // lockOf interprets the first page of a key's holders.
 func lockOf(holders []wire.Holder) lock {
-	if len(holders) == 0 || holders[0].Limit == 1 && holders[0].RemainingMS == 0 { // the expiry may not be applied yet
+	if len(holders) == 0 || (holders[0].Limit == 1 && holders[0].RemainingMS == 0) { // the expiry may not be applied yet
 		return lock{}
 	}
 	h := holders[0]
 	l := lock{held: true, ttl: max(int64(h.RemainingMS), 1), token: h.Token, leaseVersion: h.LeaseVersion}
-	l.owner, l.neverRenewed = h.Owner, h.NeverRenewed
+	l.owner = h.Owner
+	l.neverRenewed = h.NeverRenewed
 	escaped, marked := strings.CutPrefix(h.Value, relay.ValuePrefix)
 	var err error
 	if l.value, err = url.PathUnescape(escaped); err != nil || !marked || h.Released || h.Limit != 1 {
@@ -144,14 +145,16 @@ func (v *view) open(key string) *lock {
 }
 
 func (v *view) get() reply {
-	if v.sawValue = true; !v.after.held {
+	v.sawValue = true
+	if !v.after.held {
 		return nil
 	}
 	return v.after.value
 }
 
 func (v *view) put(value string, ttl int64) {
-	v.after, v.setTTL = lock{held: true, value: value, ttl: ttl}, true
+	v.after = lock{held: true, value: value, ttl: ttl}
+	v.setTTL = true
 }
 
 // inspected reports whether the run depends on more than whether the key is held.
@@ -182,9 +185,10 @@ var (
 
 // change returns the operation that takes the key from before to after, or 0 if there is none or it is refused.
 func (v *view) change() wire.Op {
-	before, after := &v.before, &v.after
+	before := &v.before
+	after := &v.after
 	switch {
-	case v.refused != "", before.held == after.held && (!after.held || !v.setTTL && before.value == after.value):
+	case v.refused != "", before.held == after.held && (!after.held || (!v.setTTL && before.value == after.value)):
 	case before.foreign:
 		v.refuse(refusef("the key is held by a native holdfast client or was broken gracefully, " +
 			"so it cannot be changed through the gateway"))

@@ -100,7 +100,9 @@ func (w *writer) flush() {
 			_ = w.raw.Close()
 		}
 	}
-	if w.out, w.expires = w.out[:0], (time.Time{}); cap(w.out) > 2*bufferSize {
+	w.out = w.out[:0]
+	w.expires = (time.Time{})
+	if cap(w.out) > 2*bufferSize {
 		w.out = nil
 	}
 }

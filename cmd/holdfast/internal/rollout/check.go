@@ -55,7 +55,8 @@ type verdict struct {
 // A cluster without a leader has no quorum to lose, so a change that may repair it is allowed.
 func Check(ctx context.Context, plan Plan, endpoints []string, resolve Resolver, clients ...func() *adminclient.Client) (string, error) {
 	start := time.Now()
-	since, last := start, verdict{}
+	since := start
+	last := verdict{}
 	for {
 		pods := make([]pod, len(endpoints))
 		var wg sync.WaitGroup
@@ -71,7 +72,7 @@ func Check(ctx context.Context, plan Plan, endpoints []string, resolve Resolver,
 			since = time.Now()
 		}
 		last = v
-		if time.Since(since) >= v.wait || time.Since(start) >= 2*restartTime && v.wait != settleTime {
+		if time.Since(since) >= v.wait || (time.Since(start) >= 2*restartTime && v.wait != settleTime) {
 			if v.refused {
 				return "", errors.New(v.text)
 			}
@@ -91,13 +92,15 @@ func lookup(ctx context.Context, resolve Resolver, addr string) error {
 
 func observe(ctx context.Context, addr string, resolve Resolver, clients []func() *adminclient.Client) (p pod) {
 	p.Address = addr
-	if p.lookup = lookup(ctx, resolve, addr); p.lookup != nil {
+	p.lookup = lookup(ctx, resolve, addr)
+	if p.lookup != nil {
 		return p
 	}
 	for _, client := range clients {
 		c := client()
 		c.Endpoints = []string{addr}
-		if p.NodeStatus = c.Statuses(ctx, requestTimeout)[0]; p.Responded() {
+		p.NodeStatus = c.Statuses(ctx, requestTimeout)[0]
+		if p.Responded() {
 			p.ready, _, _ = c.Ready(ctx, addr, requestTimeout)
 		}
 		if !p.Refused {
@@ -196,7 +199,8 @@ func (p pod) cause() string {
 // judgeRestarts finds the rollout's worst moment, which is when the highest running voter stops. By then, the
 // controller has waited for the pods above it, but those below it that are down still are.
 func (plan Plan) judgeRestarts(pods []pod, members []admin.Member) verdict {
-	voters, first := 0, ""
+	voters := 0
+	first := ""
 	var down []string
 	for i, node := range slices.Backward(plan.Nodes) {
 		if !slices.ContainsFunc(members, func(m admin.Member) bool { return m.Node == node && m.Voter }) {

@@ -98,7 +98,9 @@ func ParsePeer(item string) (cluster.Peer, error) {
 	if !ok {
 		id, addr, _ = strings.Cut(item, ": ")
 	}
-	if id, addr = strings.TrimSpace(id), strings.TrimSpace(addr); id == "" || addr == "" {
+	id = strings.TrimSpace(id)
+	addr = strings.TrimSpace(addr)
+	if id == "" || addr == "" {
 		return cluster.Peer{}, fmt.Errorf("%q is not of the form id=host:port, as in n1=10.0.0.1:7421", item)
 	}
 	addr, err := tcp.NormalizeEndpoint(addr, tcp.DefaultPeerPort)
@@ -122,13 +124,13 @@ func isWildcard(addr string) bool {
 		return false
 	}
 	ip := net.ParseIP(host)
-	return host == "" || port == "0" || ip != nil && ip.IsUnspecified()
+	return host == "" || port == "0" || (ip != nil && ip.IsUnspecified())
 }
 
 func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+	return err == nil && (host == "localhost" || (ip != nil && ip.IsLoopback()))
 }
 
 // reachabilityWarnings describes the listeners that cannot be reached at the address under which they
@@ -143,9 +145,13 @@ func (c *serveConfig) reachabilityWarnings() (warnings []string) {
 		}
 	}
 	for _, p := range c.ports() {
-		source, dialed, callers := "--advertise-"+p.name+"-addr is", *p.advertise, "clients"
+		source := "--advertise-" + p.name + "-addr is"
+		dialed := *p.advertise
+		callers := "clients"
 		if p.name == "peer" {
-			source, dialed, callers = "--peers lists "+own.ID+" at", own.Addr, "the other nodes"
+			source = "--peers lists " + own.ID + " at"
+			dialed = own.Addr
+			callers = "the other nodes"
 		}
 		if unreachable(*p.listen, dialed, *p.advertise != "") {
 			warn("%s %s, but the node listens on %s, so %s cannot reach it unless that address is forwarded; set --%s-addr %s, or correct the address",
@@ -158,7 +164,8 @@ func (c *serveConfig) reachabilityWarnings() (warnings []string) {
 		return warnings
 	}
 	if local >= 0 {
-		l, r := c.node.Peers[local], c.node.Peers[remote]
+		l := c.node.Peers[local]
+		r := c.node.Peers[remote]
 		warn("--peers lists %s at the loopback address %s, which %s at %s cannot reach from another machine; list every node at an address that all others can reach",
 			l.ID, l.Addr, r.ID, r.Addr)
 	}
@@ -181,14 +188,15 @@ func (c *serveConfig) reachabilityWarnings() (warnings []string) {
 func unreachable(listen, dialed string, explicit bool) bool {
 	listenHost, listenPort, _ := net.SplitHostPort(listen)
 	dialedHost, dialedPort, _ := net.SplitHostPort(dialed)
-	listenIP, dialedIP := net.ParseIP(listenHost), net.ParseIP(dialedHost)
+	listenIP := net.ParseIP(listenHost)
+	dialedIP := net.ParseIP(dialedHost)
 	switch {
 	case listenHost == "" || listenIP.IsUnspecified():
 		return !explicit && listenPort != dialedPort
 	case isLoopback(listen) != isLoopback(dialed):
 		return true
 	case listenHost == dialedHost || isLoopback(listen) || !explicit:
-		return listenPort != dialedPort || listenIP != nil && dialedIP != nil && !listenIP.Equal(dialedIP)
+		return listenPort != dialedPort || (listenIP != nil && dialedIP != nil && !listenIP.Equal(dialedIP))
 	}
 	return false
 }

@@ -15,7 +15,8 @@ import (
 )
 
 func newHealthcheck(env *cli.Env) *cobra.Command {
-	timeout, ready := 2*time.Second, false
+	timeout := 2 * time.Second
+	ready := false
 	cmd := &cobra.Command{
 		Use:   "healthcheck",
 		Short: "Check the health of the local node",
@@ -33,7 +34,9 @@ by default at the address in HOLDFAST_CONFIG or /etc/holdfast/holdfast.yaml.`,
 		Args: cli.ExactArgs(),
 	}
 	admin := "127.0.0.1:7422"
-	shared, local, credentials := settings.New(), env.Flags(cmd), new(connect.Credentials)
+	shared := settings.New()
+	local := env.Flags(cmd)
+	credentials := new(connect.Credentials)
 	shared.String(&admin, "admin-addr", "host:port", "Admin address of the node")
 	credentials.Flags(env, cmd, shared, nil)
 	local.Bool(&ready, "ready", "Check readiness (/readyz) instead of liveness (/livez)")
@@ -44,10 +47,13 @@ by default at the address in HOLDFAST_CONFIG or /etc/holdfast/holdfast.yaml.`,
 		if err != nil {
 			return exit.Configf("--admin-addr %v", err)
 		}
-		ctx, o, addr := cmd.Context(), credentials.Admin(), dialAddr(addr)
+		ctx := cmd.Context()
+		o := credentials.Admin()
+		addr = dialAddr(addr)
 		if o.TLS == nil && !shared.FromFlag("admin-addr") {
 			if node := connect.SecuredNode(ctx, env); node != nil {
-				addr, o.TLS = node.AdminAddr, connect.Unverified
+				addr = node.AdminAddr
+				o.TLS = connect.Unverified
 			}
 		}
 		probe := o.Live
@@ -70,7 +76,7 @@ by default at the address in HOLDFAST_CONFIG or /etc/holdfast/holdfast.yaml.`,
 // dialAddr replaces a wildcard host with loopback.
 func dialAddr(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
-	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
+	if ip := net.ParseIP(host); err == nil && (host == "" || (ip != nil && ip.IsUnspecified())) {
 		host = "127.0.0.1"
 		if ip != nil && ip.To4() == nil {
 			host = "::1"

@@ -55,9 +55,11 @@ secret of its own, callers without a password are refused, unless
 		Args: cli.ExactArgs(),
 	}
 	cfg := gatewayConfig{listen: connect.DevAddrs(connect.DevBasePort, connect.RedisPort)[0], minVersion: "1.3", maxConnections: redisgateway.DefaultMaxConnections}
-	cfg.commandTimeout, cfg.shutdownDelay = redisgateway.DefaultCommandTimeout, 5*time.Second
+	cfg.commandTimeout = redisgateway.DefaultCommandTimeout
+	cfg.shutdownDelay = 5 * time.Second
 	var logs logging.Options
-	dialer, t := connect.ClientFlags(env, cmd), env.Declare(cmd, settings.New())
+	dialer := connect.ClientFlags(env, cmd)
+	t := env.Declare(cmd, settings.New())
 	t.String(&cfg.listen, "listen", "host:port", "Listen address for Redis clients")
 	t.String(&cfg.adminListen, "admin-listen", "host:port", "Listen address for /livez, /readyz and /metrics (plain HTTP); off if unset")
 	t.String(&cfg.files.Cert, "listen-tls-cert", "file", "Certificate for --listen (PEM); enables TLS, and is reloaded when it changes")
@@ -110,7 +112,8 @@ func runGateway(ctx context.Context, env *cli.Env, cfg gatewayConfig, dialer *co
 	}()
 	select {
 	case sig := <-signals:
-		if g.TurnUnready(); sig == syscall.SIGTERM {
+		g.TurnUnready()
+		if sig == syscall.SIGTERM {
 			log.Info("not ready; still serving until load balancers have noticed", "for", cfg.shutdownDelay)
 			select {
 			case <-time.After(cfg.shutdownDelay):
@@ -149,7 +152,8 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 		MaxConnections: cfg.maxConnections, CommandTimeout: cfg.commandTimeout, DefaultTTL: cfg.defaultTTL,
 		Version: env.Version, Logger: log,
 	}
-	scheme, reloader := "redis://", &secure.Keeper{Log: log}
+	scheme := "redis://"
+	reloader := &secure.Keeper{Log: log}
 	if cfg.files.Given() {
 		scheme = "rediss://"
 		if server.TLS, err = reloader.Port("listen", cfg.files, secure.Required, tlsVersions[cfg.minVersion]); err != nil {
@@ -185,7 +189,8 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 	running.Go(func() { g.Serve(ln) })
 	g.Stop = func() {
 		cancel()
-		_, _ = ln.Close(), admin.Close()
+		_ = ln.Close()
+		_ = admin.Close()
 		running.Wait()
 	}
 	return g, nil

@@ -39,8 +39,10 @@ func (c *serveConfig) budgetMemory(log *slog.Logger) {
 		return
 	}
 	debug.SetMemoryLimit(int64(limit))
-	safe, f := max(limit/100*budgetPercent, 1), &c.frontend
-	f.MemoryLimit, f.MemoryBudget = limit, cmp.Or(f.MemoryBudget, safe)
+	safe := max(limit/100*budgetPercent, 1)
+	f := &c.frontend
+	f.MemoryLimit = limit
+	f.MemoryBudget = cmp.Or(f.MemoryBudget, safe)
 	args := []any{"budget", bytesize.Format(f.MemoryBudget), "limit", bytesize.Format(limit), "from", source}
 	if f.MemoryBudget > limit/2 {
 		log.Warn("--memory-budget is more than half of the memory limit, so clients can get this node killed; lower it to "+bytesize.Format(safe), args...)

@@ -19,7 +19,8 @@ const envRolloutNodes = "HOLDFAST_ROLLOUT_NODES"
 
 // checkRollout checks the change that the environment describes, if any, against the running cluster.
 func checkRollout(ctx context.Context, env *cli.Env, clusterName string) error {
-	plan, endpoints := rollout.Plan{Cluster: clusterName, Restarts: true}, []string(nil)
+	plan := rollout.Plan{Cluster: clusterName, Restarts: true}
+	endpoints := []string(nil)
 	t := settings.New()
 	t.List(&plan.Nodes, "rollout-nodes", "name,...", "")
 	t.Bool(&plan.Restarts, "rollout-restarts", "")

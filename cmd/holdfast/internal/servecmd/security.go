@@ -99,7 +99,8 @@ func (s *securityConfig) open(c *serveConfig, log *slog.Logger) error {
 	if err != nil {
 		return exit.Configf("--access-file: %v", err)
 	}
-	s.access, c.frontend.Access = access, access
+	s.access = access
+	c.frontend.Access = access
 	return nil
 }
 

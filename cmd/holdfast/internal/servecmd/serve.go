@@ -93,7 +93,8 @@ environment variables and the configuration file.`,
 			runtime.MemProfileRate = 512 << 10 // Go's default
 		}
 		cfg.node.Version = env.Version
-		cfg.node.Logger, cfg.frontend.Logger = plain, logger // the node adds its own ID to log lines
+		cfg.node.Logger = plain // the node adds its own ID to log lines
+		cfg.frontend.Logger = logger
 		if err = serve(cmd.Context(), &cfg, logger); err != nil {
 			notifyStatus(logger, "failed: "+exit.OneLine(err))
 		}

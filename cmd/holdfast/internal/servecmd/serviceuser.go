@@ -21,10 +21,12 @@ func (c *serveConfig) checkServiceAccess(properties string) (warnings []string, 
 	if unit := parseUnit(properties); c.isStartedBy(unit) {
 		return c.hiddenFileWarnings(unit), checkAccessAs(unit["User"], unitGroups(unit), c.files())
 	}
-	name, ranAsRoot := ServiceUser, false
+	name := ServiceUser
+	ranAsRoot := false
 	if info, err := os.Stat(c.node.DataDir); err == nil {
 		if owner, err := user.LookupId(fmt.Sprint(info.Sys().(*syscall.Stat_t).Uid)); err == nil {
-			if ranAsRoot = owner.Uid == "0"; !ranAsRoot {
+			ranAsRoot = owner.Uid == "0"
+			if !ranAsRoot {
 				name = owner.Username
 			}
 		}
@@ -94,12 +96,14 @@ func checkAccessAs(name string, groups, files []string) error {
 	}
 	var problems []string
 	for _, file := range files {
-		path, mode := resolveLinks(absolute(file)), "r"
+		path := resolveLinks(absolute(file))
+		mode := "r"
 		if !denied(as, "-r", absolute(file)) {
 			continue
 		}
 		for dir := filepath.Dir(path); dir != "/" && denied(as, "-x", dir); dir = filepath.Dir(dir) {
-			path, mode = dir, "x"
+			path = dir
+			mode = "x"
 		}
 		problems = append(problems, fmt.Sprintf("user %s cannot read %s: move it, or run \"chgrp %s %s && chmod g+%s %[4]s\"", name, file, group, path, mode))
 	}

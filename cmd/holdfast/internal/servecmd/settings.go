@@ -47,9 +47,12 @@ const (
 
 // serveSettings sets c to its defaults and declares the settings of "holdfast serve" on it.
 func serveSettings(c *serveConfig) *settings.Table {
-	c.node, c.frontend = cluster.DefaultConfig(), frontend.DefaultConfig()
+	c.node = cluster.DefaultConfig()
+	c.frontend = frontend.DefaultConfig()
 	// Listen on loopback unless configured otherwise.
-	c.clientAddr, c.node.PeerAddr, c.adminAddr = "127.0.0.1:7420", "127.0.0.1:7421", "127.0.0.1:7422"
+	c.clientAddr = "127.0.0.1:7420"
+	c.node.PeerAddr = "127.0.0.1:7421"
+	c.adminAddr = "127.0.0.1:7422"
 	c.adminChanges = changesLocal
 	c.grace = 10 * time.Second
 
@@ -155,7 +158,8 @@ func (c *serveConfig) finish() error {
 	if err := c.finishAddresses(); err != nil {
 		return err
 	}
-	c.node.StrictSnapshotInterval, c.node.StrictTrailingLogs = !c.table.Assumed("snapshot-interval"), !c.table.Assumed("trailing-logs")
+	c.node.StrictSnapshotInterval = !c.table.Assumed("snapshot-interval")
+	c.node.StrictTrailingLogs = !c.table.Assumed("trailing-logs")
 	if err := c.node.Validate(); err != nil {
 		return exit.Configf("%v", err)
 	}

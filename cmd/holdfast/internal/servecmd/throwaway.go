@@ -22,7 +22,9 @@ func ThrowawayNode(env *cli.Env, dir string, args []string, out io.Writer) (node
 	}
 	log := cfg.log.New(out, false)
 	cfg.capSessions(cli.OpenFileLimit(), log)
-	cfg.node.Version, cfg.node.Logger, cfg.frontend.Logger = env.Version, log, log
+	cfg.node.Version = env.Version
+	cfg.node.Logger = log
+	cfg.frontend.Logger = log
 	err = cfg.security.open(cfg, log)
 	return cfg.nodeConfig(log), err
 }
@@ -31,8 +33,10 @@ func ThrowawayNode(env *cli.Env, dir string, args []string, out io.Writer) (node
 // configuration file, which may be those of a real node.
 func throwawayConfig(dir string, args []string) (*serveConfig, error) {
 	cfg := new(serveConfig)
-	table, flags := serveSettings(cfg), pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	cfg.node, cfg.log.Level = node.LocalDefaults(), "error"
+	table := serveSettings(cfg)
+	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	cfg.node = node.LocalDefaults()
+	cfg.log.Level = "error"
 	table.Bind(flags)
 	flags.SetOutput(io.Discard)
 	flags.SetNormalizeFunc(cli.NormalizeFlag)

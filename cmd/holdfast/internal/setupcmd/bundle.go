@@ -156,7 +156,8 @@ func noteEdits(env *cli.Env, path string, edited, offered []byte) {
 
 // write sets a file's owner and mode, and its content unless that is current.
 func (b bundle) write(name, suffix string, text []byte, current bool) error {
-	path, mode := filepath.Join(b.dir, name+suffix), b.privateMode
+	path := filepath.Join(b.dir, name+suffix)
+	mode := b.privateMode
 	if slices.Contains([]string{configFile, envFile, caFile, certFile}, name) {
 		mode = 0o644
 	}

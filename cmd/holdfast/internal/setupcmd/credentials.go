@@ -49,7 +49,8 @@ func (c *credentials) update(old, p plan, r request) error {
 		if c.isRevoked(name) {
 			c.revoked = append(c.revoked, name)
 		}
-		isClient, isAdmin := slices.Contains(p.clients, name), slices.Contains(r.admins, name)
+		isClient := slices.Contains(p.clients, name)
+		isAdmin := slices.Contains(r.admins, name)
 		var proofs []secure.Proof
 		if isClient {
 			proof, err := c.updateSecret(name)
@@ -158,7 +159,8 @@ func (c *credentials) earlierNames() []string {
 
 // updateSecret returns the hash of a client's secret, which it replaces if that is revoked or was deleted.
 func (c *credentials) updateSecret(name string) (secure.Proof, error) {
-	path, listed := c.store.secretPath(name), c.rules.Proofs(name)
+	path := c.store.secretPath(name)
+	listed := c.rules.Proofs(name)
 	isRevoked := slices.Contains(c.revoked, name)
 	if !isRevoked && !missing(path) {
 		proof, err := readProof(path)

@@ -86,7 +86,8 @@ func readSource(dir string) (s source, err error) {
 	if err != nil {
 		return s, exit.Configf("%s: %v; copy the directory again", dir, err)
 	}
-	s.cert, s.identity = pair.Leaf, pair.Leaf.Subject.CommonName
+	s.cert = pair.Leaf
+	s.identity = pair.Leaf.Subject.CommonName
 	if m := clusterVariable.FindSubmatch(s.files[envFile]); m != nil {
 		s.cluster = string(m[1])
 	}
@@ -131,7 +132,8 @@ func install(ctx context.Context, env *cli.Env, from, to, owner string, allowRev
 		return err
 	}
 	if s.isNode {
-		to, owner = cmp.Or(to, configDir), cmp.Or(owner, servecmd.ServiceUser)
+		to = cmp.Or(to, configDir)
+		owner = cmp.Or(owner, servecmd.ServiceUser)
 	}
 	if to, err = filepath.Abs(cmp.Or(to, filepath.Join(configDir, "clients", filepath.Base(s.identity)))); err != nil {
 		return err
@@ -199,7 +201,9 @@ func destination(env *cli.Env, dir, name string, isNode bool) (bundle, error) {
 	b.example, _ = textfile.Read(packagedExample) // nil without the package
 	if info, err := os.Stat(filepath.Join(dir, keyFile)); err == nil && name == "" {
 		stat := info.Sys().(*syscall.Stat_t)
-		b.uid, b.gid, b.privateMode = int(stat.Uid), int(stat.Gid), info.Mode().Perm()
+		b.uid = int(stat.Uid)
+		b.gid = int(stat.Gid)
+		b.privateMode = info.Mode().Perm()
 		return b, nil
 	}
 	if os.Geteuid() == 0 {
@@ -214,7 +218,8 @@ func destination(env *cli.Env, dir, name string, isNode bool) (bundle, error) {
 		return b, err
 	}
 	if isNode && name == servecmd.ServiceUser { // it has a group of its own, and need not change its rules
-		b.uid, b.privateMode = -1, 0o640
+		b.uid = -1
+		b.privateMode = 0o640
 	}
 	return b, nil
 }

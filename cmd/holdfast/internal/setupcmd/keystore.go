@@ -54,7 +54,9 @@ func (s keyStore) prepare(env *cli.Env, old, p plan, r request, c *credentials) 
 		}
 		renewed := &todo.renewedClients
 		if i < len(p.nodes) {
-			req.Clients, req.Peers, req.Hosts = nil, p.peers[i:i+1], union(p.hosts, []string{p.nodes[i].host})
+			req.Clients = nil
+			req.Peers = p.peers[i : i+1]
+			req.Hosts = union(p.hosts, []string{p.nodes[i].host})
 			renewed = &todo.renewedNodes
 		}
 		switch {
@@ -187,7 +189,8 @@ func (s keyStore) notBefore(name string) time.Time {
 // read returns an identity's files by their names in its directory.
 func (s keyStore) read(name string, withSecret bool) (_ map[string][]byte, err error) {
 	f := certcmd.Files(string(s), name)
-	paths, files := map[string]string{certFile: f.Cert, keyFile: f.Key}, map[string][]byte{}
+	paths := map[string]string{certFile: f.Cert, keyFile: f.Key}
+	files := map[string][]byte{}
 	if withSecret {
 		paths[secretFile] = s.secretPath(name)
 	}

@@ -94,9 +94,13 @@ func differences(a, b assignments) (names []string) {
 // merge applies the changes from base to next to the operator's edited copy of base. It fails if both have changed
 // the same setting, to different values.
 func merge(base, edited, next string) (string, error) {
-	was, result, now := parseAssignments(base), parseAssignments(edited), parseAssignments(next)
+	was := parseAssignments(base)
+	result := parseAssignments(edited)
+	now := parseAssignments(next)
 	for _, name := range differences(was, now) {
-		old, own, wanted := was.get(name), result.get(name), now.get(name)
+		old := was.get(name)
+		own := result.get(name)
+		wanted := now.get(name)
 		switch {
 		case own.value() == wanted.value():
 		case own.text == old.text, own.text == "":

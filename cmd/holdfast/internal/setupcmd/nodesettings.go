@@ -70,7 +70,8 @@ func parseSettings(env *cli.Env, path string, section *yaml.Node) (list assignme
 		return nil, exit.Configf("%v", err)
 	}
 	for pair := range slices.Chunk(resolve(section).Content, 2) {
-		name, value := pair[0].Value, resolve(pair[1])
+		name := pair[0].Value
+		value := resolve(pair[1])
 		for _, derived := range []string{"cluster-name", "node-id", "peers"} {
 			if settings.SameName(name, derived) {
 				return nil, exit.Configf("%s in %s, line %d: it follows from cluster-name and peers at the top of the file; change those", name, path, pair[0].Line)
@@ -138,7 +139,8 @@ func hostSpecific(list assignments) string {
 // completeAddresses gives a listen address without a port the node's own, and advertises the port that is chosen.
 func (n node) completeAddresses(list assignments) assignments {
 	for offset, port := range portNames {
-		listen, advertise := port+"-addr", "advertise-"+port+"-addr"
+		listen := port + "-addr"
+		advertise := "advertise-" + port + "-addr"
 		ownPort, _ := strconv.Atoi(n.port(offset))
 		addr, err := tcp.NormalizeEndpoint(list.get(listen).value(), ownPort)
 		if err != nil {

@@ -173,8 +173,12 @@ func (p *plan) check() error {
 		cfg.Peers = append(cfg.Peers, cluster.Peer{ID: n.id, Addr: n.addr(connect.PeerPort)})
 	}
 	n := p.nodes[0]
-	cfg.ClusterName, cfg.NodeID, cfg.DataDir, cfg.PeerAddr = p.name, n.id, dataDir, n.addr(connect.PeerPort)
-	cfg.AdvertiseClientAddr, cfg.AdvertiseAdminAddr = n.addr(connect.ClientPort), n.addr(connect.AdminPort)
+	cfg.ClusterName = p.name
+	cfg.NodeID = n.id
+	cfg.DataDir = dataDir
+	cfg.PeerAddr = n.addr(connect.PeerPort)
+	cfg.AdvertiseClientAddr = n.addr(connect.ClientPort)
+	cfg.AdvertiseAdminAddr = n.addr(connect.AdminPort)
 	if err := cfg.Validate(); err != nil {
 		return exit.Usagef("%v", err)
 	}
@@ -185,7 +189,8 @@ func (p *plan) check() error {
 func (p *plan) save(path string, old plan) error {
 	text, err := textfile.Read(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		text, err = []byte(planHeader+"cluster-name: "+strconv.Quote(p.name)), nil
+		text = []byte(planHeader + "cluster-name: " + strconv.Quote(p.name))
+		err = nil
 	}
 	var doc yaml.Node
 	if err := cmp.Or(err, yaml.Unmarshal(text, &doc)); err != nil {

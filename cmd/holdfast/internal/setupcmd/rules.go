@@ -60,7 +60,9 @@ func (r *rules) setText(text string) error {
 	if err != nil {
 		return exit.Configf("cannot update %s: %v; write it in block style and without aliases", r.path, err)
 	}
-	r.Access, r.text, r.changed = parsed, []byte(text), true
+	r.Access = parsed
+	r.text = []byte(text)
+	r.changed = true
 	return nil
 }
 
@@ -99,13 +101,16 @@ func (r *rules) add(name string, proofs []secure.Proof, admin bool) error {
 func (r *rules) insert(section, name string, value *yaml.Node) error {
 	var key yaml.Node
 	key.SetString(name)
-	added, doc := []*yaml.Node{&key, value}, r.document()
+	added := []*yaml.Node{&key, value}
+	doc := r.document()
 	heading, entries := entry(doc.Content[0], section)
 	if entries.Kind == yaml.AliasNode {
 		return exit.Configf("%s: %s is not a plain mapping: add %s by hand", r.path, section, name)
 	}
 	if (entries.Style|doc.Content[0].Style)&yaml.FlowStyle != 0 {
-		entries.Kind, entries.Tag, entries.Style = yaml.MappingNode, "", 0
+		entries.Kind = yaml.MappingNode
+		entries.Tag = ""
+		entries.Style = 0
 		entries.Content = append(added, entries.Content...)
 		return r.setDocument(doc)
 	}
@@ -128,7 +133,8 @@ func (r *rules) lines() []string { return strings.SplitAfter(string(r.text), "\n
 
 // revoke refuses the certificates of an identity that became valid before a time.
 func (r *rules) revoke(name string, before time.Time) error {
-	root, stamp := r.document().Content[0], before.UTC().Format(time.RFC3339)
+	root := r.document().Content[0]
+	stamp := before.UTC().Format(time.RFC3339)
 	section := lookup(root, revokedSection)
 	if section == nil && root.Style&yaml.FlowStyle == 0 {
 		if err := r.setText(fmt.Sprintf("%s\n%s\n%s:\n", r.text, revokedComment, revokedSection)); err != nil {
@@ -169,7 +175,8 @@ func (r *rules) setSecrets(name string, proofs []secure.Proof) error {
 func setProofs(rule *yaml.Node, proofs []secure.Proof) {
 	key, list := entry(rule, "secrets")
 	key.HeadComment = strings.Join(append(comments(key), comments(list)...), "\n")
-	key.LineComment, key.FootComment = "", ""
+	key.LineComment = ""
+	key.FootComment = ""
 	*list = yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
 	for _, proof := range proofs {
 		list.Content = append(list.Content, &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: proof.String()})

@@ -145,7 +145,8 @@ func writeBundles(env *cli.Env, dir string, p plan, store keyStore, configs map[
 		b := bundle{dir: filepath.Join(dir, "clients", name), uid: -1, gid: -1, dirMode: 0o700, privateMode: 0o600}
 		if isNode {
 			b.dir = filepath.Join(dir, "nodes", name)
-			files[configFile], files[accessFile] = []byte(configs[name]), rules
+			files[configFile] = []byte(configs[name])
+			files[accessFile] = rules
 		}
 		if files[envFile], err = relocate(environment(p), b.dir); err != nil {
 			return err

@@ -16,7 +16,8 @@ func entry(mapping *yaml.Node, name string) (key, value *yaml.Node) {
 			return pair[0], pair[1]
 		}
 	}
-	key, value = &yaml.Node{Kind: yaml.ScalarNode, Value: name}, new(yaml.Node)
+	key = &yaml.Node{Kind: yaml.ScalarNode, Value: name}
+	value = new(yaml.Node)
 	mapping.Content = append(mapping.Content, key, value)
 	return key, value
 }

@@ -65,7 +65,8 @@ func Wrap(s string, width int) (lines []string) {
 		if space := strings.LastIndexByte(head, ' '); space > 0 && tail[0] != ' ' {
 			head = head[:space]
 		}
-		lines, s = append(lines, head), strings.TrimPrefix(s[len(head):], " ")
+		lines = append(lines, head)
+		s = strings.TrimPrefix(s[len(head):], " ")
 	}
 	return append(lines, s)
 }
@@ -74,7 +75,8 @@ func Wrap(s string, width int) (lines []string) {
 func cutAt(s string, width int) (head, tail string) {
 	for tail = s; tail != ""; {
 		_, rest, w, _ := uniseg.FirstGraphemeClusterInString(tail, -1)
-		if width -= w; width < 0 {
+		width -= w
+		if width < 0 {
 			break
 		}
 		tail = rest
