@@ -43,7 +43,11 @@ func (r *Recorder) path(stream int, s segment) string {
 }
 
 func segmentName(stream int, s segment) string {
-	return fmt.Sprintf("%s%s-%020d%s", streamKinds[stream].file, strings.TrimSuffix("."+s.owner, "."), s.after, suffix)
+	kind := streamKinds[stream].file
+	if s.owner != "" {
+		kind += "." + s.owner
+	}
+	return fmt.Sprintf("%s-%020d%s", kind, s.after, suffix)
 }
 
 // parseName is the inverse of segmentName. stream is -1 for any other file.
@@ -53,6 +57,8 @@ func parseName(name string) (stream int, s segment) {
 	if _, owner, _ := strings.Cut(kind, "."); len(owner) == ownerLen {
 		s.owner = owner
 	}
+
+	// Formatting the name again rejects whatever the lenient parsing above has let through.
 	for stream = range streamCount {
 		if segmentName(stream, s) == name {
 			return stream, s
@@ -67,25 +73,32 @@ func (r *Recorder) load() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	errs := []error{err}
 	for _, f := range files {
 		info, err := f.Info()
-		if errs = append(errs, err); err != nil || !info.Mode().IsRegular() {
+		errs = append(errs, err)
+		if err != nil || !info.Mode().IsRegular() {
 			continue
 		}
+
 		if f.Name() == startsFile {
 			data, err := os.ReadFile(filepath.Join(r.cfg.Dir, startsFile))
-			r.starts, r.startsSize, errs = decodeStarts(data), info.Size(), append(errs, err)
+			errs = append(errs, err)
+			r.starts = decodeStarts(data)
+			r.startsSize = info.Size()
 		}
+
 		if i, s := parseName(f.Name()); i >= 0 {
-			list := &r.streams[i].segments
 			s.size = info.Size()
+			list := &r.streams[i].segments
 			if s.owner != "" {
 				list = &r.streams[i].archives
 			}
 			*list = append(*list, s)
 		}
 	}
+
 	for i := range r.streams {
 		errs = append(errs, r.loadTail(i))
 	}
@@ -101,12 +114,15 @@ func (r *Recorder) loadTail(stream int) error {
 		if err != nil {
 			return err
 		}
+
 		if blocks, size := parseBlocks(data); size > 0 {
 			end := blocks[len(blocks)-1].through
 			s.open = block{after: end, through: end}
 			last.size = size
 			return os.Truncate(r.path(stream, *last), size)
 		}
+
+		// The segment has no intact block, so the stream ends in an earlier one.
 		if err := os.Remove(r.path(stream, *last)); err != nil {
 			return err
 		}
@@ -128,6 +144,7 @@ func (w *writer) run() {
 	for i := range w.streams { // the limit may have been lowered
 		w.warn(w.trim(i, w.share(i)))
 	}
+
 	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for stopping := false; !stopping; {
@@ -136,14 +153,17 @@ func (w *writer) run() {
 		case <-tick.C:
 			w.sealIf(func(b *block) bool { return b.rows > 0 })
 		case <-w.stop:
+			// Even a block without rows is written, because it shows that its entries are no gap.
 			w.sealIf(func(*block) bool { return true })
 			stopping = true
 		}
+
 		for w.writeNext() {
 		}
 	}
 }
 
+// sealIf seals the open blocks that are due.
 func (w *writer) sealIf(due func(*block) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -154,7 +174,7 @@ func (w *writer) sealIf(due func(*block) bool) {
 	}
 }
 
-// writeNext writes the oldest queued block of each stream and the starts file. It returns false if nothing was due.
+// writeNext writes the oldest queued block of each stream and the starts file. It returns false if no block was queued.
 func (w *writer) writeNext() (wrote bool) {
 	for i := range w.streams {
 		s := &w.streams[i]
@@ -164,17 +184,22 @@ func (w *writer) writeNext() (wrote bool) {
 		if len(queue) == 0 {
 			continue
 		}
+
+		// The block stays in the queue during the write, so that queries still find its rows.
 		wrote = true
 		b := queue[0]
 		err := w.write(i, &b)
 		w.warn(err)
+
 		w.mu.Lock()
-		s.queue, s.queued = slices.Delete(s.queue, 0, 1), s.queued-b.memory()
+		s.queue = slices.Delete(s.queue, 0, 1)
+		s.queued -= b.memory()
 		if err != nil {
 			w.dropped += uint64(b.rows)
 		}
 		w.mu.Unlock()
 	}
+
 	w.mu.Lock()
 	starts := w.unsaved
 	w.unsaved = nil
@@ -185,6 +210,7 @@ func (w *writer) writeNext() (wrote bool) {
 	return wrote
 }
 
+// warn logs a failed write, at most once per warnInterval. err may be nil.
 func (w *writer) warn(err error) {
 	if err != nil && time.Since(w.warnedAt) >= warnInterval {
 		w.warnedAt = time.Now()
@@ -209,6 +235,7 @@ func (w *writer) budget() int64 {
 	return w.cfg.MaxBytes
 }
 
+// share returns a stream's part of the budget.
 func (w *writer) share(stream int) int64 { return w.budget() / 16 * streamKinds[stream].sixteenths }
 
 var errNoSpace = errors.New("not enough space: raise --history-bytes, or free some of the disk")
@@ -222,12 +249,18 @@ func (w *writer) write(stream int, b *block) error {
 	if size > share {
 		return errNoSpace
 	}
+
 	if err := w.trim(stream, share-size); err != nil {
 		return err
 	}
-	n := len(s.segments)
-	if n > 0 && s.segments[n-1].size+size <= min(share/8, maxSegmentBytes) && w.extend(stream, &s.segments[n-1], w.buf) {
-		return nil
+
+	if n := len(s.segments); n > 0 {
+		// Trimming removes whole segments, so each should be a small part of the share.
+		newest := &s.segments[n-1]
+		hasRoom := newest.size+size <= min(share/8, maxSegmentBytes)
+		if hasRoom && w.extend(stream, newest, w.buf) {
+			return nil
+		}
 	}
 	return w.create(stream, &s.segments, segment{after: b.after}, w.buf)
 }
@@ -258,12 +291,14 @@ func (w *writer) create(stream int, list *[]segment, next segment, blocks []byte
 	if err := w.makeDir(); err != nil {
 		return err
 	}
+
 	if err := w.writeAt(stream, next, blocks, os.O_CREATE|os.O_TRUNC); err != nil {
 		_ = os.Remove(w.path(stream, next))
 		return err
 	}
 	next.size = int64(len(blocks))
 	next.intact = true
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// The new segment is the newest, unless load could not read where the stream ends.
@@ -286,22 +321,27 @@ func (w *writer) writeAt(stream int, s segment, blocks []byte, flags int) error 
 	if err != nil {
 		return err
 	}
+
 	if info, err := f.Stat(); err != nil || info.Size() < s.size {
 		return errors.Join(cmp.Or(err, io.ErrUnexpectedEOF), f.Close())
 	}
+
 	if _, err = f.WriteAt(blocks, s.size); err != nil {
-		_ = f.Truncate(s.size)
+		_ = f.Truncate(s.size) // remove a partly written block
 	}
 	return errors.Join(err, f.Close())
 }
 
+// saveStarts replaces the starts file.
 func (w *writer) saveStarts(data []byte) error {
+	// Until the rename there are two copies, which share a sixteenth of the budget.
 	if int64(len(data)) > w.budget()/32 {
 		return errNoSpace
 	}
 	if err := w.makeDir(); err != nil {
 		return err
 	}
+
 	path := filepath.Join(w.cfg.Dir, startsFile)
 	err := os.WriteFile(path+".tmp", data, 0o600)
 	if err == nil {
@@ -311,6 +351,7 @@ func (w *writer) saveStarts(data []byte) error {
 		_ = os.Remove(path + ".tmp")
 		return err
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.startsSize = int64(len(data))

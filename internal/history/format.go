@@ -26,17 +26,19 @@ func (b *block) carries() bool {
 }
 
 const (
-	frameLen  = 4 + 4
-	headerLen = 4 * 8
+	frameLen  = 4 + 4 // length and checksum
+	headerLen = 4 * 8 // after, through, from and to
 )
 
+// appendTo appends the encoded block to dst.
 func (b *block) appendTo(dst []byte) []byte {
 	start := len(dst)
-	dst = append(dst, make([]byte, frameLen)...)
+	dst = append(dst, make([]byte, frameLen)...) // filled in once the body is known
 	for _, n := range [...]uint64{b.after, b.through, uint64(b.from), uint64(b.to)} {
 		dst = binary.BigEndian.AppendUint64(dst, n)
 	}
 	dst = append(dst, b.entries...)
+
 	body := dst[start+frameLen:]
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(body)))
 	binary.BigEndian.PutUint32(dst[start+4:], crc32.Checksum(body, crcTable))
@@ -54,10 +56,15 @@ func parseBlocks(data []byte) (blocks []block, size int64) {
 		if crc32.Checksum(body, crcTable) != binary.BigEndian.Uint32(data[4:]) {
 			break
 		}
+
 		field := func(i int) uint64 { return binary.BigEndian.Uint64(body[8*i:]) }
-		blocks = append(blocks, block{after: field(0), through: field(1), from: int64(field(2)), to: int64(field(3)), entries: body[headerLen:]})
+		blocks = append(blocks, block{
+			after: field(0), through: field(1), from: int64(field(2)), to: int64(field(3)),
+			entries: body[headerLen:],
+		})
+
 		data = data[frameLen+n:]
-		size = size + frameLen + n
+		size += frameLen + n
 	}
 	return blocks, size
 }
@@ -90,30 +97,46 @@ type rowWriter struct {
 func (w *rowWriter) add(e *ending, held int64) {
 	var flags byte
 	start := len(w.buf)
-	b := appendText(binary.AppendUvarint(append(w.buf, 0), e.Token), e.key)
+	b := append(w.buf, 0) // the place of the flags
+	b = binary.AppendUvarint(b, e.Token)
+	b = appendText(b, e.key)
 	if held >= 0 {
-		flags, b = flags|hasHeld, binary.AppendUvarint(b, uint64(held))
+		flags |= hasHeld
+		b = binary.AppendUvarint(b, uint64(held))
 	}
+
 	h := holder{e.Label, e.Addr, e.Identity, e.Limit, e.Lease}
 	delay := e.Delay
 	if e.Released { // the table has replaced the lease with the delay
 		h.lease = 0
 		delay = e.Lease
 	}
+
+	// A row without a holder inherits that of the previous row of its entry.
 	if w.rows == 0 || h != w.last {
-		flags, b = flags|hasHolder, appendText(appendText(appendText(b, h.label), h.addr), h.identity)
-		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.limit)), uint64(h.lease.Milliseconds()))
+		flags |= hasHolder
+		b = appendText(b, h.label)
+		b = appendText(b, h.addr)
+		b = appendText(b, h.identity)
+		b = binary.AppendUvarint(b, uint64(h.limit))
+		b = binary.AppendUvarint(b, uint64(h.lease.Milliseconds()))
 		w.last = h
 	}
+
 	if e.Slot != 0 {
-		flags, b = flags|hasSlot, binary.AppendUvarint(b, uint64(e.Slot))
+		flags |= hasSlot
+		b = binary.AppendUvarint(b, uint64(e.Slot))
 	}
 	if delay != 0 {
-		flags, b = flags|hasDelay, binary.AppendUvarint(b, uint64(delay.Milliseconds()))
+		flags |= hasDelay
+		b = binary.AppendUvarint(b, uint64(delay.Milliseconds()))
 	}
 	if e.By != w.by {
-		flags, b, w.by = flags|hasBy, appendText(b, e.By), e.By
+		flags |= hasBy
+		b = appendText(b, e.By)
+		w.by = e.By
 	}
+
 	b[start] = flags
 	w.buf = b
 	w.rows++
@@ -123,6 +146,8 @@ func (w *rowWriter) add(e *ending, held int64) {
 func (w *rowWriter) copyRow(r *rawRow) {
 	start := len(w.buf)
 	w.buf = append(w.buf, r.encoded...)
+
+	// The row may have inherited its author from one that was not copied. That field is the last, so it can be added.
 	if w.by != string(r.by) {
 		w.by = string(r.by)
 		if r.flags&hasBy == 0 {
@@ -138,6 +163,7 @@ func (w *rowWriter) moveTo(b *block, index uint64, at int64) {
 	if w.rows == 0 {
 		return
 	}
+
 	for _, n := range [...]uint64{index, uint64(at), uint64(len(w.buf))} {
 		b.entries = binary.AppendUvarint(b.entries, n)
 	}
@@ -164,29 +190,40 @@ type rawRow struct {
 func (b *block) eachRow(f func(*rawRow)) {
 	var r rawRow
 	for entries := (decoder{b: b.entries}); len(entries.b) > 0; {
+		// r is reset only for each entry, because its rows inherit the holder and the author.
 		r = rawRow{index: entries.number(), at: int64(entries.number())}
 		for d := (decoder{b: entries.text()}); len(d.b) > 0; {
 			r.encoded = d.b
 			r.flags = d.b[0]
 			d.b = d.b[1:]
-			r.token, r.key = d.number(), d.text()
+
+			r.token = d.number()
+			r.key = d.text()
 			r.held = int64(d.numberIf(r.flags&hasHeld != 0))
 			if r.flags&hasHolder != 0 {
-				r.label, r.addr, r.identity, r.limit, r.lease = d.text(), d.text(), d.text(), d.number(), d.number()
+				r.label = d.text()
+				r.addr = d.text()
+				r.identity = d.text()
+				r.limit = d.number()
+				r.lease = d.number()
 			}
-			r.slot, r.delay = d.numberIf(r.flags&hasSlot != 0), d.numberIf(r.flags&hasDelay != 0)
+			r.slot = d.numberIf(r.flags&hasSlot != 0)
+			r.delay = d.numberIf(r.flags&hasDelay != 0)
 			if r.flags&hasBy != 0 {
 				r.by = d.text()
 			}
+
 			if d.failed {
 				return
 			}
+
 			r.encoded = r.encoded[:len(r.encoded)-len(d.b)]
 			f(&r)
 		}
 	}
 }
 
+// row returns a copy of r that does not alias the block.
 func (r *rawRow) row(ended string, at Cursor) Row {
 	row := Row{EndedAt: timeOf(r.at), Ended: ended, BrokenBy: string(r.by), DelayMS: int64(r.delay), at: at}
 	row.Grant = Grant{
@@ -194,6 +231,7 @@ func (r *rawRow) row(ended string, at Cursor) Row {
 		HolderIdentity: string(r.identity), HolderLabel: string(r.label), HolderAddr: string(r.addr),
 		Slot: int(r.slot), LeaseMS: int64(r.lease),
 	}
+
 	row.Mode, row.Limit = activity.ModeOf(uint32(r.limit))
 	if r.flags&hasHeld != 0 {
 		row.StartedAt = new(timeOf(r.at - r.held))
@@ -227,12 +265,14 @@ func (d *decoder) numberIf(present bool) uint64 {
 	return d.number()
 }
 
-func (d *decoder) text() (text []byte) {
-	if n := d.number(); n > uint64(len(d.b)) {
+func (d *decoder) text() []byte {
+	n := d.number()
+	if n > uint64(len(d.b)) {
 		*d = decoder{failed: true}
-	} else {
-		text = d.b[:n]
-		d.b = d.b[n:]
+		return nil
 	}
+
+	text := d.b[:n]
+	d.b = d.b[n:]
 	return text
 }

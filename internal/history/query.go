@@ -46,7 +46,10 @@ type Query struct {
 
 // Query returns the newest matching rows, and the gaps among them. It fails only when ctx ends.
 func (r *Recorder) Query(ctx context.Context, q Query) (Page, error) {
-	s := search{Query: q, text: []byte(cmp.Or(q.Key, q.Prefix)), since: math.MinInt64, until: math.MaxInt64, page: Page{Rows: []Row{}, Gaps: []Gap{}}}
+	s := search{
+		Query: q, text: []byte(cmp.Or(q.Key, q.Prefix)), since: math.MinInt64, until: math.MaxInt64,
+		page: Page{Rows: []Row{}, Gaps: []Gap{}}, // non-nil slices encode as [], not null
+	}
 	if !q.Since.IsZero() {
 		s.since = q.Since.UnixMilli()
 	}
@@ -56,6 +59,8 @@ func (r *Recorder) Query(ctx context.Context, q Query) (Page, error) {
 	if q.Before == (Cursor{}) {
 		s.Before = Cursor{math.MaxUint64, 0}
 	}
+
+	// Scan a copy of the streams' state, because applying the log needs the lock and must not wait for file reads.
 	var all [streamCount]stream
 	r.mu.Lock()
 	for i := range all {
@@ -63,6 +68,7 @@ func (r *Recorder) Query(ctx context.Context, q Query) (Page, error) {
 		all[i] = stream{open: from.open, queue: slices.Clone(from.queue), segments: slices.Clone(from.segments)}
 	}
 	r.mu.Unlock()
+
 	for i := range all {
 		if q.Ended == "" || q.Ended == streamKinds[i].ended {
 			s.stream = i
@@ -92,23 +98,37 @@ type search struct {
 
 // scanStream scans a stream from its newest block backwards, until it has more rows than fit on the page.
 func (s *search) scanStream(ctx context.Context, r *Recorder, st *stream) {
-	if !s.scanBlocks(append(st.queue, st.open)) || !s.scanSegments(ctx, r, st.segments) || s.newer.after == 0 {
+	inMemory := append(st.queue, st.open)
+	if !s.scanBlocks(inMemory) {
 		return
 	}
+	if !s.scanSegments(ctx, r, st.segments) {
+		return
+	}
+	if s.newer.after == 0 { // the stream reaches back to the beginning of the log
+		return
+	}
+
 	r.mu.Lock()
 	archives := slices.Clone(r.streams[s.stream].archives) // only now, because segments may have moved there
 	r.mu.Unlock()
 	s.archived = len(archives) > 0
 	s.addGap(nil)
-	for oldest := s.newer; len(archives) > 0; {
+
+	// The owners' archives overlap in time, so each is scanned from the same block and may fill the page by itself.
+	oldest := s.newer
+	for len(archives) > 0 {
 		n := 1
 		for n < len(archives) && archives[n].owner == archives[0].owner {
 			n++
 		}
+
 		s.found = 0
 		s.newer = oldest
 		s.scanSegments(ctx, r, archives[:n])
 		archives = archives[n:]
+
+		// Bound the memory. One row beyond the limit stays, which tells finish that there is another page.
 		if len(s.page.Rows) > 2*s.Limit {
 			slices.SortFunc(s.page.Rows, newestFirst)
 			s.page.Rows = s.page.Rows[:s.Limit+1]
@@ -125,12 +145,15 @@ func (s *search) scanSegments(ctx context.Context, r *Recorder, segments []segme
 			s.newer = &block{after: seg.after}
 			continue
 		}
+
 		s.file.Reset()
 		if f, err := os.Open(r.path(s.stream, seg)); err == nil { // what cannot be read is a gap
 			_, _ = s.file.ReadFrom(io.LimitReader(f, seg.size))
 			_ = f.Close()
 		}
-		if blocks, _ := parseBlocks(s.file.Bytes()); ctx.Err() != nil || !s.scanBlocks(blocks) {
+
+		blocks, _ := parseBlocks(s.file.Bytes())
+		if ctx.Err() != nil || !s.scanBlocks(blocks) {
 			return false
 		}
 	}
@@ -151,31 +174,52 @@ func (s *search) scanBlocks(blocks []block) bool {
 				s.addGap(&b)
 			}
 		}
+
 		s.carried = b.carries()
-		if (b.after < s.Before.index || s.carried) && b.to+wire.MaxLeaseMS >= s.since && bytes.Contains(b.entries, s.text) {
-			b.eachRow(func(r *rawRow) {
-				at := Cursor{r.index, r.token*streamCount + uint64(s.stream)}
-				if r.index <= last && at.compare(s.Before) < 0 && s.matches(r) {
-					s.page.Rows = append(s.page.Rows, r.row(streamKinds[s.stream].ended, at))
-					s.found++
-				}
-			})
+		beforeCursor := b.after < s.Before.index || s.carried
+		mayReachPeriod := b.to+wire.MaxLeaseMS >= s.since // a delay can block a key for that long after its row
+		if beforeCursor && mayReachPeriod && bytes.Contains(b.entries, s.text) {
+			s.scanRows(&b, last)
 		}
 		s.newer = &b
-		if s.found > s.Limit && (!s.carried || s.archived) { // the gap may belong on this page
+
+		// Carried rows lie in a gap that may belong on this page, and only the next older block shows where it begins.
+		gapPending := s.carried && !s.archived
+		if s.found > s.Limit && !gapPending {
 			return false
 		}
 	}
 	return true
 }
 
+// scanRows adds a block's matching rows to the page, up to the log index last.
+func (s *search) scanRows(b *block, last uint64) {
+	b.eachRow(func(r *rawRow) {
+		// The rank includes the stream, because one entry can both release a grant with a delay and break it.
+		at := Cursor{r.index, r.token*streamCount + uint64(s.stream)}
+		if r.index <= last && at.compare(s.Before) < 0 && s.matches(r) {
+			s.page.Rows = append(s.page.Rows, r.row(streamKinds[s.stream].ended, at))
+			s.found++
+		}
+	})
+}
+
+// matches reports whether the query selects a row by its key and its period, and may see it.
 func (s *search) matches(r *rawRow) bool {
+	if s.Key != "" && string(r.key) != s.Key {
+		return false
+	}
+	hasPrefix := len(r.key) >= len(s.Prefix) && string(r.key[:len(s.Prefix)]) == s.Prefix
+	if !hasPrefix {
+		return false
+	}
+
+	// A delay blocks the key too, so it counts as held unless this row is the break that has cut it short.
 	cutsDelay := s.stream == brokenStream && r.lease == 0 // a graceful break has a lease, and starts its delay
-	switch {
-	case s.Key != "" && string(r.key) != s.Key,
-		len(r.key) < len(s.Prefix) || string(r.key[:len(s.Prefix)]) != s.Prefix,
-		r.at < s.since && (cutsDelay || r.at+int64(r.delay) < s.since), // a delay blocks the key too
-		r.flags&hasHeld != 0 && r.at-r.held > s.until:
+	delayReachesPeriod := !cutsDelay && r.at+int64(r.delay) >= s.since
+	endedBefore := r.at < s.since && !delayReachesPeriod
+	beganAfter := r.flags&hasHeld != 0 && r.at-r.held > s.until
+	if endedBefore || beganAfter {
 		return false
 	}
 	return s.Visible == nil || s.Visible(string(r.key))
@@ -183,20 +227,27 @@ func (s *search) matches(r *rawRow) bool {
 
 // addGap records the gap between older, which is nil at the beginning of the stream, and s.newer.
 func (s *search) addGap(older *block) {
-	gap := Gap{To: timeOf(cmp.Or(s.newer.from, time.Now().UnixMilli())), at: Cursor{s.newer.after, math.MaxUint64}}
+	end := cmp.Or(s.newer.from, time.Now().UnixMilli()) // an open block may have no time yet
+	gap := Gap{To: timeOf(end), at: Cursor{s.newer.after, math.MaxUint64}}
 	if older != nil {
 		gap.From = new(timeOf(older.to))
 	}
+
 	// A grant that ended in a gap after the period may have begun within it, unless it was short.
 	tooLate := older != nil && s.stream == shortStream && older.to-longHold.Milliseconds() > s.until
-	if tooLate || gap.To.UnixMilli() < s.since || gap.at.compare(s.Before) >= 0 {
+	tooEarly := gap.To.UnixMilli() < s.since
+	onEarlierPage := gap.at.compare(s.Before) >= 0
+	if tooLate || tooEarly || onEarlierPage {
 		return
 	}
+
+	// Merge the streams' gaps that end at the same entry, but keep those without a beginning apart from the others.
 	i := slices.IndexFunc(s.page.Gaps, func(g Gap) bool { return g.at == gap.at && (g.From == nil) == (gap.From == nil) })
 	if i < 0 {
 		i = len(s.page.Gaps)
 		s.page.Gaps = append(s.page.Gaps, gap)
 	}
+
 	same := &s.page.Gaps[i]
 	if gap.From != nil && gap.From.Before(*same.From) {
 		same.From = gap.From
@@ -210,6 +261,7 @@ func (s *search) finish() Page {
 	p := s.page
 	slices.SortFunc(p.Rows, newestFirst)
 	slices.SortStableFunc(p.Gaps, func(a, b Gap) int { return b.at.compare(a.at) })
+
 	if len(p.Rows) > s.Limit {
 		p.Rows = slices.Clone(p.Rows[:s.Limit])
 		last := p.Rows[s.Limit-1].at

@@ -96,10 +96,15 @@ func Open(cfg Config, table *fsm.Table) *Recorder {
 	if cfg.freeSpace == nil {
 		cfg.freeSpace = freeSpace
 	}
-	r := &Recorder{cfg: cfg, table: table, wake: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{})}
+
+	r := &Recorder{
+		cfg: cfg, table: table,
+		wake: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
+	}
 	if err := r.load(); err != nil {
 		cfg.Logger.Warn("cannot read all of the lock history; it will have a gap", "error", r.withRemedy(err))
 	}
+
 	table.OnEnd(r.ended)
 	go (&writer{Recorder: r}).run()
 	return r
@@ -131,36 +136,49 @@ func (r *Recorder) Apply(index uint64, appended time.Time, apply func() fsm.Resu
 func ApplyEntry(r *Recorder, e Entry, apply func() fsm.Result) fsm.Result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.index, r.now = e.Index, e.Appended.UnixMilli()
+
+	r.index = e.Index
+	r.now = e.Appended.UnixMilli()
 	r.appliedAt = time.Now()
 	r.endings = r.endings[:0]
 	r.keys = r.keys[:0]
-	res := apply()
+
+	res := apply() // the table calls r.ended for each grant that ends
 	if res.Err != nil {
 		return res
 	}
+
+	// Correct the start times for a step of the wall clock before any duration is computed from them.
 	if !res.Stale {
 		idle := r.starts.dead == len(r.starts.runs)
-		r.starts.shift(r.steps.observe(e, res.Clock, idle))
+		step := r.steps.observe(e, res.Clock, idle)
+		r.starts.shift(step)
 	}
+
 	for i := range r.endings {
 		r.record(&r.endings[i])
 	}
 	clear(r.endings)
+
 	for i := range res.Outcomes {
 		if o := &res.Outcomes[i]; o.Code == fsm.Granted {
 			r.starts.add(o.Token, r.now)
 		}
 	}
+
+	// Every stream advances, with or without rows, because an entry that no block covers is a gap.
 	for i := range r.streams {
 		s := &r.streams[i]
-		if e.Index <= s.open.through {
+		if e.Index <= s.open.through { // a replayed entry
 			continue
 		}
 		if len(s.open.entries) >= blockBytes {
 			r.rotate(s)
 		}
-		if s.open.from == 0 || (s.open.after == s.open.through && r.now < s.open.from) {
+
+		// Restored dates an empty block by this node's clock, and its first entry may be older than that.
+		empty := s.open.after == s.open.through
+		if s.open.from == 0 || (empty && r.now < s.open.from) {
 			s.open.from = r.now
 		}
 		s.open.through = e.Index
@@ -179,17 +197,20 @@ type ending struct {
 // ended is called by the table during Apply. The row has to wait for the entry's cluster clock.
 func (r *Recorder) ended(e *fsm.Ending) {
 	r.keys = append(r.keys, e.Key...)
-	r.endings = append(r.endings, ending{*e, r.keys[len(r.keys)-len(e.Key):]})
+	key := r.keys[len(r.keys)-len(e.Key):]
+	r.endings = append(r.endings, ending{*e, key})
 }
 
+// record adds the row for an ending to the current entry of its stream.
 func (r *Recorder) record(e *ending) {
-	held := int64(-1)
+	held := int64(-1) // unknown
 	if run := r.starts.find(e.Token); run != nil && run.live > 0 {
-		held = max(r.now-run.at, 0) // small steps remain
-		if e.Code != fsm.Delayed {
+		held = max(r.now-run.at, 0) // a step of the wall clock may have gone undetected
+		if e.Code != fsm.Delayed {  // a delayed grant stays in the table
 			r.starts.remove(run)
 		}
 	}
+
 	s := &r.streams[longStream]
 	switch {
 	case e.Released && !e.Broken: // its delay is over, and its release has a row
@@ -201,7 +222,8 @@ func (r *Recorder) record(e *ending) {
 	case held >= 0 && held < longHold.Milliseconds():
 		s = &r.streams[shortStream]
 	}
-	if r.index > s.open.through {
+
+	if r.index > s.open.through { // otherwise the entry is a replayed one
 		s.entry.add(e, held)
 	}
 }
@@ -211,8 +233,10 @@ func (r *Recorder) record(e *ending) {
 func (r *Recorder) Restored() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.starts.recount(r.table)
 	r.checkpoint()
+
 	index := r.table.AppliedIndex()
 	for i := range r.streams {
 		if s := &r.streams[i]; index > s.open.through {
@@ -236,6 +260,7 @@ func (r *Recorder) checkpoint() {
 			r.seal(s)
 		}
 	}
+
 	r.unsaved = r.starts.encode()
 	r.wakeWriter()
 }
@@ -248,8 +273,13 @@ func (r *Recorder) rotate(s *stream) {
 	} else {
 		quiet := quietRows(&s.open, blockBytes/2)
 		r.dropped += uint64(s.open.rows - quiet.rows)
-		s.open = block{after: s.open.through, through: s.open.through, to: s.open.to, entries: quiet.entries, rows: quiet.rows}
+		s.open = block{
+			after: s.open.through, through: s.open.through, to: s.open.to,
+			entries: quiet.entries, rows: quiet.rows,
+		}
 	}
+
+	// Leave room for the entry that fills the block, so that the buffer seldom has to grow.
 	s.open.entries = append(make([]byte, 0, blockBytes+blockBytes/4), s.open.entries...)
 }
 
@@ -258,7 +288,9 @@ func (r *Recorder) seal(s *stream) {
 	if s.open.after == s.open.through {
 		return
 	}
-	s.queue, s.queued = append(s.queue, s.open), s.queued+s.open.memory()
+
+	s.queue = append(s.queue, s.open)
+	s.queued += s.open.memory()
 	s.open = block{after: s.open.through, through: s.open.through}
 	r.wakeWriter()
 }
@@ -280,10 +312,12 @@ func (r *Recorder) Held(g fsm.Grant) Grant {
 		Slot: int(g.Slot), LeaseMS: g.Lease.Milliseconds(), Delayed: g.Released,
 	}
 	held.Mode, held.Limit = activity.ModeOf(g.Limit)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if run := r.starts.find(g.Token); run != nil {
-		held.StartedAt, held.DurationMS = new(timeOf(run.at)), new(max(r.leaderTime()-run.at, 0))
+		held.StartedAt = new(timeOf(run.at))
+		held.DurationMS = new(max(r.leaderTime()-run.at, 0))
 	}
 	return held
 }
@@ -292,6 +326,7 @@ func (r *Recorder) Held(g fsm.Grant) Grant {
 func Age(r *Recorder, token uint64) (age time.Duration, known bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	run := r.starts.find(token)
 	if run == nil || r.appliedAt.IsZero() {
 		return 0, false
@@ -318,6 +353,7 @@ type Stats struct {
 func (r *Recorder) Stats() Stats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	stats := Stats{Bytes: r.startsSize, Dropped: r.dropped}
 	for i := range r.streams {
 		stats.Bytes += sizeOf(r.streams[i].segments) + sizeOf(r.streams[i].archives)

@@ -29,22 +29,29 @@ func (w *writer) trim(stream int, limit int64) error {
 			}
 			continue
 		}
+
+		// Remove the segment before archiving its rows, so that they never take space twice.
 		oldest := s.segments[0]
 		data, _ := os.ReadFile(w.path(stream, oldest)) // what cannot be read is a gap
 		if err := w.remove(stream, &s.segments, 0); err != nil {
 			return err
 		}
+
+		maxSize := min(limit/64, maxSegmentBytes)
 		for identity, blocks := range splitByIdentity(data) {
-			w.warn(w.archive(stream, segment{owner: ownerOf(identity), after: oldest.after}, blocks, min(limit/64, maxSegmentBytes)))
+			next := segment{owner: ownerOf(identity), after: oldest.after}
+			w.warn(w.archive(stream, next, blocks, maxSize))
 		}
 	}
 	return nil
 }
 
+// remove deletes the file of the segment at position i, and takes it out of the list.
 func (w *writer) remove(stream int, list *[]segment, i int) error {
 	if err := os.Remove(w.path(stream, (*list)[i])); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	*list = slices.Delete(*list, i, i+1)
@@ -70,7 +77,10 @@ func (w *writer) archive(stream int, next segment, blocks []byte, maxSize int64)
 	size := int64(len(blocks))
 	if i, _ := slices.BinarySearchFunc(s.archives, next, compareSegments); i > 0 {
 		last := &s.archives[i-1]
-		if last.owner == next.owner && last.intact && last.size+size <= maxSize && w.extend(stream, last, blocks) {
+		// An earlier process may have left a torn tail, and blocks behind that could not be read.
+		extendable := last.owner == next.owner && last.intact
+		hasRoom := last.size+size <= maxSize
+		if extendable && hasRoom && w.extend(stream, last, blocks) {
 			return nil
 		}
 	}
@@ -87,6 +97,7 @@ func splitByIdentity(data []byte) map[string][]byte {
 			if len(r.identity) == 0 {
 				return
 			}
+
 			p := parts[string(r.identity)]
 			if p == nil {
 				p = &excerpt{block: block{after: b.after, through: b.through, from: b.from, to: b.to}}
@@ -94,6 +105,7 @@ func splitByIdentity(data []byte) map[string][]byte {
 			}
 			p.add(r)
 		})
+
 		for identity, p := range parts {
 			encoded[identity] = p.finish().appendTo(encoded[identity])
 		}
@@ -106,6 +118,8 @@ func quietRows(b *block, limit int) *block {
 	const entryHeader = 16 // at worst, each row is an entry
 	sizes := make(map[string]int)
 	b.eachRow(func(r *rawRow) { sizes[string(r.identity)] += entryHeader + len(r.encoded) + len(r.by) })
+
+	// Keep the identities that fit, smallest first.
 	bySize := func(x, y string) int { return cmp.Or(cmp.Compare(sizes[x], sizes[y]), cmp.Compare(x, y)) }
 	for _, identity := range slices.SortedFunc(maps.Keys(sizes), bySize) {
 		limit -= sizes[identity]
@@ -113,6 +127,7 @@ func quietRows(b *block, limit int) *block {
 			delete(sizes, identity)
 		}
 	}
+
 	var quiet excerpt
 	b.eachRow(func(r *rawRow) {
 		if sizes[string(r.identity)] > 0 {
@@ -139,6 +154,7 @@ func (e *excerpt) add(r *rawRow) {
 	e.entry.copyRow(r)
 }
 
+// finish moves the rows of the current entry to the block, and returns that.
 func (e *excerpt) finish() *block {
 	e.entry.moveTo(&e.block, e.index, e.at)
 	return &e.block

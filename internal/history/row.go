@@ -61,6 +61,7 @@ func (r Row) Outcome() string {
 	if r.BrokenBy != "" {
 		text += " by " + r.BrokenBy
 	}
+
 	switch {
 	case r.DelayMS > 0 && r.Ended == Broken && r.LeaseMS > 0:
 		return fmt.Sprintf("%s, gracefully with a delay of %s", text, delay)
@@ -91,6 +92,7 @@ func (g Gap) What() string {
 			kinds = append(kinds, s.display)
 		}
 	}
+
 	what := "no records"
 	if g.Partial {
 		what = "incomplete records" // even for a quiet identity, because the archives do not keep earlier gaps
@@ -119,11 +121,13 @@ func (p Page) Items() []Item {
 	var items []Item
 	gaps := p.Gaps
 	for i := range p.Rows {
-		for ; len(gaps) > 0 && gaps[0].To.After(p.Rows[i].EndedAt); gaps = gaps[1:] {
+		for len(gaps) > 0 && gaps[0].To.After(p.Rows[i].EndedAt) {
 			items = append(items, Item{Gap: &gaps[0]})
+			gaps = gaps[1:]
 		}
 		items = append(items, Item{Row: &p.Rows[i]})
 	}
+
 	for i := range gaps {
 		items = append(items, Item{Gap: &gaps[i]})
 	}

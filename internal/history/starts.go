@@ -28,8 +28,11 @@ func (s *starts) add(token uint64, at int64) {
 		s.runs = s.runs[:0]
 		s.dead = 0
 	}
+
 	if n := len(s.runs); n > 0 {
-		if r := &s.runs[n-1]; r.at == at && r.live > 0 && r.first+uint64(r.count) == token {
+		r := &s.runs[n-1]
+		consecutive := r.first+uint64(r.count) == token
+		if consecutive && r.at == at && r.live > 0 {
 			r.count++
 			r.live++
 			return
@@ -40,7 +43,10 @@ func (s *starts) add(token uint64, at int64) {
 
 // shift moves all starts along with a step of the wall clock, which keeps the durations right.
 func (s *starts) shift(step int64) {
-	for i := 0; step != 0 && i < len(s.runs); i++ {
+	if step == 0 {
+		return
+	}
+	for i := range s.runs {
 		s.runs[i].at += step
 	}
 }
@@ -57,14 +63,18 @@ func (s *starts) find(token uint64) *run {
 // remove records that a grant of r has left the table. It invalidates r.
 func (s *starts) remove(r *run) {
 	r.live--
-	if r.live == 0 {
-		s.dead++
-		if 4*s.dead > len(s.runs) {
-			s.compact()
-		}
+	if r.live > 0 {
+		return
+	}
+
+	// Compacting takes linear time, so it waits until over a quarter of the runs are dead.
+	s.dead++
+	if 4*s.dead > len(s.runs) {
+		s.compact()
 	}
 }
 
+// compact drops the dead runs, and frees the capacity that a burst of grants has left.
 func (s *starts) compact() {
 	s.runs = slices.DeleteFunc(s.runs, func(r run) bool { return r.live == 0 })
 	s.dead = 0
@@ -78,12 +88,14 @@ func (s *starts) recount(table *fsm.Table) {
 	if len(s.runs) == 0 {
 		return
 	}
+
 	for i := range s.runs {
 		s.runs[i].live = 0
 	}
-	view := table.Freeze()
-	defer view.Release()
-	view.Grants(func(g fsm.Grant) bool {
+
+	frozen := table.Freeze()
+	defer frozen.Release()
+	frozen.Grants(func(g fsm.Grant) bool {
 		if r := s.find(g.Token); r != nil {
 			r.live++
 		}
@@ -92,16 +104,19 @@ func (s *starts) recount(table *fsm.Table) {
 	s.compact()
 }
 
+// encode returns the content of the starts file.
 func (s *starts) encode() []byte {
-	b := make([]byte, 4, 4+6*len(s.runs))
+	b := make([]byte, 4, 4+6*len(s.runs)) // begins with the place of the checksum
 	var prev run
 	for _, r := range s.runs {
 		if r.live > 0 {
-			b = binary.AppendUvarint(binary.AppendUvarint(b, r.first-prev.first), uint64(r.count))
+			b = binary.AppendUvarint(b, r.first-prev.first)
+			b = binary.AppendUvarint(b, uint64(r.count))
 			b = binary.AppendUvarint(b, uint64(r.at-prev.at))
 			prev = r
 		}
 	}
+
 	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], crcTable))
 	return b
 }
@@ -111,9 +126,12 @@ func decodeStarts(data []byte) (s starts) {
 	if len(data) < 4 || crc32.Checksum(data[4:], crcTable) != binary.BigEndian.Uint32(data) {
 		return s
 	}
+
 	var r run
 	for d := (decoder{b: data[4:]}); len(d.b) > 0; {
-		r = run{first: r.first + d.number(), count: uint32(d.number()), at: r.at + int64(d.number())}
+		r.first += d.number()
+		r.count = uint32(d.number())
+		r.at += int64(d.number())
 		s.runs = append(s.runs, r)
 	}
 	s.dead = len(s.runs)

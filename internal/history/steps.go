@@ -33,7 +33,8 @@ type stepDetector struct {
 func (d *stepDetector) observe(e Entry, clock time.Duration, idle bool) (step int64) {
 	wall := e.Appended.UnixMilli()
 	if d.anchorApplied.IsZero() {
-		d.wall, d.clock = wall, clock.Milliseconds()
+		d.wall = wall
+		d.clock = clock.Milliseconds()
 		d.anchor(wall)
 		return 0
 	}
@@ -43,15 +44,17 @@ func (d *stepDetector) observe(e Entry, clock time.Duration, idle bool) (step in
 	sinceAnchor := time.Since(d.anchorApplied).Milliseconds()
 	lead := wall - d.anchorWall - sinceAnchor
 	switch {
-	case wall < d.wall || jump <= -maxDelay:
+	case wall < d.wall || jump <= -maxDelay: // the log proves a step back
 		step = jump
-	case !d.following || jump < minStep:
-	case lead > jump-jitter:
+	case !d.following || jump < minStep: // a pause or jitter could explain it
+	case lead > jump-jitter: // this node's clock confirms the jump
 		step = jump
 	case lead >= maxDelay: // the cluster clock has stopped too
 		step = lead
 	}
-	d.wall, d.clock = wall, clock.Milliseconds()
+
+	d.wall = wall
+	d.clock = clock.Milliseconds()
 	d.anchorWall += step
 	lead -= step
 
@@ -59,8 +62,9 @@ func (d *stepDetector) observe(e Entry, clock time.Duration, idle bool) (step in
 	// because it may instead follow a step back that the stopped cluster clock has hidden.
 	early := lead >= jitter
 	late := lead <= -jitter
+	replaceable := idle || !d.following
 	switch {
-	case early || (late && (idle || !d.following)):
+	case early || (late && replaceable):
 		d.anchor(wall)
 	case e.Current && sinceAnchor >= minStep && jump < jitter:
 		d.following = true

@@ -27,6 +27,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	case day == "yesterday":
 		s = strings.TrimSpace(now.AddDate(0, 0, -1).Format(time.DateOnly) + " " + clock)
 	}
+
 	if t, ok := parseDate(s, now.Location()); ok {
 		return t, nil
 	}
@@ -34,13 +35,19 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 		return time.Time{}, fmt.Errorf("%.40q is not a time, or is ambiguous: write a date as 2026-01-31, a time of day as 03:15, "+
 			"a duration with its unit, or Unix seconds after @", text)
 	}
+
 	// As a duration, a number of this size would be more than 30 years.
-	if n, err := strconv.ParseInt(strings.TrimPrefix(s, "@"), 10, 64); err == nil && n >= 1e9 && n < 1e10 {
-		return time.Unix(n, 0), nil
+	seconds, err := strconv.ParseInt(strings.TrimPrefix(s, "@"), 10, 64)
+	if err == nil && seconds >= 1e9 && seconds < 1e10 {
+		return time.Unix(seconds, 0), nil
 	}
-	if d, err := duration.Parse(strings.TrimPrefix(strings.TrimSuffix(s, " ago"), "-")); err == nil {
+
+	ago := strings.TrimPrefix(strings.TrimSuffix(s, " ago"), "-")
+	if d, err := duration.Parse(ago); err == nil {
 		return now.Add(-d), nil
 	}
+
+	// A time of day that has not come yet is yesterday's.
 	for _, day := range []time.Time{now, now.AddDate(0, 0, -1)} {
 		if t, ok := parseDate(day.Format(time.DateOnly)+" "+s, now.Location()); ok && !t.After(now) {
 			return t, nil
@@ -59,8 +66,10 @@ var ambiguous = regexp.MustCompile(`^(` + strings.Join([]string{
 	`\d+[./]\d\d|\d\d?[./-]\d\d?[./-]\d*`,      // 3.15, 03/09/2026
 }, "|") + `)$`)
 
+// parseDate parses a date with an optional time and offset. loc applies if there is no offset.
 func parseDate(s string, loc *time.Location) (time.Time, bool) {
 	s = strings.NewReplacer(" UTC", "Z", ", ", " ", " AM", "AM", " PM", "PM").Replace(strings.ToUpper(s))
+
 	layouts := []string{"200601021504", "20060102150405"}
 	for _, date := range []string{"2006-1-2", "2006/1/2", "2006.1.2", "20060102", "2 Jan 2006", "2 January 2006", "Jan 2 2006", "January 2 2006"} {
 		layouts = append(layouts, date)
@@ -71,9 +80,17 @@ func parseDate(s string, loc *time.Location) (time.Time, bool) {
 			}
 		}
 	}
+
 	digitsOnly := strings.Trim(s, "0123456789") == ""
 	for _, layout := range layouts {
-		if t, err := time.ParseInLocation(layout, s, loc); err == nil && (!digitsOnly || (t.Year()/100 == 20 && len(s) == len(layout))) {
+		t, err := time.ParseInLocation(layout, s, loc)
+		if err != nil {
+			continue
+		}
+
+		// A bare number may be something else, so it counts only with every digit of the layout and a year 20xx.
+		plausible := t.Year()/100 == 20 && len(s) == len(layout)
+		if !digitsOnly || plausible {
 			return t, true
 		}
 	}
@@ -85,6 +102,7 @@ func DescribePeriod(since, until time.Time, loc *time.Location) string {
 	if since.IsZero() && until.IsZero() {
 		return ""
 	}
+
 	format := func(t time.Time, open string) string {
 		if t.IsZero() {
 			return open
