@@ -24,6 +24,6 @@ var drillMutants = []mutant{
 		"./cmd/holdfast/drill", "TestProductionRevertsFailedFailover"},
 	// A production drill repeats a fault that has hurt clients.
 	{"a drill goes on after a failed round", "cmd/holdfast/drill/runner.go",
-		"t.cfg.Production && t.hasFailed()", "false",
+		"sr.cfg.Production && sr.hasFailed()", "false",
 		"./cmd/holdfast/drill", "TestProductionStopsAtFirstFailedRound"},
 }

@@ -30,7 +30,8 @@ func runCaller(ctx context.Context, cl *client.Client, rec *verify.Recorder, pre
 			Wait: callerWait + time.Second, Lease: callerLease, Call: rec.Now(),
 		}
 		lock, err := cl.Acquire(ctx, op.Key, client.WithWait(callerWait), client.WithLease(callerLease))
-		op.Return, op.Result = rec.Now(), result(err)
+		op.Return = rec.Now()
+		op.Result = result(err)
 		if err != nil {
 			if ctx.Err() == nil {
 				rec.Add(op)
@@ -38,9 +39,14 @@ func runCaller(ctx context.Context, cl *client.Client, rec *verify.Recorder, pre
 			}
 			continue
 		}
+
 		op.Token = lock.Token()
 		rec.Add(op)
-		op = verify.Op{Client: op.Client, Kind: verify.Release, Key: op.Key, Token: op.Token, Call: rec.Now(), Result: verify.Released}
+
+		op = verify.Op{
+			Client: op.Client, Kind: verify.Release, Key: op.Key, Token: op.Token,
+			Call: rec.Now(), Result: verify.Released,
+		}
 		// The release is not cancelled at the end of the run, which would leave the key held.
 		if err := lock.Release(context.WithoutCancel(ctx)); err != nil {
 			op.Result = verify.Unknown
@@ -48,10 +54,12 @@ func runCaller(ctx context.Context, cl *client.Client, rec *verify.Recorder, pre
 		}
 		op.Return = rec.Now()
 		rec.Add(op)
+
 		sleep.For(ctx, pause)
 	}
 }
 
+// result returns what the history records for an acquire that returned err.
 func result(err error) verify.Result {
 	switch {
 	case err == nil:

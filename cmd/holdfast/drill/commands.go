@@ -54,11 +54,13 @@ func (c *Config) execute(ctx context.Context, cmd command, at int) error {
 func (c *Config) executeUntil(ctx context.Context, cmd command, at int) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
+
 	text := c.expand(cmd, at)
 	output, err := c.machine.shell(ctx, text)
 	if err == nil {
 		return nil
 	}
+
 	if ctx.Err() != nil {
 		err = fmt.Errorf("timed out after %v, and may still take effect", commandTimeout)
 	}
@@ -75,6 +77,6 @@ func (e *commandError) Error() string { return e.summary + ": " + e.detail }
 
 func runShell(ctx context.Context, text string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", text)
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = time.Second // a process that the command leaves running may keep the output pipe open
 	return cmd.CombinedOutput()
 }

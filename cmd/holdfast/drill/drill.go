@@ -77,6 +77,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r := newRunner(&cfg)
 	defer r.holders.close()
 	if err := r.checkTarget(ctx); err != nil {
@@ -85,9 +86,14 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if err := r.holders.refill(ctx); err != nil {
 		return nil, fmt.Errorf("the drill must be able to acquire keys under %s: %w", keyPrefix, err)
 	}
-	rep := &Report{Subject: cfg.Subject, Started: time.Now(), Nodes: cfg.Nodes, OK: true, allow: cfg.Allow, options: cfg.options()}
+
+	rep := &Report{
+		Subject: cfg.Subject, Started: time.Now(), Nodes: cfg.Nodes, OK: true,
+		allow: cfg.Allow, options: cfg.options(),
+	}
 	cfg.printf("%s", rep.Tested())
 	r.warnOfLongFailover()
+
 	held := r.otherGrants(ctx)
 	if held > 0 && !cfg.Production {
 		cfg.printf("warning: other clients hold %s, and this drill may stop their jobs; for a cluster in use, press Ctrl-C and add --production",
@@ -98,11 +104,13 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if rest := cfg.Scenarios[len(rep.Scenarios):]; len(rest) > 0 {
 		cfg.printf("the drill stopped early, and did not run %s", strings.Join(rest, ", "))
 	}
+
 	rep.skipped = cfg.skipped(rep.Scenarios)
 	if cfg.Production {
 		rep.others = r.countExpiries(ctx, held, rep.Started)
 		cfg.printf("%v", rep.others)
 	}
+
 	cfg.printf("%s", rep.Checked())
 	for _, warning := range rep.warnings() {
 		cfg.printf("warning: %s", warning)
@@ -118,6 +126,7 @@ func (r *runner) runAll(ctx context.Context, list []scenario, rep *Report) error
 		rep.Scenarios = append(rep.Scenarios, res)
 		rep.OK = rep.OK && res.OK
 		r.cfg.printf("  %s", res.progress())
+
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}

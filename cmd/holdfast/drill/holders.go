@@ -14,21 +14,23 @@ const holderCount = 8
 // holders stand for running jobs. Each has its own client and renews one lock with the default lease. They last for
 // the whole drill, because a scenario can be shorter than a lease.
 type holders struct {
-	fleet   *fleet
-	prefix  string
-	clients []*client.Client
-	locks   []*client.Lock
+	observer *observer
+	prefix   string
+	clients  []*client.Client
+	locks    []*client.Lock
 }
 
 // refill starts holders until there are holderCount.
 func (h *holders) refill(ctx context.Context) error {
 	for len(h.locks) < holderCount {
+		// Clients are never removed, so a replacement gets a new key. That of the lost holder may still be taken.
 		name := fmt.Sprint("holder", len(h.clients))
-		cl, err := h.fleet.open(ctx, "holdfast drill "+name, client.WithReleaseOnClose())
+		cl, err := h.observer.open(ctx, "holdfast drill "+name, client.WithReleaseOnClose())
 		if err != nil {
 			return err
 		}
 		h.clients = append(h.clients, cl)
+
 		lock, err := cl.Acquire(ctx, h.prefix+name)
 		if err != nil {
 			return err
@@ -49,7 +51,7 @@ func (h *holders) count(ctx context.Context) holderTally {
 			h.locks = append(h.locks, lock)
 		}
 	}
-	return holderTally{len(all), len(all) - len(h.locks)}
+	return holderTally{Total: len(all), Lost: len(all) - len(h.locks)}
 }
 
 func (h *holders) anyLost() bool {
@@ -83,7 +85,9 @@ func (r *Result) addHolders(t holderTally, outage bool) {
 // holders counts each holder once, including those that replaced a lost one.
 func (r *Report) holders() (all holderTally) {
 	for _, s := range r.Scenarios {
-		all = holderTally{s.holders.Total + all.Lost, s.holders.Lost + all.Lost}
+		// A scenario's own total lacks only the holders that were lost before it.
+		all.Total = s.holders.Total + all.Lost
+		all.Lost += s.holders.Lost
 	}
 	return all
 }

@@ -17,7 +17,7 @@ const lateTime = 10 * time.Second
 // injector runs the operator's commands, and remembers each fault until the cluster has recovered from it.
 type injector struct {
 	cfg        *Config
-	fleet      *fleet
+	observer   *observer
 	pending    []injection
 	revertedAt time.Time // when the latest fault was reverted
 }
@@ -45,7 +45,8 @@ func (in *injector) inject(ctx context.Context, f *fault, at int, before observa
 
 // expectLate makes the cleanup wait for a fault that has not been observed yet.
 func (in *injector) expectLate(f *fault, at int) {
-	in.remember(f, at).due = time.Now().Add(max(f.delay, lateTime))
+	entry := in.remember(f, at)
+	entry.due = time.Now().Add(max(f.delay, lateTime))
 }
 
 // remember returns the pending entry for a fault, and adds one if necessary.
@@ -58,11 +59,13 @@ func (in *injector) remember(f *fault, at int) *injection {
 	return &in.pending[i]
 }
 
+// setPending replaces the pending faults, and passes the commands that revert them to Config.OnPending.
 func (in *injector) setPending(pending []injection) {
 	in.pending = pending
 	if in.cfg.OnPending == nil {
 		return
 	}
+
 	var commands []string
 	for _, p := range pending {
 		commands = append(commands, in.cfg.expand(p.revert, p.at))
@@ -75,15 +78,17 @@ func (in *injector) revert(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	for _, p := range in.pending {
 		if err := in.cfg.execute(ctx, p.revert, p.at); err != nil {
 			return err
 		}
 	}
 	in.revertedAt = time.Now()
+
 	started := in.revertedAt
 	var failed error
-	_, err := in.fleet.until(ctx, in.fleet.timeout, "a restarted node to respond", func(seen []observation) bool {
+	_, err := in.observer.until(ctx, in.observer.timeout, "a restarted node to respond", func(seen []observation) bool {
 		if time.Since(started) > restartInterval {
 			failed = in.startAgain(ctx, seen)
 			started = time.Now()
@@ -125,6 +130,7 @@ func (in *injector) allBack(seen []observation) bool {
 // describes the nodes that are still out of service.
 func (in *injector) cleanUp(ctx context.Context) (down []string) {
 	ctx = context.WithoutCancel(ctx)
+	// The commands are repeated below, so print each failure only once.
 	reported := map[string]bool{}
 	report := func(err error) {
 		if err != nil && !reported[err.Error()] {
@@ -132,14 +138,17 @@ func (in *injector) cleanUp(ctx context.Context) (down []string) {
 			in.cfg.printf("  warning: %v", err)
 		}
 	}
+
 	for _, p := range in.pending {
-		in.cfg.printf("  cleaning up: running %s for %s", p.revert, in.fleet.nodes[p.at].Name)
+		in.cfg.printf("  cleaning up: running %s for %s", p.revert, in.observer.nodes[p.at].Name)
 		report(in.cfg.execute(ctx, p.revert, p.at))
 	}
-	seen := in.fleet.poll(ctx)
+
+	// A fault can land after it was reverted, so go on reverting until the cluster is healthy.
+	seen := in.observer.poll(ctx)
 	if len(in.pending) > 0 {
 		reverted := time.Now()
-		seen, _ = in.fleet.until(ctx, in.fleet.timeout, "", func(seen []observation) bool {
+		seen, _ = in.observer.until(ctx, in.observer.timeout, "", func(seen []observation) bool {
 			if time.Since(reverted) > restartInterval {
 				in.rememberDead(seen)
 				in.revertAgain(ctx, seen, report)
@@ -148,9 +157,10 @@ func (in *injector) cleanUp(ctx context.Context) (down []string) {
 			return in.allBack(seen) && healthy(seen)
 		})
 	}
+
 	for at, one := range seen {
 		if !one.hasLeader() {
-			down = append(down, in.fleet.describe(at, one))
+			down = append(down, in.observer.describe(at, one))
 		}
 	}
 	if len(down) == 0 {
@@ -163,6 +173,7 @@ func (in *injector) cleanUp(ctx context.Context) (down []string) {
 // than its address does.
 func (in *injector) revertAgain(ctx context.Context, seen []observation, report func(error)) {
 	for _, p := range in.pending {
+		// Comparing an observation with itself ignores restarts: a node that is back needs nothing more.
 		if slices.ContainsFunc(seen, func(now observation) bool { return p.shows(now, now) }) {
 			report(in.cfg.execute(ctx, p.revert, p.at))
 		}

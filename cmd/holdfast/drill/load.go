@@ -52,24 +52,26 @@ func (c *Config) load() load {
 const sentinelLease = 4 * time.Minute
 
 // start starts all clients. They run until stop is called, also through the cleanup after an interrupt.
-func (l load) start(ctx context.Context, f *fleet, rec *verify.Recorder) (stop func(), err error) {
+func (l load) start(ctx context.Context, o *observer, rec *verify.Recorder) (stop func(), err error) {
 	cfg := verify.Workload{
 		Clients: l.contenders, Loners: l.loners, Sharers: l.sharers,
 		Prefix: uniquePrefix(), Semaphores: []string{"semaphore"}, ReadWrite: []string{"readwrite"},
 		Names: map[string]string{}, Seed: rand.Uint64(), Recorder: rec, Resource: &verify.Resource{},
-		Dial: f.machine.connect, Secret: f.secret,
+		Dial: o.machine.connect, Secret: o.secret,
 	}
-	for _, n := range f.nodes {
+	for _, n := range o.nodes {
 		cfg.Endpoints = append(cfg.Endpoints, n.Addr)
 		cfg.Names[n.Addr] = n.Name
 	}
 	for i := range l.keys {
 		cfg.Keys = append(cfg.Keys, fmt.Sprint("key", i))
 	}
-	cl, err := f.open(ctx, "holdfast drill")
+
+	cl, err := o.open(ctx, "holdfast drill")
 	if err != nil {
 		return nil, err
 	}
+
 	// Hold one lock through every outage. Otherwise nodes that restarted without their locks could pass
 	// as healthy.
 	sentinel, err := cl.Acquire(ctx, cfg.Prefix+"kept", client.WithLease(sentinelLease))
@@ -77,15 +79,20 @@ func (l load) start(ctx context.Context, f *fleet, rec *verify.Recorder) (stop f
 		cl.Close()
 		return nil, err
 	}
-	end := func() {
+
+	checkSentinelAndClose := func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		if s, err := cl.Query(ctx, sentinel.Key()); err == nil && s.Token != sentinel.Token() {
-			rec.AddStrange("a lock that was never released is gone: %s had token %d and now has %d", sentinel.Key(), sentinel.Token(), s.Token)
+
+		s, err := cl.Query(ctx, sentinel.Key())
+		if err == nil && s.Token != sentinel.Token() {
+			rec.AddStrange("a lock that was never released is gone: %s had token %d and now has %d",
+				sentinel.Key(), sentinel.Token(), s.Token)
 		}
 		_ = sentinel.Release(ctx)
 		cl.Close()
 	}
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	wg.Go(func() { verify.RunWorkload(ctx, cfg) })
@@ -95,6 +102,6 @@ func (l load) start(ctx context.Context, f *fleet, rec *verify.Recorder) (stop f
 	return func() {
 		cancel()
 		wg.Wait()
-		end()
+		checkSentinelAndClose()
 	}, nil
 }

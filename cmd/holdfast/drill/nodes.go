@@ -27,8 +27,8 @@ type machine struct {
 	shell   func(ctx context.Context, command string) (output []byte, err error)
 }
 
-// fleet observes the cluster through its client ports.
-type fleet struct {
+// observer probes the nodes through their client ports, and opens the drill's clients.
+type observer struct {
 	nodes    []Node
 	machine  *machine
 	secret   string
@@ -37,21 +37,22 @@ type fleet struct {
 }
 
 // open opens a client with the given label.
-func (f *fleet) open(ctx context.Context, label string, opts ...client.Option) (*client.Client, error) {
+func (o *observer) open(ctx context.Context, label string, opts ...client.Option) (*client.Client, error) {
 	var endpoints []string
-	for _, n := range f.nodes {
+	for _, n := range o.nodes {
 		endpoints = append(endpoints, n.Addr)
 	}
+
 	opts = append(opts, client.WithLabel(label))
-	return client.Open(ctx, endpoints, slices.Concat(f.machine.options, opts)...)
+	return client.Open(ctx, endpoints, slices.Concat(o.machine.options, opts)...)
 }
 
 // poll probes all nodes concurrently.
-func (f *fleet) poll(ctx context.Context) []observation {
-	seen := make([]observation, len(f.nodes))
+func (o *observer) poll(ctx context.Context) []observation {
+	seen := make([]observation, len(o.nodes))
 	var wg sync.WaitGroup
-	for i, n := range f.nodes {
-		wg.Go(func() { seen[i] = f.probe(ctx, n.Addr) })
+	for i, n := range o.nodes {
+		wg.Go(func() { seen[i] = o.probe(ctx, n.Addr) })
 	}
 	wg.Wait()
 	return seen
@@ -59,24 +60,24 @@ func (f *fleet) poll(ctx context.Context) []observation {
 
 // until polls until done returns true, and returns the last poll. what names the awaited condition in the
 // *unhealthyError that it returns after limit.
-func (f *fleet) until(ctx context.Context, limit time.Duration, what string, done func([]observation) bool) ([]observation, error) {
+func (o *observer) until(ctx context.Context, limit time.Duration, what string, done func([]observation) bool) ([]observation, error) {
 	deadline := time.Now().Add(limit)
 	for {
-		seen := f.poll(ctx)
+		seen := o.poll(ctx)
 		switch {
 		case ctx.Err() != nil: // first, because a cancelled probe makes its node look down
 			return seen, ctx.Err()
 		case done(seen):
 			return seen, nil
 		case time.Now().After(deadline):
-			return seen, f.timedOut(limit, what, seen)
+			return seen, o.timedOut(limit, what, seen)
 		}
-		sleep.For(ctx, f.interval)
+		sleep.For(ctx, o.interval)
 	}
 }
 
-func (f *fleet) timedOut(limit time.Duration, what string, seen []observation) error {
-	return &unhealthyError{fmt.Sprintf("timed out after %v waiting for %s: %s", limit, what, f.describeAll(seen))}
+func (o *observer) timedOut(limit time.Duration, what string, seen []observation) error {
+	return &unhealthyError{fmt.Sprintf("timed out after %v waiting for %s: %s", limit, what, o.describeAll(seen))}
 }
 
 // unhealthyError reports that the cluster did not recover.
@@ -84,25 +85,26 @@ type unhealthyError struct{ text string }
 
 func (e *unhealthyError) Error() string { return e.text }
 
-func (f *fleet) describe(at int, seen observation) string {
-	return fmt.Sprintf("%s at %s %v", f.nodes[at].Name, f.nodes[at].Addr, seen.state)
+func (o *observer) describe(at int, seen observation) string {
+	return fmt.Sprintf("%s at %s %v", o.nodes[at].Name, o.nodes[at].Addr, seen.state)
 }
 
-func (f *fleet) describeAll(seen []observation) string {
+func (o *observer) describeAll(seen []observation) string {
 	var parts []string
 	for at := range seen {
-		parts = append(parts, f.describe(at, seen[at]))
+		parts = append(parts, o.describe(at, seen[at]))
 	}
 	return strings.Join(parts, ", ")
 }
 
 // waitHealthy waits until one node is the leader and all others are followers.
-func (f *fleet) waitHealthy(ctx context.Context) ([]observation, error) {
-	return f.until(ctx, f.timeout, "all nodes to follow one leader", healthy)
+func (o *observer) waitHealthy(ctx context.Context) ([]observation, error) {
+	return o.until(ctx, o.timeout, "all nodes to follow one leader", healthy)
 }
 
 func anyLeads(seen []observation) bool { return slices.ContainsFunc(seen, observation.leads) }
 
+// healthy reports whether exactly one node leads, and all others know a leader.
 func healthy(seen []observation) bool {
 	leaders := 0
 	for _, one := range seen {
@@ -118,17 +120,17 @@ func healthy(seen []observation) bool {
 
 // checkCluster returns an error if the nodes belong to different clusters, or to one with another name than the
 // wanted one, which may be empty.
-func (f *fleet) checkCluster(seen []observation, wanted string) error {
-	first := slices.IndexFunc(seen, func(o observation) bool { return o.clusterID != "" })
+func (o *observer) checkCluster(seen []observation, wanted string) error {
+	first := slices.IndexFunc(seen, func(one observation) bool { return one.clusterID != "" })
 	for at, one := range seen {
 		switch {
-		case one.clusterID == "":
+		case one.clusterID == "": // the node has not named its cluster
 		case wanted != "" && one.cluster != wanted:
 			return fmt.Errorf("%w: %s belongs to cluster %q, but --cluster-name (HOLDFAST_CLUSTER_NAME) is %q: correct it or --nodes",
-				client.ErrWrongCluster, f.nodes[at].Addr, one.cluster, wanted)
+				client.ErrWrongCluster, o.nodes[at].Addr, one.cluster, wanted)
 		case one.clusterID != seen[first].clusterID:
 			return fmt.Errorf("%w: %s and %s belong to different clusters: correct --nodes",
-				client.ErrWrongCluster, f.nodes[first].Addr, f.nodes[at].Addr)
+				client.ErrWrongCluster, o.nodes[first].Addr, o.nodes[at].Addr)
 		}
 	}
 	return nil

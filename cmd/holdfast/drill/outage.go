@@ -28,32 +28,38 @@ func longOutage(ctx context.Context, r *round) error {
 	if err != nil {
 		return err
 	}
+
 	// The jobs ignore the loss of their locks on purpose, so the client must not advise breaking those locks.
 	cl, err := r.open(ctx, "holdfast drill jobs", client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
+
 	jobs, err := startOutageJobs(ctx, cl, uniquePrefix())
 	if err != nil {
 		return err
 	}
 	defer jobs.stop()
 
+	// The fault ends before the tally, or else with an early return.
 	over := sync.OnceFunc(r.during("no quorum", "", false))
 	defer over()
-	for i := range len(r.nodes)/2 + 1 {
+	majority := len(r.nodes)/2 + 1
+	for i := range majority {
 		at := (leader + i) % len(r.nodes)
 		if err := r.inject(ctx, faultKill, at); err != nil {
 			return err
 		}
 	}
+
 	jobs.outageBegan()
 	jobs.awaitOutageEnd()
 	if err := r.restore(ctx, faultKill); err != nil {
 		return err
 	}
 	over()
+
 	tally := jobs.tally(r.timeout)
 	if ctx.Err() == nil { // an interrupt ends the jobs, so their successors would count as overlaps
 		r.jobs = tally
@@ -81,6 +87,7 @@ func startOutageJobs(ctx context.Context, cl *client.Client, prefix string) (*ou
 	j.ctx, j.cancel = context.WithCancel(ctx)
 	var untilOutage context.Context
 	untilOutage, j.finish = context.WithCancel(j.ctx)
+
 	for i := range jobsPerKind {
 		running := fmt.Sprint("running", i)
 		finished := fmt.Sprint("finished", i)
@@ -92,6 +99,7 @@ func startOutageJobs(ctx context.Context, cl *client.Client, prefix string) (*ou
 			j.stop()
 			return nil, err
 		}
+
 		j.running = append(j.running, j.waitFor(running))
 		j.finished = append(j.finished, j.waitFor(finished))
 	}
@@ -100,6 +108,7 @@ func startOutageJobs(ctx context.Context, cl *client.Client, prefix string) (*ou
 
 // start starts a job that runs until end is closed, and ignores the loss of its lock.
 func (j *outageJobs) start(key string, lease time.Duration, end <-chan struct{}) error {
+	// The first value is nil once the job runs, or Do's error if it never does. Nothing receives a second one.
 	started := make(chan error, 2)
 	j.wg.Go(func() {
 		started <- j.cl.Do(j.ctx, j.prefix+key, func(context.Context) error {
@@ -136,15 +145,17 @@ func (j *outageJobs) awaitOutageEnd() {
 	j.cutShort = len(j.served) > 0
 }
 
-// tally observes the jobs once the cluster has recovered. It waits up to patience for the finished jobs' keys.
-func (j *outageJobs) tally(patience time.Duration) outageTally {
+// tally observes the jobs once the cluster has recovered. It waits up to timeout for the finished jobs' keys.
+func (j *outageJobs) tally(timeout time.Duration) outageTally {
 	sleep.For(j.ctx, runningLease+2*settleTime) // until a grant that is not renewed has expired
-	ctx, cancel := context.WithTimeout(j.ctx, patience)
+	ctx, cancel := context.WithTimeout(j.ctx, timeout)
 	defer cancel()
+
 	t := outageTally{Running: len(j.running), Finished: len(j.finished)}
 	if j.cutShort {
 		t.CutShort = 1
 	}
+
 	served, recovered := receive(ctx, j.served)
 	for _, successor := range j.finished {
 		at, free := receive(ctx, successor)
@@ -154,6 +165,8 @@ func (j *outageJobs) tally(patience time.Duration) outageTally {
 			t.StillTaken++
 		}
 	}
+
+	// These jobs are still running, so any successor that has sent its start time overlaps one.
 	for _, successor := range j.running {
 		t.Overlapped += len(successor)
 	}

@@ -75,8 +75,10 @@ func (r *Result) Timeline() Timeline {
 	for _, n := range r.Grants {
 		t.Most = max(t.Most, n)
 	}
+
 	length := time.Duration(max(len(r.Grants), 1)) * 100 * time.Millisecond
 	x := func(at Millis) float64 { return float64(at) / float64(length) * timelineWidth }
+
 	var path strings.Builder
 	fmt.Fprintf(&path, "M0 %d", timelineHeight)
 	for i, n := range r.Grants {
@@ -85,9 +87,14 @@ func (r *Result) Timeline() Timeline {
 	}
 	fmt.Fprintf(&path, "L%d %dZ", timelineWidth, timelineHeight)
 	t.Bars = path.String()
+
 	for _, f := range r.Faults {
-		t.Faults = append(t.Faults, shade{x(f.From), max(x(f.To)-x(f.From), 1), fmt.Sprintf("%s, %v", f.Fault, f.To-f.From)})
+		width := max(x(f.To)-x(f.From), 1) // so that even the shortest fault is visible
+		title := fmt.Sprintf("%s, %v", f.Fault, f.To-f.From)
+		t.Faults = append(t.Faults, shade{X: x(f.From), Width: width, Title: title})
 	}
+
+	// Choose the shortest step that fits into the axis at most 12 times.
 	step := time.Second
 	for _, longer := range []time.Duration{2, 5, 10, 30, 60, 120, 300, 600} {
 		if length/step <= 12 {

@@ -40,6 +40,7 @@ func (c *Config) chosen() (list []scenario, err error) {
 	if c.Production && c.Inspector == nil {
 		return nil, errors.New("a production drill needs an Inspector")
 	}
+
 	for _, name := range c.Scenarios {
 		i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
 		if i < 0 {
@@ -91,8 +92,9 @@ type skipped struct {
 func (c *Config) skipped(results []*Result) []skipped {
 	list := []skipped{}
 	for _, s := range scenarios {
+		ran := slices.ContainsFunc(results, func(r *Result) bool { return r.Name == s.name })
 		switch {
-		case slices.ContainsFunc(results, func(r *Result) bool { return r.Name == s.name }):
+		case ran:
 		case slices.Contains(c.Scenarios, s.name):
 			list = append(list, skipped{s.name, "was not reached, because the drill stopped early"})
 		case c.obstacle(s) != "":

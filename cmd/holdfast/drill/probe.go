@@ -52,16 +52,16 @@ func (o observation) survivedSince(before observation) bool {
 var errVersion1 = errors.New("the node speaks only protocol version 1")
 
 // probe observes the node at addr. It asks for a standby session, on which followers identify their process too.
-func (f *fleet) probe(ctx context.Context, addr string) observation {
+func (o *observer) probe(ctx context.Context, addr string) observation {
 	requests := []wire.Request{{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner}}
-	if f.secret != "" {
-		requests = append(requests, wire.Request{Op: wire.OpSecret, Owner: 1, Text: []byte(f.secret)})
+	if o.secret != "" {
+		requests = append(requests, wire.Request{Op: wire.OpSecret, Owner: 1, Text: []byte(o.secret)})
 	}
 	requests = append(requests, wire.Request{Op: wire.OpPing, Owner: wire.ProbeOwner})
 
-	seen, err := f.exchange(ctx, addr, requests)
+	seen, err := o.exchange(ctx, addr, requests)
 	if errors.Is(err, errVersion1) {
-		seen, err = f.exchange(ctx, addr, requests[1:])
+		seen, err = o.exchange(ctx, addr, requests[1:]) // without the hello
 	}
 	if failure, ok := errors.AsType[net.Error](err); ok && failure.Timeout() {
 		seen.state = stateSilent
@@ -70,7 +70,7 @@ func (f *fleet) probe(ctx context.Context, addr string) observation {
 }
 
 // exchange sends requests on a new session, and reads until the ping among them is answered.
-func (f *fleet) exchange(ctx context.Context, addr string, requests []wire.Request) (seen observation, err error) {
+func (o *observer) exchange(ctx context.Context, addr string, requests []wire.Request) (seen observation, err error) {
 	var frames []byte
 	for i := range requests {
 		frames, err = wire.AppendRequest(frames, &requests[i])
@@ -78,21 +78,25 @@ func (f *fleet) exchange(ctx context.Context, addr string, requests []wire.Reque
 			return seen, err
 		}
 	}
-	conn, err := f.machine.connect(ctx, addr)
+
+	conn, err := o.machine.connect(ctx, addr)
 	if err != nil {
 		return seen, err
 	}
 	defer conn.Close()
+
 	_ = conn.SetDeadline(time.Now().Add(pingTimeout))
 	if _, err := conn.Write(frames); err != nil {
 		return seen, err
 	}
+
 	replies := wire.NewReplyReader2(conn)
 	for {
 		var r wire.Reply
 		if err := replies.Read(&r); err != nil {
 			return seen, err
 		}
+
 		switch {
 		case r.Op == wire.OpRefused && r.Code == wire.CodeBadVersion:
 			return seen, errVersion1

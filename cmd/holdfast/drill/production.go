@@ -45,6 +45,7 @@ func (r *runner) awaitSafeFailover(ctx context.Context) error {
 	if !r.cfg.Production {
 		return nil
 	}
+
 	limit := 2 * r.timeout // by default, that outlasts the --ready-delay of a minute that large fleets use
 	deadline := time.Now().Add(limit)
 	for attempt := 0; ; attempt++ {
@@ -83,6 +84,7 @@ func (r *runner) countExpiries(ctx context.Context, held int, since time.Time) *
 		r.cfg.printf("waiting %v, in which a grant with the default lease expires if its holder has lost the cluster", client.DefaultLease)
 		sleep.For(ctx, client.DefaultLease)
 	}
+
 	others := &otherClients{Held: held}
 	expired, err := r.cfg.Inspector.OtherExpiries(context.WithoutCancel(ctx), keyPrefix, since)
 	switch {
@@ -91,6 +93,8 @@ func (r *runner) countExpiries(ctx context.Context, held int, since time.Time) *
 	case ctx.Err() != nil:
 		others.Incomplete = "the drill was interrupted, and more may expire within a lease"
 	}
+
+	// With an error the count is a lower bound, and a lower bound of 0 says nothing.
 	if err == nil || expired > 0 {
 		others.Expired = &expired
 	}

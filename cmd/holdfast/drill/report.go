@@ -120,6 +120,7 @@ func (l Limits) with(more time.Duration) Limits {
 	return l
 }
 
+// isCaller reports whether op is an acquire by one of the callers.
 func isCaller(op *verify.Op) bool { return op.Client >= firstCaller && op.Kind == verify.Acquire }
 
 // add measures the round that has just ended. Its gap may start before the fault and end after it.
@@ -131,26 +132,31 @@ func (r *Result) add(h *verify.History, faults []verify.Fault) {
 		names = append(names, strings.TrimSpace(f.Kind+" "+f.Node))
 	}
 	one := Round{Fault: strings.Join(names, ", ")}
-	var last time.Duration
+
+	var lastGrant time.Duration
 	for i := range h.Ops { // in order of return
 		op := &h.Ops[i]
-		if !isCaller(op) || (op.Return < from && op.Result != verify.Acquired) {
+		if !isCaller(op) {
 			continue
 		}
-		switch {
-		case op.Result != verify.Acquired:
-			if op.Call <= to {
+
+		if op.Result != verify.Acquired {
+			overlapsFault := op.Return >= from && op.Call <= to
+			if overlapsFault {
 				one.Failures++
 			}
-		case op.Return >= from && last <= to:
-			one.Gap = max(one.Gap, Millis(op.Return-last))
-			last = op.Return
-		default:
-			last = op.Return
+			continue
 		}
+
+		gapOverlapsFault := op.Return >= from && lastGrant <= to
+		if gapOverlapsFault {
+			one.Gap = max(one.Gap, Millis(op.Return-lastGrant))
+		}
+		lastGrant = op.Return
 	}
-	if last <= to { // no grant followed the fault
-		one.Gap = max(one.Gap, Millis(to-last))
+
+	if lastGrant <= to { // no grant followed the fault
+		one.Gap = max(one.Gap, Millis(to-lastGrant))
 	}
 	r.Rounds = append(r.Rounds, one)
 }
@@ -174,28 +180,36 @@ func (r *Result) LongestRecovery() (longest Millis) {
 
 // evaluate checks the whole history and the limits, and sets the result's totals and verdict.
 func (r *Result) evaluate(h *verify.History, stopped time.Duration) {
-	r.Coverage, r.LockKinds = verify.Cover(h), lockKinds(h)
+	r.Coverage = verify.Cover(h)
+	r.LockKinds = lockKinds(h)
 	r.Violations = append(r.Violations, verify.All(h, verify.Options{
 		// One tick interval, plus scheduling delay on a staging machine.
 		Lateness: verify.Lateness{Calm: 500 * time.Millisecond, Slack: time.Second},
 		Stopped:  stopped, Recover: 5 * time.Second, Limit: time.Minute,
 	})...)
+
 	r.summarize(h)
+
 	var gaps []Millis
 	for _, one := range r.Rounds {
 		gaps = append(gaps, one.Gap)
 		r.Failures += one.Failures
 	}
-	r.MedianGap, r.MaxGap = verify.Percentile(gaps, 50), verify.Percentile(gaps, 100)
+	r.MedianGap = verify.Percentile(gaps, 50)
+	r.MaxGap = verify.Percentile(gaps, 100)
+
 	r.checkBudget("median", r.MedianGap, r.Limits.MedianGap)
 	r.checkBudget("longest", r.MaxGap, r.Limits.MaxGap)
 	if r.Limits.NoFailures && r.Failures > 0 {
-		r.Violations = append(r.Violations, verify.Violation{Check: checkFailures, Text: plural(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"})
+		text := plural(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"
+		r.Violations = append(r.Violations, verify.Violation{Check: checkFailures, Text: text})
 	}
 	r.Violations = append(r.Violations, r.jobs.violations(r.Limits.KeysFree)...)
+
 	if r.violates(checkFault) { // the limits are those of a fault that did not happen, but safety must hold under any
 		r.Violations = slices.DeleteFunc(r.Violations, func(v verify.Violation) bool { return classify(v) < Inconclusive })
 	}
+
 	// Most severe first: the terminal shows only a few.
 	slices.SortStableFunc(r.Violations, func(a, b verify.Violation) int { return cmp.Compare(classify(b), classify(a)) })
 	r.OK = len(r.Violations) == 0
@@ -207,44 +221,59 @@ func (r *Result) summarize(h *verify.History) {
 		r.Faults = append(r.Faults, Window{strings.TrimSpace(f.Kind + " " + f.Node), Millis(f.From), Millis(f.To)})
 	}
 	slices.SortFunc(r.Faults, func(a, b Window) int { return cmp.Compare(a.From, b.From) })
-	var took [3][]Millis // before the first fault, during a fault, and the rest
+
+	var before, during, after []Millis // after includes the time between faults
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		if op.Result != verify.Acquired {
 			continue
 		}
+
 		bin := int(op.Return / (100 * time.Millisecond))
 		for len(r.Grants) <= bin {
 			r.Grants = append(r.Grants, 0)
 		}
 		r.Grants[bin]++
+
 		if !isCaller(op) || len(r.Faults) == 0 {
 			continue
 		}
-		when := 2
-		if Millis(op.Return) < r.Faults[0].From {
-			when = 0
+		took := Millis(op.Return - op.Call)
+		overlaps := func(f Window) bool { return Millis(op.Return) >= f.From && Millis(op.Call) <= f.To }
+		switch {
+		case slices.ContainsFunc(r.Faults, overlaps):
+			during = append(during, took)
+		case Millis(op.Return) < r.Faults[0].From:
+			before = append(before, took)
+		default:
+			after = append(after, took)
 		}
-		for _, f := range r.Faults {
-			if Millis(op.Return) >= f.From && Millis(op.Call) <= f.To {
-				when = 1
-			}
-		}
-		took[when] = append(took[when], Millis(op.Return-op.Call))
 	}
+
 	r.Grants = r.Grants[:max(len(r.Grants)-1, 0)] // the last bin is incomplete
-	for i, l := range []*Latency{&r.Before, &r.During, &r.After} {
-		*l = Latency{len(took[i]), verify.Percentile(took[i], 50), verify.Percentile(took[i], 99), verify.Percentile(took[i], 100)}
-	}
+	r.Before = latencyOf(before)
+	r.During = latencyOf(during)
+	r.After = latencyOf(after)
+
 	r.pictures = map[string]string{}
 	for _, v := range r.Violations {
 		if v.Check != "linear" || v.Undecided() {
 			continue
 		}
+
 		var page strings.Builder
 		if err := verify.Visualize(h, v.Key, 10*time.Second, &page); err == nil {
 			r.pictures[v.Key] = page.String()
 		}
+	}
+}
+
+func latencyOf(took []Millis) Latency {
+	return Latency{
+		Acquires: len(took),
+		P50:      verify.Percentile(took, 50),
+		P99:      verify.Percentile(took, 99),
+		Max:      verify.Percentile(took, 100),
 	}
 }
 

@@ -14,9 +14,9 @@ import (
 const (
 	// catchUp is how long a restarted follower may still lag behind the leader.
 	catchUp = 200 * time.Millisecond
-	// strayTime is how long the wrong symptom must last before the drill stops waiting for the right one. An election
-	// or a lost probe is shorter.
-	strayTime = 3 * time.Second
+	// wrongSymptomTime is how long the wrong symptom must last before the drill stops waiting for the right one. An
+	// election or a lost probe is shorter.
+	wrongSymptomTime = 3 * time.Second
 )
 
 // round is one run of a scenario. Each of its faults takes the steps prepare, inject and restore.
@@ -52,6 +52,7 @@ func (r *round) prepare(ctx context.Context) (leader int, err error) {
 	if err := r.awaitSafeFailover(ctx); err != nil {
 		return 0, err
 	}
+
 	r.targets = map[int]*evidence{}
 	r.before, err = r.waitHealthy(ctx)
 	return slices.IndexFunc(r.before, observation.leads), err
@@ -62,16 +63,20 @@ func (r *round) inject(ctx context.Context, f *fault, at int) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
+	// Add the evidence first, so that the report has it however the round ends.
 	e := &evidence{Round: r.number, Fault: f.name, Node: r.nodes[at].Name, Time: time.Now(), Text: "the drill ended first"}
 	r.evidence = append(r.evidence, e)
 	if err := r.runCommand(ctx, f, at); err != nil {
 		return err
 	}
+
 	seen := r.awaitSymptom(ctx, f, at)
 	if err := ctx.Err(); err != nil {
 		r.injector.expectLate(f, at)
 		return err
 	}
+
 	r.targets[at] = e
 	if !f.shows(r.before[at], seen[at]) {
 		return r.unobserved(f, at, seen)
@@ -89,11 +94,14 @@ func (r *round) runCommand(ctx context.Context, f *fault, at int) error {
 	if !r.cfg.Production {
 		return r.injector.inject(ctx, f, at, r.before[at])
 	}
+
 	result := make(chan error, 1)
 	go func() {
 		defer cancel()
 		result <- r.injector.inject(ctx, f, at, r.before[at])
 	}()
+
+	// The end of the command cancels the watch. Any other error of the watch is the cluster's.
 	_, outage := r.watch(ctx, 2*commandTimeout, func([]observation) bool { return false })
 	cancel()
 	err := <-result
@@ -117,13 +125,14 @@ func (r *round) watch(ctx context.Context, limit time.Duration, done func([]obse
 		}
 		return failed || done(seen)
 	})
+
 	if failed {
 		return seen, r.timedOut(r.failoverLimit(), "a leader", seen)
 	}
 	return seen, err
 }
 
-// awaitSymptom polls until a node shows a fault, the command has evidently done something else, or patience ends.
+// awaitSymptom polls until a node shows a fault, the command has evidently done something else, or r.timeout is over.
 func (r *round) awaitSymptom(ctx context.Context, f *fault, at int) []observation {
 	began := time.Now()
 	undisturbed := began
@@ -132,11 +141,14 @@ func (r *round) awaitSymptom(ctx context.Context, f *fault, at int) []observatio
 		if len(r.disturbed(f, seen)) == 0 {
 			undisturbed = time.Now()
 		}
-		if !announced && undisturbed.Sub(began) > strayTime {
+
+		if !announced && undisturbed.Sub(began) > wrongSymptomTime {
 			announced = true
 			r.cfg.printf("  waiting up to %v (--patience) for %s to %s %s", r.timeout, f.inject.flag, f.effect, r.nodes[at].Name)
 		}
-		return f.shows(r.before[at], seen[at]) || time.Since(undisturbed) > strayTime
+
+		wrongSymptom := time.Since(undisturbed) > wrongSymptomTime
+		return f.shows(r.before[at], seen[at]) || wrongSymptom
 	})
 	return seen
 }
@@ -165,6 +177,7 @@ func (r *round) unobserved(f *fault, at int, seen []observation) error {
 	e := r.targets[at]
 	e.Observed = false
 	e.Text = r.change(at, seen)
+
 	remedy := "check the command"
 	for _, other := range r.disturbed(f, seen) {
 		e.Text += ", and " + r.change(other, seen)
@@ -179,11 +192,14 @@ func (r *round) runWithout(ctx context.Context, f *fault, at int, length time.Du
 	if err != nil {
 		return err
 	}
-	r.targets[at].Text += "; " + r.nodes[slices.IndexFunc(seen, observation.leads)].Name + " leads"
+	leader := slices.IndexFunc(seen, observation.leads)
+	r.targets[at].Text += "; " + r.nodes[leader].Name + " leads"
 
 	// A node leads for a moment after it has lost its quorum, so there must be a leader at the end too.
 	end := time.Now().Add(length)
-	_, err = r.watch(ctx, length+r.timeout, func(seen []observation) bool { return time.Now().After(end) && anyLeads(seen) })
+	_, err = r.watch(ctx, length+r.timeout, func(seen []observation) bool {
+		return time.Now().After(end) && anyLeads(seen)
+	})
 	if err != nil || f.endsProcess() {
 		return err
 	}
@@ -205,6 +221,7 @@ func (r *round) restore(ctx context.Context, f *fault) error {
 	if _, err := r.waitHealthy(ctx); err != nil {
 		return err
 	}
+
 	// A follower receives the entries it missed only after it has replayed its own log. The next node
 	// must not be stopped before then.
 	sleep.For(ctx, catchUp)
@@ -212,6 +229,7 @@ func (r *round) restore(ctx context.Context, f *fault) error {
 	if err != nil {
 		return err
 	}
+
 	r.injector.setPending(nil)
 	return r.checkProcesses(f, seen)
 }
@@ -222,12 +240,13 @@ func (r *round) checkProcesses(f *fault, seen []observation) error {
 		before := r.before[at]
 		intended := r.targets[at] != nil && f.endsProcess()
 		switch {
-		case intended && now.survivedSince(before):
+		case intended && now.survivedSince(before): // it was only unreachable for a while
 			return r.unobserved(f, at, seen)
 		case intended && now.restartedSince(before):
 			r.targets[at].Text += "; a new process answers afterwards"
 		case now.restartedSince(before):
-			return &unobservedError{fmt.Sprintf("%s, which the drill did not ask for: check %s and that node's log", r.change(at, seen), f.inject.flag)}
+			return &unobservedError{fmt.Sprintf("%s, which the drill did not ask for: check %s and that node's log",
+				r.change(at, seen), f.inject.flag)}
 		}
 	}
 	return nil

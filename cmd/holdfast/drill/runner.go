@@ -17,7 +17,7 @@ const settleTime = time.Second
 
 // runner runs the scenarios of one drill.
 type runner struct {
-	*fleet
+	*observer
 	cfg       *Config
 	injector  *injector
 	holders   *holders
@@ -28,8 +28,17 @@ func newRunner(cfg *Config) *runner {
 	if cfg.machine == nil {
 		cfg.machine = &machine{connect: cfg.Credentials.connect, options: cfg.Credentials.options(), shell: runShell}
 	}
-	f := &fleet{nodes: cfg.Nodes, machine: cfg.machine, secret: cfg.Credentials.Secret, timeout: cfg.Patience, interval: cfg.load().pollInterval}
-	return &runner{fleet: f, cfg: cfg, injector: &injector{cfg: cfg, fleet: f}, holders: &holders{fleet: f, prefix: uniquePrefix()}}
+
+	o := &observer{
+		nodes: cfg.Nodes, machine: cfg.machine, secret: cfg.Credentials.Secret,
+		timeout: cfg.Patience, interval: cfg.load().pollInterval,
+	}
+	return &runner{
+		observer: o,
+		cfg:      cfg,
+		injector: &injector{cfg: cfg, observer: o},
+		holders:  &holders{observer: o, prefix: uniquePrefix()},
+	}
 }
 
 // checkTarget returns nil if the nodes are the wanted cluster, and fit for a drill.
@@ -45,6 +54,7 @@ func (r *runner) checkTarget(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the cluster is unhealthy before the drill: %w", err)
 	}
+
 	for _, one := range seen {
 		r.clusterID = cmp.Or(r.clusterID, one.clusterID)
 	}
@@ -53,26 +63,28 @@ func (r *runner) checkTarget(ctx context.Context) error {
 
 // run runs one scenario under load. It always returns a result. An error means that the drill could not go on.
 func (r *runner) run(ctx context.Context, s scenario) (*Result, error) {
-	t := &trial{runner: r, scenario: s, rec: verify.NewRecorder()}
-	t.res = &Result{ // non-nil slices encode as [], not null
+	sr := &scenarioRun{runner: r, scenario: s, rec: verify.NewRecorder()}
+	sr.res = &Result{ // non-nil slices encode as [], not null
 		Name: s.name, About: s.about, Limits: s.limits.with(r.cfg.Allow),
 		Rounds: []Round{}, Violations: []verify.Violation{}, Faults: []Window{}, evidence: []*evidence{},
 	}
-	err := t.runRounds(ctx)
-	t.endLoad()
+
+	err := sr.runRounds(ctx)
+	sr.endLoad()
 	if err != nil {
-		t.reverted = 0
-		err = t.res.abort(ctx, err)
+		sr.reverted = 0 // a fault may remain, so the history is not checked for a recovery
+		err = sr.res.abort(ctx, err)
 	}
+
 	renew, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
-	t.res.addHolders(r.holders.count(renew), s.outage)
-	t.res.evaluate(t.rec.History(), t.reverted)
-	return t.res, err
+	sr.res.addHolders(r.holders.count(renew), s.outage)
+	sr.res.evaluate(sr.rec.History(), sr.reverted)
+	return sr.res, err
 }
 
-// trial is the state of a scenario between its rounds.
-type trial struct {
+// scenarioRun is the state of a scenario between its rounds.
+type scenarioRun struct {
 	*runner
 	scenario scenario
 	rec      *verify.Recorder
@@ -82,18 +94,19 @@ type trial struct {
 	lengths  [2]int        // of the history at the end of the last two rounds
 }
 
-func (t *trial) runRounds(ctx context.Context) error {
-	if err := t.holders.refill(ctx); err != nil {
+func (sr *scenarioRun) runRounds(ctx context.Context) error {
+	if err := sr.holders.refill(ctx); err != nil {
 		return err
 	}
-	for number := 1; number <= t.cfg.Rounds; number++ {
-		if err := t.ensureLoad(ctx); err != nil {
+
+	for number := 1; number <= sr.cfg.Rounds; number++ {
+		if err := sr.ensureLoad(ctx); err != nil {
 			return err
 		}
-		if err := t.runRound(ctx, number); err != nil {
+		if err := sr.runRound(ctx, number); err != nil {
 			return err
 		}
-		if t.cfg.Production && t.hasFailed() {
+		if sr.cfg.Production && sr.hasFailed() {
 			break
 		}
 	}
@@ -101,71 +114,80 @@ func (t *trial) runRounds(ctx context.Context) error {
 }
 
 // ensureLoad starts the load unless it runs.
-func (t *trial) ensureLoad(ctx context.Context) (err error) {
-	if t.stopLoad != nil {
+func (sr *scenarioRun) ensureLoad(ctx context.Context) (err error) {
+	if sr.stopLoad != nil {
 		return nil
 	}
-	t.stopLoad, err = t.cfg.load().start(ctx, t.fleet, t.rec)
+
+	sr.stopLoad, err = sr.cfg.load().start(ctx, sr.observer, sr.rec)
 	if err != nil {
 		return err
 	}
 	return settle(ctx)
 }
 
-func (t *trial) endLoad() {
-	if t.stopLoad != nil {
-		t.stopLoad()
-		t.stopLoad = nil
+func (sr *scenarioRun) endLoad() {
+	if sr.stopLoad != nil {
+		sr.stopLoad()
+		sr.stopLoad = nil
 	}
 }
 
 // runRound runs and measures one round. If that fails, it cleans up before anything else.
-func (t *trial) runRound(ctx context.Context, number int) error {
-	r := &round{runner: t.runner, rec: t.rec, number: number, limits: t.res.Limits, firstOp: t.lengths[0]}
-	err := t.scenario.inject(ctx, r)
+func (sr *scenarioRun) runRound(ctx context.Context, number int) error {
+	// The round's history includes the previous round, because a gap starts at the last grant before the fault.
+	r := &round{runner: sr.runner, rec: sr.rec, number: number, limits: sr.res.Limits, firstOp: sr.lengths[0]}
+	err := sr.scenario.inject(ctx, r)
 	if err == nil {
-		t.reverted = t.rec.Now() - time.Since(t.injector.revertedAt)
+		sr.reverted = sr.rec.Now() - time.Since(sr.injector.revertedAt)
 		err = settle(ctx)
 	}
 	if err == nil {
-		err = t.awaitSafeFailover(ctx) // or the last round could pass with a node that never becomes ready
+		err = sr.awaitSafeFailover(ctx) // or the last round could pass with a node that never becomes ready
 	}
 	if err == nil {
-		_, err = t.waitHealthy(ctx) // a restarted node may lose contact with the leader while it catches up
+		_, err = sr.waitHealthy(ctx) // a restarted node may lose contact with the leader while it catches up
 	}
+
 	if err != nil {
-		t.res.down = t.injector.cleanUp(ctx)
+		sr.res.down = sr.injector.cleanUp(ctx)
 	}
+
 	if len(r.faults) == 0 {
 		return err
 	}
 	if err != nil {
-		r.faults[len(r.faults)-1].To = t.rec.Now() // it lasted through the cleanup
+		r.faults[len(r.faults)-1].To = sr.rec.Now() // it lasted through the cleanup
 	}
 
 	for _, one := range r.faults {
-		t.rec.AddFault(one)
+		sr.rec.AddFault(one)
 	}
-	h, length := t.rec.Since(r.firstOp)
-	t.lengths = [2]int{t.lengths[1], length}
-	t.res.add(h, r.faults)
-	t.res.addRecovery(r.recovery, r.stayedSlow)
-	t.res.jobs.add(r.jobs)
-	t.res.evidence = append(t.res.evidence, r.evidence...)
+
+	h, length := sr.rec.Since(r.firstOp)
+	sr.lengths = [2]int{sr.lengths[1], length}
+	sr.res.add(h, r.faults)
+	sr.res.addRecovery(r.recovery, r.stayedSlow)
+	sr.res.jobs.add(r.jobs)
+	sr.res.evidence = append(sr.res.evidence, r.evidence...)
+
+	// A fault that was not observed has no measurements worth printing.
 	if !errors.As(err, new(*unobservedError)) {
-		t.cfg.printf("  %*d/%d  %v", len(strconv.Itoa(t.cfg.Rounds)), number, t.cfg.Rounds, t.res.Rounds[number-1])
+		width := len(strconv.Itoa(sr.cfg.Rounds))
+		sr.cfg.printf("  %*d/%d  %v", width, number, sr.cfg.Rounds, sr.res.Rounds[number-1])
 	}
 	return err
 }
 
 // hasFailed reports whether the rounds so far fail the scenario. It ends the load, because the checks need a history
 // without requests in flight.
-func (t *trial) hasFailed() bool {
-	t.endLoad()
-	sofar := Result{Limits: t.res.Limits, Rounds: t.res.Rounds, Violations: slices.Clone(t.res.Violations)}
+func (sr *scenarioRun) hasFailed() bool {
+	sr.endLoad()
+
+	sofar := Result{Limits: sr.res.Limits, Rounds: sr.res.Rounds, Violations: slices.Clone(sr.res.Violations)}
 	sofar.Limits.MedianGap = 0 // later rounds may still lower the median
-	sofar.evaluate(t.rec.History(), t.reverted)
-	return !sofar.OK || t.holders.anyLost()
+	sofar.evaluate(sr.rec.History(), sr.reverted)
+	return !sofar.OK || sr.holders.anyLost()
 }
 
 // abort records the error that ended a scenario early. It returns nil if the error is a finding of the drill.

@@ -80,10 +80,13 @@ func Scenarios() (names []string, about map[string]string) {
 // onNode causes a fault on one node, lets the cluster run without it, and reverts the fault.
 func (r *round) onNode(ctx context.Context, f *fault, at int) error {
 	stalls := !f.endsProcess()
-	defer r.during(f.name, r.nodes[at].Name, stalls)()
+	over := r.during(f.name, r.nodes[at].Name, stalls)
+	defer over()
+
 	if err := r.inject(ctx, f, at); err != nil {
 		return err
 	}
+
 	length := settleTime
 	if stalls {
 		length = 3 * settleTime // so that leases expire which the node still takes for valid
@@ -132,7 +135,10 @@ func killAll(ctx context.Context, r *round) error {
 	if _, err := r.prepare(ctx); err != nil {
 		return err
 	}
-	defer r.during(faultKill.name, "", false)()
+
+	over := r.during(faultKill.name, "", false)
+	defer over()
+
 	for at := range r.nodes {
 		if err := r.inject(ctx, faultKill, at); err != nil {
 			return err

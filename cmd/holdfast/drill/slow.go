@@ -11,7 +11,7 @@ import (
 
 const (
 	// starvePause is how long a starved node is stopped at a time. It then runs for as long as the stop command
-	// takes, which is about 10 ms on this machine.
+	// takes, which is about 10 ms for a local one.
 	starvePause = 90 * time.Millisecond
 	// rateWindow is the time over which the callers' rate is measured.
 	rateWindow = 300 * time.Millisecond
@@ -30,24 +30,32 @@ func slowLeader(ctx context.Context, r *round) error {
 	return r.restart(ctx, at)
 }
 
+// starveLeader starves a node until the cluster has recovered or Limits.Recovery is over, and records which came first.
 func (r *round) starveLeader(ctx context.Context, at int) error {
-	defer r.during("starved", r.nodes[at].Name, true)()
+	over := r.during("starved", r.nodes[at].Name, true)
+	defer over()
+
 	usual := r.recentGrants()
 	began := time.Now()
 	limit := time.Duration(r.limits.Recovery)
+
 	limited, cancel := context.WithTimeout(ctx, limit)
 	starved := make(chan error, 1)
 	go func() {
 		defer cancel()
 		starved <- r.starve(limited, at)
 	}()
+
+	// The starved node may still claim to lead, so only the others count.
 	_, slow := r.until(limited, limit, "another leader", func(seen []observation) bool {
-		return slices.ContainsFunc(slices.Concat(seen[:at], seen[at+1:]), observation.leads)
+		others := slices.Concat(seen[:at], seen[at+1:])
+		return anyLeads(others)
 	})
 	for slow == nil && r.recentGrants() < usual/2 {
 		sleep.For(limited, rateWindow/3)
 		slow = limited.Err()
 	}
+
 	r.recovery = Millis(time.Since(began))
 	cancel()
 	if err := <-starved; err != nil {
@@ -68,6 +76,7 @@ func (r *round) starve(ctx context.Context, at int) error {
 		if err := r.runCommand(ctx, faultPause, at); err != nil {
 			return err
 		}
+
 		sleep.For(ctx, starvePause)
 		if err := r.cfg.execute(ctx, faultPause.revert, at); err != nil {
 			return err
@@ -81,7 +90,8 @@ func (r *round) recentGrants() (count int) {
 	h, _ := r.rec.Since(r.firstOp)
 	from := r.rec.Now() - rateWindow
 	for i := range h.Ops {
-		if op := &h.Ops[i]; isCaller(op) && op.Result == verify.Acquired && op.Return >= from {
+		op := &h.Ops[i]
+		if isCaller(op) && op.Result == verify.Acquired && op.Return >= from {
 			count++
 		}
 	}

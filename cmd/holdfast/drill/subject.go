@@ -24,6 +24,7 @@ func (r *Report) Tested() string {
 			versions = append(versions, n.Version)
 		}
 	}
+
 	text := "cluster " + cmp.Or(r.Cluster, "of unknown name")
 	if r.ClusterID != "" {
 		text += " (ID " + r.ClusterID + ")"
@@ -48,7 +49,8 @@ var allKinds = []string{kindExclusive, kindSemaphore, kindReadWrite, kindDelayed
 func lockKinds(h *verify.History) []string {
 	seen := map[string]bool{}
 	for i := range h.Ops {
-		switch op := &h.Ops[i]; {
+		op := &h.Ops[i]
+		switch {
 		case op.Result == verify.Released && op.Delay > 0:
 			seen[kindDelayed] = true
 		case op.Result != verify.Acquired:
@@ -73,8 +75,10 @@ func (r *Report) LockKinds() []string {
 // Checked lists the kinds of lock that were checked, and those that were not.
 func (r *Report) Checked() string {
 	kinds := r.LockKinds()
+	rest := slices.DeleteFunc(slices.Clone(allKinds), func(kind string) bool { return slices.Contains(kinds, kind) })
+
 	text := "checked: " + cmp.Or(strings.Join(kinds, ", "), "nothing")
-	if rest := slices.DeleteFunc(slices.Clone(allKinds), func(kind string) bool { return slices.Contains(kinds, kind) }); len(rest) > 0 {
+	if len(rest) > 0 {
 		text += "; not checked: " + strings.Join(rest, ", ")
 	}
 	return text

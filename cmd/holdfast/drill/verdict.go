@@ -96,11 +96,13 @@ func (r *Report) jobs() (all outageTally) {
 	return all
 }
 
+// explain returns the part of the summary that concerns the verdict.
 func (r *Report) explain() string {
 	worst := r.Verdict()
 	if worst == Passed {
 		return verdicts[worst].meaning
 	}
+
 	var names []string
 	for _, s := range r.Scenarios {
 		if s.Verdict() == worst && !slices.Contains(names, s.Name) {
@@ -111,6 +113,7 @@ func (r *Report) explain() string {
 	if worst != Slow {
 		return fmt.Sprintf("%s in %s: %s", verdicts[worst].name, where, r.meaning())
 	}
+
 	remedy := "a lease expired late, which --allow does not cover: check the nodes for overload"
 	if allow := r.passingAllow(); allow > 0 {
 		remedy = fmt.Sprintf("this run would have passed with --allow %v", allow)
@@ -125,7 +128,8 @@ func (r *Report) meaning() string {
 	worst := r.Verdict()
 	for _, s := range r.Scenarios {
 		for _, v := range s.Violations {
-			if worst == Inconclusive && (v.Check == checkFault || v.Check == checkFinished) {
+			untested := v.Check == checkFault || v.Check == checkFinished
+			if worst == Inconclusive && untested {
 				return v.Text
 			}
 		}
@@ -189,8 +193,10 @@ func (r *Report) passingAllow() Millis {
 			need = max(need, Millis(r.allow)+s.excess())
 		}
 	}
+
 	const step = 100 * ms
-	return (need*3/2 + step - 1) / step * step
+	withMargin := need * 3 / 2
+	return (withMargin + step - 1) / step * step // rounded up
 }
 
 // excess returns the most by which a gap exceeded its limit.
@@ -209,6 +215,7 @@ func (r *Result) checkBudget(what string, got, limit Millis) {
 	if limit <= 0 || got <= limit {
 		return
 	}
+
 	shown := got.String()
 	if shown == limit.String() { // rounding would hide the difference
 		shown = time.Duration(got).String()
@@ -223,11 +230,14 @@ func (r *Result) progress() string {
 	if r.Verdict() == Unavailable || r.Verdict() == Unsafe {
 		verdict = strings.ToUpper(verdict)
 	}
+
 	text := fmt.Sprintf("%s: median gap %v, longest gap %v; %s; %s checked; %v",
 		verdict, r.MedianGap, r.MaxGap, plural(r.Failures, "failed acquire"), plural(r.Coverage.Ops, "request"), r.holders)
 	text += r.jobs.clause()
+
+	const maxShown = 5
 	for i, v := range r.Violations {
-		if i == 5 {
+		if i == maxShown {
 			text += fmt.Sprintf("\n    and %d more", len(r.Violations)-i)
 			break
 		}
@@ -238,7 +248,7 @@ func (r *Result) progress() string {
 
 // MarshalJSON adds the verdict, the holders and the evidence to the fields of the result.
 func (r Result) MarshalJSON() ([]byte, error) {
-	type fields Result
+	type fields Result // without this method, which would otherwise recurse
 	return json.Marshal(struct {
 		Verdict  Verdict     `json:"verdict"`
 		Holders  holderTally `json:"holders"`
@@ -251,7 +261,7 @@ func (r Result) MarshalJSON() ([]byte, error) {
 
 // MarshalJSON adds the verdict, the totals and the circumstances of the drill to the fields of the report.
 func (r Report) MarshalJSON() ([]byte, error) {
-	type fields Report
+	type fields Report // without this method, which would otherwise recurse
 	return json.Marshal(struct {
 		Verdict   Verdict       `json:"verdict"`
 		Allow     Millis        `json:"suggested_allow_ms,omitempty"`
