@@ -13,8 +13,8 @@ import (
 
 const (
 	maxCallers = 1024
-	// callerLinger is how long a caller's session outlasts its last connection. PHP connects for every request.
-	callerLinger = 30 * time.Second
+	// callerIdleTimeout is how long a caller's session outlasts its last connection. PHP connects for every request.
+	callerIdleTimeout = 30 * time.Second
 )
 
 var (
@@ -47,6 +47,7 @@ func (c *caller) await(ctx context.Context) error {
 	}
 }
 
+// failed reports whether the attempt to connect has ended with an error.
 func (c *caller) failed() bool {
 	select {
 	case <-c.ready:
@@ -58,6 +59,7 @@ func (c *caller) failed() bool {
 
 type callerName struct{ secret, label string }
 
+// callers is the pool of the gateway's sessions with the cluster.
 type callers struct {
 	cfg           *Config
 	checksSecrets atomic.Bool // the cluster has refused a made-up secret
@@ -71,16 +73,19 @@ type callers struct {
 func (cs *callers) join(name callerName) (*caller, error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+
 	c, known := cs.byName[name]
 	if !known {
 		if !cs.makeRoom() {
 			return nil, unavailable("the gateway has too many distinct callers: run more gateways, or use fewer client names")
 		}
+
 		ctx, cancel := context.WithCancel(context.Background())
 		c = &caller{name: name, ready: make(chan struct{}), cancel: cancel}
 		cs.byName[name] = c
 		go cs.connect(ctx, c)
 	}
+
 	c.users++
 	return c, nil
 }
@@ -91,12 +96,13 @@ func (cs *callers) connect(ctx context.Context, c *caller) {
 	if c.err != nil {
 		cs.mu.Lock()
 		defer cs.mu.Unlock()
-		cs.remove(c)
+		cs.remove(c) // so that the next join tries again
 		return
 	}
 	c.relay = c.client.Relay
 }
 
+// open connects to the cluster with a caller's label and secret.
 func (cs *callers) open(ctx context.Context, name callerName) (*client.Client, error) {
 	dial := func(secret string) (*client.Client, error) {
 		opts := []client.Option{client.WithLabel(name.label), client.WithSessions(1)}
@@ -106,6 +112,8 @@ func (cs *callers) open(ctx context.Context, name callerName) (*client.Client, e
 		cl, err := cs.cfg.Open(ctx, opts...)
 		return cl, translate(err)
 	}
+
+	// A cluster that checks no secrets would give any password the gateway's identity. A made-up secret detects that.
 	if cs.cfg.Private && name.secret != "" && !cs.checksSecrets.Load() {
 		cl, err := dial(secure.NewSecret())
 		if err == nil {
@@ -120,20 +128,24 @@ func (cs *callers) open(ctx context.Context, name callerName) (*client.Client, e
 	return dial(name.secret)
 }
 
+// leave undoes a join. A caller without users is removed after callerIdleTimeout.
 func (cs *callers) leave(c *caller) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+
 	c.users--
-	if c.users > 0 || cs.byName[c.name] != c {
+	removed := cs.byName[c.name] != c
+	if c.users > 0 || removed {
 		return
 	}
+
 	if c.idle != nil {
 		c.idle.Stop()
 	}
-	c.idle = time.AfterFunc(callerLinger, func() {
+	c.idle = time.AfterFunc(callerIdleTimeout, func() {
 		cs.mu.Lock()
 		defer cs.mu.Unlock()
-		if c.users == 0 {
+		if c.users == 0 { // join does not stop the timer
 			cs.remove(c)
 		}
 	})
@@ -152,16 +164,19 @@ func (cs *callers) makeRoom() bool {
 	return len(cs.byName) < maxCallers
 }
 
-// remove requires cs.mu.
+// remove takes a caller out of the pool, and closes its client. Requires cs.mu.
 func (cs *callers) remove(c *caller) {
 	if cs.byName[c.name] != c {
 		return
 	}
+
 	delete(cs.byName, c.name)
 	if c.idle != nil {
 		c.idle.Stop()
 	}
 	c.cancel()
+
+	// Close in the background, because a failing connect needs cs.mu before it closes c.ready.
 	cs.closing.Go(func() {
 		<-c.ready
 		if c.client != nil {
@@ -183,5 +198,6 @@ func (cs *callers) close() {
 		cs.remove(c)
 	}
 	cs.mu.Unlock()
+
 	cs.closing.Wait()
 }

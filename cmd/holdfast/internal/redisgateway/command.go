@@ -75,9 +75,12 @@ func (c *command) run(f func(context.Context) (reply, error)) reply {
 	if c.overdue() && !c.mayWait(c.classify()) {
 		return errTimeout
 	}
+
 	srv := c.conn.srv
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
+
+	// Classifying runs the program several times, so this timer does it only once the command is overdue.
 	review := time.AfterFunc(srv.cfg.CommandTimeout-time.Since(c.arrived), func() {
 		kind := c.classify()
 		for ctx.Err() == nil && c.mayWait(kind) {
@@ -92,7 +95,7 @@ func (c *command) run(f func(context.Context) (reply, error)) reply {
 	switch {
 	case err == nil:
 		return r
-	case c.uncertain:
+	case c.uncertain: // the errors below would claim that nothing was done
 		return errUnknown
 	case isUnavailable(err) && errors.Is(context.Cause(ctx), errMayHaveExpired):
 		return errMayHaveExpired
@@ -123,11 +126,12 @@ func (c *command) classify() commandKind {
 	if c.program == nil {
 		return blocksReader
 	}
-	onStranger := c.tryOn(c.program, stranger)
+
+	onOtherHolder := c.tryOn(c.program, otherHolder)
 	acquires := c.tryOn(c.program, lock{}).op == wire.OpAcquire
 	own := c.tryOnOwnLock()
 	switch {
-	case onStranger.op == wire.OpRelease:
+	case onOtherHolder.op == wire.OpRelease:
 		return uncheckedRelease
 	case own != nil && own.op == wire.OpRelease:
 		return checkedRelease
@@ -135,7 +139,7 @@ func (c *command) classify() commandKind {
 		return extension
 	case own != nil && !acquires: // the lock may come from another gateway
 		return extension
-	case acquires && !onStranger.sawValue:
+	case acquires && !onOtherHolder.sawValue:
 		return acquisition
 	}
 	return ordinary
@@ -147,6 +151,7 @@ func (c *command) tryOnOwnLock() *view {
 	if c.program == nil {
 		return nil
 	}
+
 	reported, _ := c.conn.srv.reported.find(c.key, c.arrived)
 	for _, value := range slices.Concat([]string{reported.value}, c.args) {
 		v := c.tryOn(c.program, lock{held: true, value: value, ttl: 1})
@@ -184,13 +189,16 @@ func (c *command) whenConnected(ctx context.Context, f func(context.Context) (re
 		if errJoin != nil {
 			return nil, errJoin
 		}
-		c.caller, err = next, next.await(ctx)
+
+		c.caller = next
+		err = next.await(ctx)
 		if err == nil {
-			defer callers.leave(next)
+			defer callers.leave(next) // f still needs the session
 			break
 		}
 		callers.leave(next)
 	}
+
 	if err != nil {
 		return nil, err
 	}
@@ -213,10 +221,11 @@ func (c *command) send(ctx context.Context, r relay.Request) (result relay.Resul
 			break
 		}
 	}
+
 	switch {
 	case err == nil, unanswered == nil:
 		return result, err
-	case errors.Is(err, client.ErrNotHeld):
+	case errors.Is(err, client.ErrNotHeld): // the unanswered attempt may have ended the grant
 		return result, errors.Join(err, client.ErrRepeated)
 	}
 	return result, unanswered

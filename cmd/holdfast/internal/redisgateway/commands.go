@@ -52,17 +52,23 @@ func errExpireTime(name string) redisError {
 	return redisError("ERR invalid expire time in '" + name + "' command")
 }
 
+// fits reports whether a command has the right number of arguments. See keyCommand.arity.
 func fits(arity int, args []string) bool {
 	return len(args) == arity || (arity < 0 && len(args) >= -arity)
 }
 
+// unknownCommand returns the reply to a command that the gateway does not implement.
 func unknownCommand(name string, args []string) reply {
 	if slices.Contains(dataCommands, strings.ToLower(name)) {
 		return unsupported(strings.ToUpper(name))
 	}
+
 	var shown string
-	for ; len(args) > 0 && len(shown) < 128; args = args[1:] {
-		shown += fmt.Sprintf("'%.*s' ", 128-len(shown), args[0])
+	for _, arg := range args {
+		if len(shown) >= 128 {
+			break
+		}
+		shown += fmt.Sprintf("'%.*s' ", 128-len(shown), arg)
 	}
 	return redisError(fmt.Sprintf("ERR unknown command '%.128s', with args beginning with: %s(%s)", name, shown, purpose))
 }
@@ -73,11 +79,14 @@ func (c keyCommand) on(v *view, args []string) reply {
 	if l == nil {
 		return v.refused
 	}
-	switch name := args[0]; {
-	case strings.HasPrefix(name, "mset") && len(args)%2 == 0:
+
+	name := args[0]
+	takesPairs := strings.HasPrefix(name, "mset")
+	takesKeys := name == "del" || name == "unlink" || name == "exists" || name == "mget"
+	switch {
+	case takesPairs && len(args)%2 == 0:
 		return errArity(name)
-	case strings.HasPrefix(name, "mset") && len(args) > 3,
-		len(args) > 2 && (name == "del" || name == "unlink" || name == "exists" || name == "mget"):
+	case takesPairs && len(args) > 3, takesKeys && len(args) > 2:
 		return v.refuse(unsupported("using several keys at once"))
 	}
 	return c.run(v, l, args)
@@ -118,7 +127,8 @@ func parseSetOptions(args []string) (o setOptions, ok bool) {
 	for len(args) > 0 {
 		word := strings.ToLower(args[0])
 		args = args[1:]
-		var option, value *string
+
+		var option, value *string // where the word goes, and its argument if it takes one
 		switch word {
 		case "get":
 			o.get = true
@@ -133,10 +143,16 @@ func parseSetOptions(args []string) (o setOptions, ok bool) {
 		case "ex", "px", "exat", "pxat":
 			option = &o.expiry
 			value = &o.ttl
-		}
-		if option == nil || (*option != "" && *option != word) || (value != nil && len(args) == 0) {
+		default:
 			return o, false
 		}
+
+		conflicts := *option != "" && *option != word // repeating the same option is allowed
+		lacksValue := value != nil && len(args) == 0
+		if conflicts || lacksValue {
+			return o, false
+		}
+
 		*option = word
 		if value != nil {
 			*value = args[0]
@@ -150,9 +166,12 @@ func parseSetOptions(args []string) (o setOptions, ok bool) {
 func (v *view) meets(condition, expected string) bool {
 	switch condition {
 	case "nx", "xx":
-		return v.after.held == (condition == "xx")
+		wantsHeld := condition == "xx"
+		return v.after.held == wantsHeld
 	case "ifeq", "ifne":
-		return (v.get() == expected) == (condition == "ifeq")
+		wantsEqual := condition == "ifeq"
+		equal := v.get() == expected
+		return equal == wantsEqual
 	}
 	return true
 }
@@ -165,6 +184,7 @@ func set(v *view, l *lock, args []string) reply {
 	return o.apply(v, l, args[0], args[2])
 }
 
+// setExpiring implements SETEX and PSETEX.
 func setExpiring(v *view, l *lock, args []string) reply {
 	o := setOptions{expiry: "ex", ttl: args[2]}
 	if args[0] == "psetex" {
@@ -173,28 +193,45 @@ func setExpiring(v *view, l *lock, args []string) reply {
 	return o.apply(v, l, args[0], args[3])
 }
 
+// setForever implements SETNX, MSETNX and MSET, which take no TTL.
 func setForever(v *view, l *lock, args []string) reply {
 	if args[0] == "mset" {
 		return setOptions{}.apply(v, l, args[0], args[2])
 	}
-	return integer(setOptions{condition: "nx"}.apply(v, l, args[0], args[2]) == replyOK)
+	result := setOptions{condition: "nx"}.apply(v, l, args[0], args[2])
+	return integer(result == replyOK)
 }
 
-func (o setOptions) apply(v *view, l *lock, command, value string) (result reply) {
-	var ms int64
-	if o.expiry != "" && o.expiry != "keepttl" {
-		ms, result = parseTTL(command, o.ttl, o.expiry[0] == 'e')
-		if result == nil && ms <= 0 {
-			result = errExpireTime(command)
-		} else if result == nil && strings.HasSuffix(o.expiry, "at") {
-			ms, result = v.ttlUntil(ms)
-		}
-		if result != nil {
-			return result
-		}
+// requestedTTL returns the TTL in milliseconds, or 0 if the options give none.
+func (o setOptions) requestedTTL(v *view, command string) (ms int64, failure reply) {
+	if o.expiry == "" || o.expiry == "keepttl" {
+		return 0, nil
 	}
-	switch { // whatever the key's state, so that a caller does not poll for a lock that it cannot get
-	case v.atomic:
+
+	inSeconds := o.expiry == "ex" || o.expiry == "exat"
+	absolute := strings.HasSuffix(o.expiry, "at")
+	ms, failure = parseTTL(command, o.ttl, inSeconds)
+	switch {
+	case failure != nil:
+		return 0, failure
+	case ms <= 0:
+		return 0, errExpireTime(command)
+	case absolute:
+		return v.ttlUntil(ms)
+	}
+	return ms, nil
+}
+
+// apply runs a SET with these options. command is the name that errors show.
+func (o setOptions) apply(v *view, l *lock, command, value string) reply {
+	ms, failure := o.requestedTTL(v, command)
+	if failure != nil {
+		return failure
+	}
+
+	// Refuse whatever the key's state, so that a caller does not poll for a lock that it cannot get.
+	switch {
+	case v.atomic: // only the final state counts, and view.change checks that
 	case o.condition == "":
 		return v.refuse(unsupported(strings.ToUpper(command) + " without a condition such as NX"))
 	case o.expiry == "" && v.defaultTTL == 0:
@@ -202,12 +239,15 @@ func (o setOptions) apply(v *view, l *lock, command, value string) (result reply
 	case ms > wire.MaxLeaseMS:
 		return v.refuse(errLongTTL)
 	}
+
+	var previous reply
 	if o.get {
-		result = v.get()
+		previous = v.get()
 	}
 	if !v.meets(o.condition, o.expected) {
-		return result
+		return previous
 	}
+
 	switch {
 	case o.expiry != "keepttl":
 		v.put(value, ms)
@@ -216,12 +256,14 @@ func (o setOptions) apply(v *view, l *lock, command, value string) (result reply
 	default:
 		l.value = value
 	}
+
 	if o.get {
-		return result
+		return previous
 	}
 	return replyOK
 }
 
+// expire implements EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT.
 func expire(v *view, l *lock, args []string) reply {
 	var nx, xx, gt, lt bool
 	for _, word := range args[3:] {
@@ -230,15 +272,21 @@ func expire(v *view, l *lock, args []string) reply {
 			return redisError(fmt.Sprintf("ERR Unsupported option %.128s", word))
 		}
 		*option = true
-		v.sawTTL = true
+		v.sawTTL = true // each option makes the result depend on the current TTL
 	}
-	ms, err := parseTTL(args[0], args[2], args[0][0] != 'p')
-	if strings.HasSuffix(args[0], "at") && ms > wire.MaxLeaseMS { // a time in 1970 is a way to delete a key
+
+	inSeconds := !strings.HasPrefix(args[0], "p")
+	absolute := strings.HasSuffix(args[0], "at")
+	ms, err := parseTTL(args[0], args[2], inSeconds)
+	if absolute && ms > wire.MaxLeaseMS {
 		ms, err = v.ttlUntil(ms)
-	} else if strings.HasSuffix(args[0], "at") {
+	} else if absolute { // a time at the start of 1970 is a way to delete a key
 		ms = 0
 	}
+
 	forever := l.ttl == 0
+	lengthens := !forever && ms > l.ttl
+	shortens := forever || ms < l.ttl
 	switch {
 	case nx && (xx || gt || lt):
 		return redisError("ERR NX and XX, GT or LT options at the same time are not compatible")
@@ -246,7 +294,7 @@ func expire(v *view, l *lock, args []string) reply {
 		return redisError("ERR GT and LT options at the same time are not compatible")
 	case err != nil:
 		return err
-	case !l.held, nx && !forever, xx && forever, gt && (forever || ms <= l.ttl), lt && !forever && ms >= l.ttl:
+	case !l.held, nx && !forever, xx && forever, gt && !lengthens, lt && !shortens:
 		return int64(0)
 	case ms <= 0:
 		*l = lock{}
@@ -256,14 +304,16 @@ func expire(v *view, l *lock, args []string) reply {
 	return int64(1)
 }
 
+// ttl implements TTL and PTTL, with Redis's codes for a missing key and for one without a TTL.
 func ttl(v *view, l *lock, args []string) reply {
-	switch v.sawTTL = true; {
+	v.sawTTL = true
+	switch {
 	case !l.held:
 		return int64(-2)
 	case l.ttl == 0:
 		return int64(-1)
 	case args[0] == "ttl":
-		return (l.ttl + 500) / 1000
+		return (l.ttl + 500) / 1000 // to the nearest second
 	}
 	return l.ttl
 }
@@ -277,7 +327,8 @@ func del(_ *view, l *lock, _ []string) reply {
 func delex(v *view, l *lock, args []string) reply {
 	if len(args) > 2 {
 		condition := strings.ToLower(args[2])
-		if len(args) != 4 || (condition != "ifeq" && condition != "ifne") {
+		comparesValue := condition == "ifeq" || condition == "ifne"
+		if len(args) != 4 || !comparesValue {
 			return errSyntax
 		}
 		if !v.meets(condition, args[3]) {
@@ -306,10 +357,13 @@ func getRange(v *view, _ *lock, args []string) reply {
 	if !okStart || !okEnd {
 		return errNotInteger
 	}
+
 	value, _ := v.get().(string)
 	if end < 0 && start < 0 && start > end {
 		return ""
 	}
+
+	// A negative offset counts from the end of the value.
 	n := int64(len(value))
 	if start < 0 {
 		start = max(n+start, 0)
@@ -317,6 +371,7 @@ func getRange(v *view, _ *lock, args []string) reply {
 	if end < 0 {
 		end = max(n+end, 0)
 	}
+
 	end = min(end, n-1)
 	if start > end {
 		return ""
@@ -329,6 +384,7 @@ func strlen(v *view, _ *lock, _ []string) reply {
 	return int64(len(value))
 }
 
+// exists implements EXISTS and TYPE.
 func exists(_ *view, l *lock, args []string) reply {
 	switch {
 	case args[0] == "exists":

@@ -54,9 +54,11 @@ type conn struct {
 	tx     transaction
 }
 
+// serve runs the connection until its last reply is sent, and closes it.
 func (c *conn) serve() {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	defer c.cancel()
+
 	c.stream = c.raw
 	defer func() { _ = c.stream.Close() }()
 	if port := c.srv.cfg.TLS; port != nil {
@@ -72,16 +74,21 @@ func (c *conn) serve() {
 			return
 		}
 	}
+
 	if c.srv.cfg.Private {
 		c.authDeadline = time.Now().Add(frameTimeout)
 	}
-	c.in, c.pipeline = bufio.NewReaderSize(c, bufferSize), newPipeline(c.srv.slots)
+
+	c.in = bufio.NewReaderSize(c, bufferSize)
+	c.pipeline = newPipeline(c.srv.slots)
 	var writing sync.WaitGroup
 	writing.Go((&writer{conn: c}).run)
 	c.readCommands()
+
 	c.pipeline.close()
 	writing.Wait()
 	c.disconnect()
+
 	// Unread input would cause a reset, which could destroy the last replies.
 	_ = c.raw.SetReadDeadline(time.Now().Add(time.Second))
 	_, _ = io.Copy(io.Discard, c.raw)
@@ -95,7 +102,7 @@ func (c *conn) readCommands() {
 		case isBad:
 			c.quit = true
 			c.finish(c.newCommand("", nil), redisError(bad.Error()))
-		case errors.Is(err, os.ErrDeadlineExceeded):
+		case errors.Is(err, os.ErrDeadlineExceeded): // the caller may still be there, and gets its pending replies
 			return
 		case err != nil:
 			c.hangUp()
@@ -123,9 +130,11 @@ func (c *conn) releasedUncheckedSince(t time.Time) bool {
 	return latest != nil && latest.After(t)
 }
 
+// next reads a command. Only a caller that owes a password has a deadline for beginning one.
 func (c *conn) next() ([]string, error) {
 	c.frameDeadline = c.authDeadline
 	if c.in.Buffered() == 0 {
+		// While the reader has no input, a stopping gateway may close the pipeline. See pipeline.closeIfIdle.
 		c.pipeline.setReading(false)
 		if _, err := c.in.Peek(1); err != nil {
 			return nil, err
@@ -134,6 +143,7 @@ func (c *conn) next() ([]string, error) {
 			return nil, net.ErrClosed
 		}
 	}
+
 	if c.authDeadline.IsZero() {
 		c.frameDeadline = time.Now().Add(frameTimeout)
 	}
@@ -149,6 +159,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	if c.srv.stopped.Load() { // the line above may have replaced the deadline that Serve set
 		return 0, os.ErrDeadlineExceeded
 	}
+
 	defer c.arrivals.read()
 	return c.stream.Read(p)
 }
@@ -170,31 +181,37 @@ func (c *conn) newCommand(name string, args []string) *command {
 func (c *conn) start(args []string) {
 	cmd := c.newCommand(args[0], args)
 	c.current = cmd
+
 	began := time.Now()
 	r := c.dispatch(args)
 	if took := time.Since(began); took > slowCommand {
 		c.readAhead(took)
 	}
+
 	p, isProgram := r.(program)
 	if !isProgram {
 		c.finish(cmd, r)
 		return
 	}
+
 	guessed := cmd.try(p, c.srv.recent.guess)
-	if guessed.key == "" {
+	if guessed.key == "" { // the reply does not depend on the cluster
 		c.finish(cmd, guessed.reply)
 		return
 	}
+
 	if err := c.connect(); err != nil {
 		c.finish(cmd, err)
 		return
 	}
+
 	cmd.key = guessed.key
 	cmd.program = p
 	cmd.execution = &execution{command: cmd, guessed: guessed}
 	cmd.expiry.start(cmd)
+
 	previous := c.enqueue(cmd, guessed.reply)
-	if !cmd.first {
+	if !cmd.first { // otherwise the writer runs it
 		go cmd.execution.complete(previous)
 	}
 }
@@ -206,7 +223,8 @@ func (c *conn) readAhead(took time.Duration) {
 	c.frameDeadline = time.Now().Add(time.Millisecond)
 	_, err := c.in.Peek(c.in.Size())
 	c.arrivals = before
-	if err == nil {
+
+	if err == nil { // the buffer is full, so more input may have waited in the socket
 		c.arrivals.waited(took)
 	} else if !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.hangUp()
@@ -220,9 +238,15 @@ func (c *conn) finish(cmd *command, r reply) {
 	c.enqueue(cmd, r)
 }
 
+// enqueue adds a command to the pipeline, and counts its likely reply in its size. See pipeline.add for the result.
 func (c *conn) enqueue(cmd *command, likely reply) (previous *command) {
+	// The writer needs these as they are now, and later commands may change them.
+	cmd.resp3 = c.resp3
+	cmd.clientName = c.name
+
 	var scratch [64]byte
-	cmd.resp3, cmd.clientName, cmd.size = c.resp3, c.name, cmd.size+len(appendReply(scratch[:0], likely, false))
+	cmd.size += len(appendReply(scratch[:0], likely, false))
+
 	began := time.Now()
 	previous = c.pipeline.add(cmd, c.in.Buffered() > 0)
 	c.arrivals.waited(time.Since(began))
@@ -243,6 +267,7 @@ func (c *conn) connect() (err error) {
 	if c.caller == nil {
 		c.caller, err = c.srv.callers.join(callerName{c.secret, c.label(c.name)})
 	}
+
 	c.current.caller = c.caller
 	return err
 }
@@ -261,20 +286,25 @@ func (c *conn) disconnect() {
 type arrivalClock struct {
 	readAt    time.Time
 	delay     time.Duration // applies to the latest read
-	heldUp    time.Duration // since the latest read
+	blocked   time.Duration // since the latest read
 	resumedAt time.Time
 }
 
+// waited records that the reader was blocked for d, until now.
 func (a *arrivalClock) waited(d time.Duration) {
 	if d > slowCommand {
-		a.heldUp, a.resumedAt = a.heldUp+d, time.Now()
+		a.blocked += d
+		a.resumedAt = time.Now()
 	}
 }
 
+// read records that a read from the socket has returned.
 func (a *arrivalClock) read() {
 	a.readAt = time.Now()
-	a.delay = a.delay + a.heldUp
-	a.heldUp = 0
+	a.delay += a.blocked
+	a.blocked = 0
+
+	// Input that was already waiting would have been read right after the reader resumed.
 	if a.readAt.Sub(a.resumedAt) > slowCommand {
 		a.delay = 0
 	}

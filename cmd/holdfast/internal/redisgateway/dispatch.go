@@ -24,7 +24,7 @@ var connCommands = map[string]connCommand{
 	"client": {-2, (*conn).client}, "info": {-1, (*conn).info}, "script": {-2, (*conn).script},
 	"watch": {-2, (*conn).watch}, "unwatch": {1, (*conn).unwatch},
 	"multi": {1, (*conn).multi}, "exec": {1, (*conn).exec}, "discard": {1, (*conn).discard},
-	"quit": {-1, func(c *conn, _ []string) reply { c.quit = true; return replyOK }},
+	"quit": {-1, (*conn).closeAfterReply},
 }
 
 // dispatch returns the reply to a command, or the program that yields it.
@@ -32,19 +32,24 @@ func (c *conn) dispatch(args []string) reply {
 	typed := args[0]
 	name := strings.ToLower(typed)
 	args[0] = name
-	if c.srv.cfg.Private && c.secret == "" && name != "auth" && name != "hello" && name != "quit" {
+
+	allowedBeforeAuth := name == "auth" || name == "hello" || name == "quit"
+	if c.needsPassword() && !allowedBeforeAuth {
 		return errNoAuth
 	}
+
 	p, failure := c.compile(typed, args)
 	cmd, isConn := connCommands[name]
+	allowedInTx := name == "exec" || name == "discard" || name == "multi" || name == "watch" || name == "quit"
 	switch {
 	case isConn && !fits(cmd.arity, args):
 		failure = errArity(name)
-	case isConn && c.tx.open && name != "exec" && name != "discard" && name != "multi" && name != "watch" && name != "quit":
+	case isConn && c.tx.open && !allowedInTx:
 		failure = unsupported(strings.ToUpper(name) + " in a transaction")
 	case isConn:
 		return cmd.run(c, args)
 	}
+
 	switch {
 	case c.tx.open:
 		return c.tx.add(p, args, failure)
@@ -53,6 +58,9 @@ func (c *conn) dispatch(args []string) reply {
 	}
 	return p
 }
+
+// needsPassword reports whether the gateway requires a password that the caller has not sent yet.
+func (c *conn) needsPassword() bool { return c.srv.cfg.Private && c.secret == "" }
 
 // compile returns the program for a command, or the reply that rejects it.
 func (c *conn) compile(typed string, args []string) (program, reply) {
@@ -77,6 +85,11 @@ func (c *conn) compile(typed string, args []string) (program, reply) {
 
 func constant(r reply) program { return func(*view) reply { return r } }
 
+func (c *conn) closeAfterReply([]string) reply {
+	c.quit = true
+	return replyOK
+}
+
 // auth ignores a user name, because the secret alone determines the identity.
 func (c *conn) auth(args []string) reply {
 	if len(args) > 3 {
@@ -92,35 +105,48 @@ func (c *conn) auth(args []string) reply {
 // pipelined command runs under another identity.
 func (c *conn) authenticate(secret string) (err error) {
 	defer func() { c.quit = err != nil }()
-	if cfg := &c.srv.cfg; cfg.TLS == nil && !cfg.PlainSecrets && !secure.Local(c.raw) {
+
+	cfg := &c.srv.cfg
+	mayCarrySecrets := cfg.TLS != nil || cfg.PlainSecrets || secure.Local(c.raw)
+	if !mayCarrySecrets {
 		return refusef("the password was sent over an unencrypted connection: use TLS and rotate the secret, " +
 			"or start the gateway with --plain-secrets")
 	}
 	if _, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpSecret, Text: []byte(secret)}); err != nil {
 		return refusal("WRONGPASS the password must be a holdfast secret")
 	}
+
+	// The identity belongs to the session, so another secret needs another caller.
 	c.disconnect()
 	c.secret = secret
 	c.authDeadline = time.Time{}
 	if err := c.connect(); err != nil {
 		return err
 	}
-	err, _ = c.current.run(func(ctx context.Context) (reply, error) {
+
+	result := c.current.run(func(ctx context.Context) (reply, error) {
 		return nil, translate(c.current.caller.client.Ping(ctx)) // the session may be older than a revocation
-	}).(error)
+	})
+	err, _ = result.(error)
 	return err
 }
 
 func (c *conn) hello(args []string) reply {
-	version := int64(2) + integer(c.resp3)
+	version := int64(2)
+	if c.resp3 {
+		version = 3
+	}
 	if len(args) > 1 {
 		var ok bool
-		if version, ok = parseInt(args[1]); !ok {
+		version, ok = parseInt(args[1])
+		if !ok {
 			return redisError("ERR Protocol version is not an integer or out of range")
-		} else if version != 2 && version != 3 {
+		}
+		if version != 2 && version != 3 {
 			return redisError("NOPROTO unsupported protocol version")
 		}
 	}
+
 	var secret *string
 	for rest := args[min(2, len(args)):]; len(rest) > 0; {
 		switch option := strings.ToLower(rest[0]); {
@@ -136,13 +162,15 @@ func (c *conn) hello(args []string) reply {
 			return redisError(fmt.Sprintf("ERR Syntax error in HELLO option '%.128s'", rest[0]))
 		}
 	}
+
 	if secret != nil {
 		if err := c.authenticate(*secret); err != nil {
 			return err
 		}
-	} else if c.srv.cfg.Private && c.secret == "" {
+	} else if c.needsPassword() {
 		return errNoAuth
 	}
+
 	c.resp3 = version == 3
 	return pairs{"server", "redis", "version", redisVersion, "proto", version, "id", c.id,
 		"mode", "standalone", "role", "master", "modules", []reply{}}
@@ -161,8 +189,9 @@ func (c *conn) setName(name string) reply {
 	if strings.ContainsFunc(name, func(r rune) bool { return r < '!' || r > '~' }) {
 		return redisError("ERR Client names cannot contain spaces, newlines or special characters.")
 	}
+
 	if name != c.name {
-		c.disconnect()
+		c.disconnect() // the name is part of the session's label
 		c.name = name
 	}
 	return replyOK

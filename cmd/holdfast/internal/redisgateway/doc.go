@@ -15,7 +15,7 @@
 //  2. Drivers resend a command whose connection closes or times out. So the gateway settles an unknown outcome, and
 //     ends a release that checks no value within Config.CommandTimeout. An extension or a read waits until its lock
 //     may have expired. An error invites a retry only if nothing was changed.
-//  3. Every other reply comes from a read that a quorum has confirmed, unless it is a "no" that a stranger's lock
+//  3. Every other reply comes from a read that a quorum has confirmed, unless it is a "no" that another holder's lock
 //     would also get. So a deposed leader never says "still yours", and polling a held key commits nothing.
 //  4. A lease is never less than the TTL that was asked for, but for 1 ms in a renewal of 24 hours. A shortening names the
 //     lease that it replaces, so it cannot cut a later renewal. So does a renewal that depends on the TTL, so that no

@@ -61,9 +61,13 @@ func translate(err error) error {
 	case errors.Is(err, context.Canceled):
 		return errTimeout
 	}
-	if failed, ok := errors.AsType[*client.Error](err); ok && errors.Is(err, client.ErrTimeout) && failed.Cause == nil {
-		return errConflict // with a cause, the request never reached the leader
+
+	// A plain timeout is the leader's answer that the key is held. With a cause, the request never reached the leader.
+	failed, ok := errors.AsType[*client.Error](err)
+	if ok && errors.Is(err, client.ErrTimeout) && failed.Cause == nil {
+		return errConflict
 	}
+
 	refused, ok := errors.AsType[*wire.Refusal](err)
 	switch {
 	case ok && refused.Code == wire.CodeBadSecret:

@@ -29,11 +29,11 @@ const (
 // The execution then goes on with a new read.
 type execution struct {
 	*command
-	guessed     *view    // the program's run on the gateway's latest grant of the key, or on a free key
-	onStranger  *view    // its run on a lock that is not the caller's; set after the guess has failed
-	polling     bool     // it was queued behind a command that changed nothing
-	orphans     []uint64 // the owners of its attempts to acquire that had an unknown outcome
-	shortenFrom uint64   // the version of the lease that it first tried to shorten
+	guessed       *view    // the program's run on the gateway's latest grant of the key, or on a free key
+	onOtherHolder *view    // its run on a lock that is not the caller's; set after the guess has failed
+	polling       bool     // it was queued behind a command that changed nothing
+	orphans       []uint64 // the owners of its attempts to acquire that had an unknown outcome
+	shortenFrom   uint64   // the version of the lease that it first tried to shorten
 }
 
 // complete gives the command its reply. previous is the unanswered command before it on the same key, if any.
@@ -50,11 +50,14 @@ func (e *execution) follow(previous *command) {
 	<-previous.done
 	e.guessed = e.try(e.program, e.conn.srv.recent.guess)
 	e.polling = !previous.changed
+
+	// A read can be shared only if it began after this command had arrived.
 	if r := previous.lastRead; r != nil && e.number <= r.upTo {
 		e.lastRead = r
 	}
 }
 
+// execute runs the phases, and repeats those after the guess while they conflict.
 func (e *execution) execute(ctx context.Context) (reply, error) {
 	guess := e.guess()
 	if guess != nil {
@@ -62,14 +65,15 @@ func (e *execution) execute(ctx context.Context) (reply, error) {
 			return guess.reply, err
 		}
 	}
-	e.onStranger = e.tryOn(e.program, stranger)
+
+	e.onOtherHolder = e.tryOn(e.program, otherHolder)
 	taken := guess != nil && guess.op == wire.OpAcquire && !e.uncertain
-	if taken && e.onStranger.denies() && !e.onStranger.inspected() {
-		return e.onStranger.reply, nil // every holder would cause this reply
+	if taken && e.onOtherHolder.denies() && !e.onOtherHolder.inspected() {
+		return e.onOtherHolder.reply, nil // every holder would cause this reply
 	}
 
 	// A change is checked by its commit, and a denial may be stale. Any other reply needs a confirmed read.
-	onlyReads := e.onStranger.op == 0 && !e.onStranger.denies()
+	onlyReads := e.onOtherHolder.op == 0 && !e.onOtherHolder.denies()
 	confirm := onlyReads || e.uncertain
 	for range maxAttempts {
 		r, err := e.attempt(ctx, confirm)
@@ -94,6 +98,7 @@ func (e *execution) guess() *view {
 	case v.before.held && !v.inspected(): // the grant may have ended at another gateway
 		v = e.tryOn(e.program, lock{})
 	}
+
 	if v.op != wire.OpAcquire {
 		return nil
 	}
@@ -108,6 +113,7 @@ func (e *execution) attempt(ctx context.Context, confirm bool) (_ reply, err err
 			return nil, err
 		}
 	}
+
 	current := e.lastRead
 	v := e.decide(current.lock)
 	switch {
@@ -125,7 +131,7 @@ func (e *execution) attempt(ctx context.Context, confirm bool) (_ reply, err err
 
 // decide returns the program's run on the current state of the key.
 func (e *execution) decide(current lock) *view {
-	if e.guessed.op == 0 && e.guessed.standsFor(current) {
+	if e.guessed.op == 0 && e.guessed.appliesTo(current) {
 		return e.guessed
 	}
 	return e.tryOn(e.program, current)
@@ -136,7 +142,8 @@ func (e *execution) decide(current lock) *view {
 func (e *execution) outlasted(current lock) bool {
 	first := e.guessed.before
 	expiredMeanwhile := first.expires.After(e.arrived) && time.Now().After(first.expires)
-	return first.token != current.token && expiredMeanwhile && time.Since(e.arrived) > slowCommand
+	waitedLong := time.Since(e.arrived) > slowCommand
+	return first.token != current.token && expiredMeanwhile && waitedLong
 }
 
 // answerAsFree replaces the reply of a release whose grant has ended during the command. The key was free at that
@@ -156,6 +163,7 @@ func (e *execution) clearOrphan(ctx context.Context, l lock) error {
 	if !l.neverRenewed { // a caller may rely on it, or the leader is too old to tell
 		return errUnknown
 	}
+
 	if _, err := e.send(ctx, relay.Request{Op: wire.OpAbandon, Token: l.token}); err != nil {
 		return translate(err)
 	}
@@ -164,24 +172,29 @@ func (e *execution) clearOrphan(ctx context.Context, l lock) error {
 
 // verify returns nil if the reply of a run that changes nothing may be sent.
 func (e *execution) verify(ctx context.Context, v *view, current *reading) error {
-	deniedLikeAnyone := current.held && v.denies() && e.onStranger.denies() && v.reply == e.onStranger.reply
+	deniedLikeAnyone := current.held && v.denies() && e.onOtherHolder.denies() && v.reply == e.onOtherHolder.reply
 	switch {
 	case v.refused != "", deniedLikeAnyone:
 		return nil
 	case !current.confirmed:
-		return errConflict
+		return errConflict // the next attempt confirms its read
 	case current.held && v.sawValue:
-		return e.vouchFor(ctx, current)
+		return e.confirmOwnership(ctx, current)
 	}
 	return nil
 }
 
-// vouchFor prepares a reply from which the caller may conclude that the lock is its own.
-func (e *execution) vouchFor(ctx context.Context, current *reading) error {
-	if v := e.tryOn(e.program, lock{}); v.op == wire.OpAcquire && v.after.value != current.value {
-		return nil // a contender
+// confirmOwnership prepares a reply from which the caller may conclude that the lock is its own.
+func (e *execution) confirmOwnership(ctx context.Context, current *reading) error {
+	onFree := e.tryOn(e.program, lock{})
+	contends := onFree.op == wire.OpAcquire && onFree.after.value != current.value
+	if contends { // the caller wants the key for another value, so it does not take this lock for its own
+		return nil
 	}
-	if current.neverRenewed && !e.conn.srv.recent.delivered(e.key, current.token) {
+
+	// A resent command may adopt the grant of its first attempt, which a gateway could still release as an orphan.
+	mayBeOrphan := current.neverRenewed && !e.conn.srv.recent.delivered(e.key, current.token)
+	if mayBeOrphan {
 		e.lastRead = nil
 		err := protect(ctx, e.command, current.lock)
 		if isForbidden(err) { // the lock of another identity, which the queued commands cannot adopt either
@@ -191,6 +204,7 @@ func (e *execution) vouchFor(ctx context.Context, current *reading) error {
 			return err
 		}
 	}
+
 	if left := time.Until(current.expires); left < replyTime {
 		time.Sleep(left)
 		return errConflict
@@ -220,6 +234,7 @@ func (e *execution) commit(ctx context.Context, v *view) (err error) {
 	default:
 		err = e.release(ctx, v)
 	}
+
 	e.changed = err == nil
 	if errors.Is(err, errUnknown) {
 		e.uncertain = true
@@ -230,6 +245,7 @@ func (e *execution) commit(ctx context.Context, v *view) (err error) {
 	return err
 }
 
+// acquire takes the key without waiting. It returns errConflict if the key is held.
 func (e *execution) acquire(ctx context.Context, v *view) error {
 	// Round up to an even number of milliseconds. The leader makes every renewed lease odd, so an
 	// even lease marks a grant that it may still release as an orphan. See frontend.neverRenewed.
@@ -237,20 +253,23 @@ func (e *execution) acquire(ctx context.Context, v *view) error {
 	value := relay.ValuePrefix + escapeBinary(v.after.value)
 	result, err := e.send(ctx, relay.Request{Op: wire.OpAcquire, Value: value, Lease: lease})
 	if errors.Is(err, client.ErrIndeterminate) {
-		e.orphans = append(e.orphans, result.Owner)
+		e.orphans = append(e.orphans, result.Owner) // a later read recognizes the grant by its owner
 	}
 	if err != nil {
 		return translate(err)
 	}
+
 	e.grant = &recentGrant{key: e.key, value: v.after.value, token: result.Token, conn: e.conn.id}
-	e.report(v.after.value, result.SentAt.Add(lease))
+	e.report(v.after.value, result.SentAt.Add(lease)) // the lease cannot have begun before the request was sent
 	e.conn.srv.recent.add(e.grant, e.expires)
 	return nil
 }
 
+// renew gives the grant that the view has seen its new TTL.
 func (e *execution) renew(ctx context.Context, v *view) error {
 	send := func(r relay.Request) error {
-		r.Token, r.Lease = v.before.token, v.lease()
+		r.Token = v.before.token
+		r.Lease = v.lease()
 		result, err := e.send(ctx, r)
 		if err == nil {
 			e.report(v.before.value, result.SentAt.Add(r.Lease))
@@ -258,16 +277,19 @@ func (e *execution) renew(ctx context.Context, v *view) error {
 		}
 		return err
 	}
+
 	// A caller that has given up may have extended the lock through another connection. An overdue shortening
 	// therefore becomes a plain renewal, which never cuts a lease.
 	shortens := v.lease().Milliseconds() < v.before.ttl
+	versioned := v.before.leaseVersion != 0
 	switch {
 	case shortens && e.conn.hasLeft():
 		return errGone
 	case shortens && e.overdue():
-	case shortens && v.before.leaseVersion == 0:
+	case shortens && !versioned:
 		return refusef("the leader is too old to shorten a TTL: upgrade the cluster")
-	case shortens, v.sawTTL && v.before.leaseVersion != 0:
+	case shortens, v.sawTTL && versioned:
+		// Another attempt at a fixed TTL names the same lease as the first, so that it cannot cut a renewal since then.
 		if v.sawTTL || e.shortenFrom == 0 {
 			e.shortenFrom = v.before.leaseVersion
 		}
@@ -286,13 +308,17 @@ func (e *execution) release(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
+
 	if !v.sawValue {
 		e.conn.uncheckedRelease.Store(new(time.Now()))
 	}
 	e.conn.srv.recent.forget(e.key)
 	e.conn.srv.reported.forget(e.key, v.before.value)
+
 	result, err := e.send(ctx, relay.Request{Op: op, Token: v.before.token})
 	guessed := v.before.leader == (relay.Leader{})
+	// ErrRepeated means that the grant is gone, and that an unanswered attempt may have ended it. That counts as
+	// success for a grant that was read. A guessed one may have ended long before.
 	switch {
 	case op == wire.OpAbandon && errors.Is(err, client.ErrNotHeld):
 		return errGone

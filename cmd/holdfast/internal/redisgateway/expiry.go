@@ -28,6 +28,7 @@ func (t *expiryTimer) stop() {
 	}
 }
 
+// run waits until the command's lock may have expired, and then fails the command unless it has been answered.
 func (t *expiryTimer) run() {
 	cmd := t.cmd
 	srv := cmd.conn.srv
@@ -35,13 +36,16 @@ func (t *expiryTimer) run() {
 	if kind == acquisition || kind == checkedRelease || kind == uncheckedRelease {
 		return // no running job depends on this reply
 	}
+
 	deadline, known := t.deadline()
 	if kind == blocksReader && !known {
 		return // mayWait ends it as early, with an error that allows a retry
 	}
+
 	if !sleep.For(cmd.ctx, time.Until(deadline)) {
 		return
 	}
+
 	if known {
 		// A library may retry before it tells its job. Each retry would otherwise wait for a whole TTL.
 		srv.reported.retain(cmd.key, srv.cfg.CommandTimeout)
@@ -61,6 +65,8 @@ func (t *expiryTimer) deadline() (deadline time.Time, known bool) {
 	srv := cmd.conn.srv
 	reported, known := srv.reported.find(cmd.key, cmd.arrived)
 	wait := acquireTimeouts * srv.cfg.CommandTimeout
+
+	// The reported expiry applies only if the reported lock can be the caller's own.
 	if own := cmd.tryOnOwnLock(); own != nil {
 		// A holder usually asks for the same TTL each time, so its lock does not outlast this one.
 		wait = max(wait, own.lease())
@@ -70,6 +76,7 @@ func (t *expiryTimer) deadline() (deadline time.Time, known bool) {
 		contends := onFree.after.held && onFree.after.value != reported.value
 		known = known && !contends
 	}
+
 	if known {
 		return reported.expires, true
 	}

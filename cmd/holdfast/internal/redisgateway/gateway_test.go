@@ -195,7 +195,7 @@ func TestRoutes(t *testing.T) {
 		get("/readyz", 503)
 		get("/livez", 200)
 		g.dial().want("-TRYAGAIN…", "SET", "k", "a", "NX", "EX", "5")
-		time.Sleep(callerLinger + time.Second)
+		time.Sleep(callerIdleTimeout + time.Second)
 		if n := g.callers.count(); n != 1 {
 			t.Errorf("%v callers remain, want the one that is connected", n)
 		}

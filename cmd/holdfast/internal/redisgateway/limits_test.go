@@ -131,7 +131,7 @@ func FuzzCommand(f *testing.F) {
 		}
 		args[0] = strings.ToLower(args[0])
 		if p, _ := c.compile(args[0], args); p != nil {
-			for _, l := range []lock{{}, stranger} {
+			for _, l := range []lock{{}, otherHolder} {
 				v := scope{}.tryOn(p, l)
 				appendReply(nil, v.reply, false)
 			}

@@ -38,21 +38,26 @@ func newPipeline(slots chan struct{}) *pipeline {
 func (p *pipeline) add(cmd *command, more bool) (previous *command) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	// An empty pipeline takes any command, so that a connection makes progress even if others have all the slots.
 	for len(p.queue) > 0 && !p.reserve(cmd) {
 		p.changed.Wait()
 	}
+
 	cmd.first = len(p.queue) == 0
 	p.queue = append(p.queue, cmd)
-	p.bytes = p.bytes + cmd.size
+	p.bytes += cmd.size
 	p.reading = more
 	if cmd.key != "" {
 		previous = p.latest[cmd.key]
 		p.latest[cmd.key] = cmd
 	}
+
 	p.changed.Broadcast()
 	return previous
 }
 
+// reserve takes a shared slot for cmd if one is free and the pipeline has room, and reports whether it did.
 func (p *pipeline) reserve(cmd *command) bool {
 	if len(p.queue) < maxPipelined && p.bytes+cmd.size <= maxPipelinedBytes {
 		select {
@@ -68,6 +73,7 @@ func (p *pipeline) reserve(cmd *command) bool {
 func (p *pipeline) head() *command {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for len(p.queue) == 0 {
 		if p.closed {
 			return nil
@@ -81,16 +87,19 @@ func (p *pipeline) head() *command {
 func (p *pipeline) advance() *command {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	cmd := p.queue[0]
-	p.queue[0] = nil
+	p.queue[0] = nil // or the array would keep the command alive
 	p.queue = p.queue[1:]
-	p.bytes = p.bytes - cmd.size
+	p.bytes -= cmd.size
+
 	if p.latest[cmd.key] == cmd {
 		delete(p.latest, cmd.key)
 	}
 	if cmd.hasSlot {
 		<-p.slots
 	}
+
 	p.changed.Broadcast()
 	if len(p.queue) == 0 {
 		return nil

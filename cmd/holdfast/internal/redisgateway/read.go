@@ -26,11 +26,13 @@ func readKey(ctx context.Context, c *command, confirm bool) (*reading, error) {
 	var leader relay.Leader
 	if confirm {
 		result, err := c.send(ctx, relay.Request{Op: wire.OpKeep, Lease: shortestLease})
-		if err := translate(err); !errors.Is(err, errConflict) {
+		err = translate(err)
+		if !errors.Is(err, errConflict) { // "not held" is the expected answer
 			return nil, unconfirmed(err)
 		}
 		leader = result.Leader
 	}
+
 	result, err := c.send(ctx, relay.Request{Op: wire.OpHolders, Leader: leader})
 	if err != nil {
 		return nil, translate(err)
@@ -39,8 +41,10 @@ func readKey(ctx context.Context, c *command, confirm bool) (*reading, error) {
 	if err != nil {
 		return nil, unavailable(err.Error())
 	}
+
 	r.lock = lockOf(holders)
-	r.leader, r.expires = result.Leader, result.SentAt.Add(time.Duration(r.ttl)*time.Millisecond)
+	r.leader = result.Leader
+	r.expires = result.SentAt.Add(time.Duration(r.ttl) * time.Millisecond) // the TTL was read after SentAt
 	c.conn.srv.recent.sawToken(r.token)
 	return r, nil
 }
@@ -56,6 +60,7 @@ func protect(ctx context.Context, c *command, l lock) error {
 	if refused, ok := errors.AsType[*wire.Refusal](err); ok && refused.Code == wire.CodeBadLease { // over --max-lease
 		_, err = c.send(ctx, relay.Request{Op: wire.OpKeep, Token: l.token, Lease: shortestLease})
 	}
+
 	err = translate(err)
 	if errors.Is(err, errUnknown) && ctx.Err() == nil {
 		return errConflict // the leader has changed

@@ -21,6 +21,7 @@ type recentGrant struct {
 	delivered  atomic.Bool               // its reply was sent, so it is no orphan
 }
 
+// slot returns the place of a key's grant. Keys can collide, so the grant there may be another key's.
 func (r *recentGrants) slot(key string) *atomic.Pointer[recentGrant] {
 	return &r.slots[maphash.String(r.seed, key)%uint64(len(r.slots))]
 }
@@ -33,12 +34,14 @@ func (r *recentGrants) add(g *recentGrant, expires time.Time) {
 
 func (r *recentGrants) forget(key string) { r.slot(key).Store(nil) }
 
+// sawToken raises newestToken to token.
 func (r *recentGrants) sawToken(token uint64) {
 	for newest := r.newestToken.Load(); token > newest; newest = r.newestToken.Load() {
 		r.newestToken.CompareAndSwap(newest, token)
 	}
 }
 
+// guess returns the likely state of a key: held by the remembered grant, with a placeholder TTL, or else free.
 func (r *recentGrants) guess(key string) lock {
 	if g := r.slot(key).Load(); g != nil && g.key == key {
 		return lock{held: true, value: g.value, token: g.token, ttl: 1, expires: *g.expires.Load()}

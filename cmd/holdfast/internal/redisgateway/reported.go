@@ -31,6 +31,7 @@ func (r *reportedLocks) add(key, value string, expires time.Time) {
 	// A script can cut these from far longer strings, which the entry would keep alive.
 	key = strings.Clone(key)
 	value = strings.Clone(value)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.byKey == nil {
@@ -79,6 +80,7 @@ func (r *reportedLocks) find(key string, arrived time.Time) (reportedLock, bool)
 func (r *reportedLocks) retain(key string, d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	l, found := r.byKey[key]
 	if found && time.Until(l.appliesUntil) < d {
 		l.appliesUntil = time.Now().Add(d)

@@ -56,6 +56,7 @@ func readCommand(r *bufio.Reader) ([]string, error) {
 	if len(line) == 0 || line[0] != '*' {
 		return inlineCommand(string(line))
 	}
+
 	n, ok := parseInt(string(line[1:]))
 	switch {
 	case !ok:
@@ -63,10 +64,12 @@ func readCommand(r *bufio.Reader) ([]string, error) {
 	case n > maxArgs:
 		return nil, errTooLarge
 	}
+
 	args := make([]string, max(n, 0))
 	room := maxFrame
 	for i := range args {
-		if args[i], err = readBulk(r, room); err != nil {
+		args[i], err = readBulk(r, room)
+		if err != nil {
 			return nil, err
 		}
 		room -= len(args[i])
@@ -95,6 +98,7 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 	return bytes.TrimRight(line, "\r\n"), err
 }
 
+// readBulk reads a bulk string of at most room bytes.
 func readBulk(r *bufio.Reader, room int) (string, error) {
 	line, err := readLine(r)
 	if err != nil {
@@ -103,6 +107,7 @@ func readBulk(r *bufio.Reader, room int) (string, error) {
 	if len(line) == 0 || line[0] != '$' {
 		return "", protocolError(fmt.Sprintf("expected '$', got '%s'", line[:min(len(line), 1)]))
 	}
+
 	n, ok := parseInt(string(line[1:]))
 	switch {
 	case !ok || n < 0:
@@ -110,6 +115,7 @@ func readBulk(r *bufio.Reader, room int) (string, error) {
 	case n > int64(room):
 		return "", errTooLarge
 	}
+
 	var text strings.Builder // grows with what has arrived, not with what was announced
 	for text.Len() < int(n) {
 		part, err := r.Peek(min(int(n)-text.Len(), r.Size()))
@@ -119,7 +125,10 @@ func readBulk(r *bufio.Reader, room int) (string, error) {
 		text.Write(part)
 		_, _ = r.Discard(len(part))
 	}
-	if line, err = readLine(r); err == nil && len(line) > 0 {
+
+	// Only the end of the line may follow the announced bytes.
+	line, err = readLine(r)
+	if err == nil && len(line) > 0 {
 		err = protocolError("invalid bulk length")
 	}
 	return text.String(), err
@@ -128,15 +137,29 @@ func readBulk(r *bufio.Reader, room int) (string, error) {
 // parseInt accepts only the canonical form of a number, as Redis does.
 func parseInt(s string) (int64, bool) {
 	n, err := strconv.ParseInt(s, 10, 64)
+	if err != nil {
+		return n, false
+	}
+
 	digits := strings.TrimPrefix(s, "-")
-	return n, err == nil && s[0] != '+' && (digits[0] != '0' || s == "0")
+	leadingZero := digits[0] == '0' && s != "0"
+	return n, s[0] != '+' && !leadingZero
 }
 
 var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
 
+// appendReply appends r to b, in RESP2 or RESP3.
 func appendReply(b []byte, r reply, resp3 bool) []byte {
-	header := func(kind byte, n int64) { b = append(strconv.AppendInt(append(b, kind), n, 10), "\r\n"...) }
-	line := func(kind byte, s string) { b = append(append(append(b, kind), oneLine.Replace(s)...), "\r\n"...) }
+	header := func(kind byte, n int64) {
+		b = append(b, kind)
+		b = strconv.AppendInt(b, n, 10)
+		b = append(b, "\r\n"...)
+	}
+	line := func(kind byte, s string) {
+		b = append(b, kind)
+		b = append(b, oneLine.Replace(s)...) // errors quote input, and a line break would begin another reply
+		b = append(b, "\r\n"...)
+	}
 	null := func(kind byte) {
 		if resp3 {
 			line('_', "")
@@ -144,6 +167,7 @@ func appendReply(b []byte, r reply, resp3 bool) []byte {
 			header(kind, -1)
 		}
 	}
+
 	var elements []reply
 	switch r := r.(type) {
 	case nil:
@@ -154,7 +178,8 @@ func appendReply(b []byte, r reply, resp3 bool) []byte {
 		header(':', r)
 	case string:
 		header('$', int64(len(r)))
-		b = append(append(b, r...), "\r\n"...)
+		b = append(b, r...)
+		b = append(b, "\r\n"...)
 	case status:
 		line('+', string(r))
 	case redisError:
@@ -174,6 +199,7 @@ func appendReply(b []byte, r reply, resp3 bool) []byte {
 	default:
 		panic(fmt.Sprintf("redisgateway: %T is not a reply", r))
 	}
+
 	for _, e := range elements {
 		b = appendReply(b, e, resp3)
 	}

@@ -22,6 +22,10 @@ const (
 	valueCost     = 64
 	bytesPerStep  = 1 << 10 // any step may compare or parse the longest string, so it counts once more for each of these
 
+	// The significant digits of a number that becomes text.
+	concatDigits   = 14
+	argumentDigits = 17
+
 	concatFunction = "(concat)" // no script can spell it
 )
 
@@ -62,6 +66,7 @@ func (in *interpreter) Done() <-chan struct{} {
 	if in.steps > maxSteps {
 		in.view.refuse(refusef("the script ran for more than %d steps; %s", maxSteps, purpose))
 	}
+
 	if in.view.refused != "" {
 		return closed
 	}
@@ -87,6 +92,8 @@ func newInterpreter() *interpreter {
 		L.Push(L.NewFunction(open))
 		L.Call(0, 0)
 	}
+
+	// Scripts get only the standard functions that are named here.
 	standard := func(from lua.LValue, names string) map[string]lua.LValue {
 		chosen := map[string]lua.LValue{}
 		for name := range strings.FieldsSeq(names) {
@@ -94,26 +101,45 @@ func newInterpreter() *interpreter {
 		}
 		return chosen
 	}
+
 	globals := standard(L.G.Global, "assert ipairs next pairs select tonumber tostring type unpack")
 	globals["pcall"] = in.metered(protectedCall(L))
 	acceptExponents(globals["tonumber"].(*lua.LFunction))
-	globals["error"] = L.NewFunction(func(L *lua.LState) int { L.Error(L.Get(1), 0); return 0 })
+	globals["error"] = L.NewFunction(func(L *lua.LState) int {
+		L.Error(L.Get(1), 0)
+		return 0
+	})
 	globals[concatFunction] = L.NewFunction(in.concat)
+
 	globals["string"] = in.library("string.", standard(L.GetGlobal("string"), "len lower sub upper"))
 	globals["table"] = in.library("table.", standard(L.GetGlobal("table"), "getn insert remove"))
 	globals["math"] = in.library("math.", standard(L.GetGlobal("math"), "abs ceil floor max min"))
 	globals["redis"] = in.library("redis.", map[string]lua.LValue{
-		"call":               L.NewFunction(func(L *lua.LState) int { return in.call(L, true) }),
-		"pcall":              L.NewFunction(func(L *lua.LState) int { return in.call(L, false) }),
-		"status_reply":       L.NewFunction(func(L *lua.LState) int { L.Push(in.toLua(status(L.CheckString(1)))); return 1 }),
-		"error_reply":        L.NewFunction(func(L *lua.LState) int { L.Push(in.toLua(redisError(L.CheckString(1)))); return 1 }),
-		"replicate_commands": L.NewFunction(func(L *lua.LState) int { L.Push(lua.LTrue); return 1 }),
+		"call":  L.NewFunction(func(L *lua.LState) int { return in.call(L, true) }),
+		"pcall": L.NewFunction(func(L *lua.LState) int { return in.call(L, false) }),
+		"status_reply": L.NewFunction(func(L *lua.LState) int {
+			L.Push(in.toLua(status(L.CheckString(1))))
+			return 1
+		}),
+		"error_reply": L.NewFunction(func(L *lua.LState) int {
+			L.Push(in.toLua(redisError(L.CheckString(1))))
+			return 1
+		}),
+		"replicate_commands": L.NewFunction(func(L *lua.LState) int {
+			L.Push(lua.LTrue)
+			return 1
+		}),
 	})
+
+	// A method call such as s:rep(n) would otherwise reach the whole string library.
 	L.SetMetatable(lua.LString(""), L.GetMetatable(globals["string"]))
+
+	// The environment is an empty table, so that every access to a global goes through the metatable.
 	readOnly := L.GetMetatable(in.library("", globals))
 	in.globals = L.GetField(readOnly, "__index").(*lua.LTable)
 	L.Env = L.NewTable()
 	L.SetMetatable(L.Env, readOnly)
+
 	L.SetContext(in)
 	return in
 }
@@ -122,22 +148,26 @@ func newInterpreter() *interpreter {
 func (in *interpreter) library(prefix string, members map[string]lua.LValue) lua.LValue {
 	L := in.state
 	table := L.NewTable()
-	missing := L.NewTable()
-	meta := L.NewTable()
-	library := L.NewUserData()
 	for name, member := range members {
 		table.RawSetString(name, member)
 	}
+
+	missing := L.NewTable()
 	missing.RawSetString("__index", L.NewFunction(func(L *lua.LState) int {
 		in.view.refuse(unsupported(fmt.Sprintf("%s%.64s in a script", prefix, L.Get(2))))
 		return 0
 	}))
+	table.Metatable = missing
+
+	meta := L.NewTable()
 	meta.RawSetString("__index", table)
 	meta.RawSetString("__newindex", L.NewFunction(func(L *lua.LState) int {
 		L.RaiseError("Attempt to modify a readonly table")
 		return 0
 	}))
-	table.Metatable = missing
+
+	// A table would not be read-only, because table.insert bypasses __newindex.
+	library := L.NewUserData()
 	library.Metatable = meta
 	return library
 }
@@ -161,11 +191,12 @@ func protectedCall(L *lua.LState) *lua.LFunction {
 	handler := L.NewFunction(func(*lua.LState) int { return 1 })
 	return L.NewFunction(func(L *lua.LState) int {
 		L.CheckAny(1)
-		failed, ok := errors.AsType[*lua.ApiError](L.PCall(L.GetTop()-1, lua.MultRet, handler))
-		if ok {
-			L.Push(failed.Object)
+		err := L.PCall(L.GetTop()-1, lua.MultRet, handler)
+		thrown, failed := errors.AsType[*lua.ApiError](err)
+		if failed {
+			L.Push(thrown.Object)
 		}
-		L.Insert(lua.LBool(!ok), 1)
+		L.Insert(lua.LBool(!failed), 1)
 		return L.GetTop()
 	})
 }
@@ -174,7 +205,9 @@ func protectedCall(L *lua.LState) *lua.LFunction {
 func acceptExponents(tonumber *lua.LFunction) {
 	inner := tonumber.GFunction
 	tonumber.GFunction = func(L *lua.LState) int {
-		if text, ok := L.Get(1).(lua.LString); ok && L.GetTop() == 1 && strings.ContainsAny(string(text), "eE") {
+		text, isString := L.Get(1).(lua.LString)
+		noBase := L.GetTop() == 1
+		if isString && noBase && strings.ContainsAny(string(text), "eE") {
 			if n, err := strconv.ParseFloat(strings.TrimSpace(string(text)), 64); err == nil {
 				L.Replace(1, lua.LNumber(n))
 			}
@@ -183,9 +216,10 @@ func acceptExponents(tonumber *lua.LFunction) {
 	}
 }
 
+// concat implements the operator "..", and charges for the result before it allocates that. See rewriter.
 func (in *interpreter) concat(L *lua.LState) int {
-	a, okA := luaText(L.Get(1), 14)
-	b, okB := luaText(L.Get(2), 14)
+	a, okA := luaText(L.Get(1), concatDigits)
+	b, okB := luaText(L.Get(2), concatDigits)
 	if !okA || !okB || !in.charge(len(a)+len(b)) {
 		L.RaiseError("attempt to concatenate a %s and a %s", L.Get(1).Type(), L.Get(2).Type())
 	}
@@ -193,6 +227,7 @@ func (in *interpreter) concat(L *lua.LState) int {
 	return 1
 }
 
+// luaText returns a string or a number as text, and false for any other value.
 func luaText(v lua.LValue, digits int) (string, bool) {
 	if n, ok := v.(lua.LNumber); ok {
 		return strconv.FormatFloat(float64(n), 'g', digits, 64), true
@@ -212,6 +247,7 @@ func longestConstant(code *lua.FunctionProto) (n int) {
 	return n
 }
 
+// run runs a script on a view, with a fresh budget.
 func (in *interpreter) run(v *view, code *lua.FunctionProto, keys, args []string) reply {
 	L := in.state
 	db := v.db
@@ -219,34 +255,43 @@ func (in *interpreter) run(v *view, code *lua.FunctionProto, keys, args []string
 	in.keys = keys
 	in.steps = 0
 	in.bytes = 0
-	v.atomic = true
 	in.longest = longestConstant(code)
+	v.atomic = true
 	defer func() {
 		v.db = db // SELECT lasts until the end of the script
 		L.SetTop(0)
 	}()
-	for i, list := range [...][]string{keys, args} {
-		table := L.CreateTable(len(list), 0)
-		for _, s := range list {
-			table.Append(lua.LString(s))
-			in.longest = max(in.longest, len(s))
-		}
-		in.globals.RawSetString([...]string{"KEYS", "ARGV"}[i], table)
-	}
+
+	in.setGlobalList("KEYS", keys)
+	in.setGlobalList("ARGV", args)
+
 	L.Push(L.NewFunctionFromProto(code))
 	err := L.PCall(0, 1, nil)
+
+	// The reply gets a budget of its own, whatever the script has used.
 	in.bytes = maxAllocated - 2*maxFrame
-	if err == nil { // what is left is for the reply
+	if err == nil {
 		return in.fromLua(L.Get(-1), 0)
 	}
+
 	thrown := lua.LValue(lua.LString(err.Error()))
 	if failed, ok := errors.AsType[*lua.ApiError](err); ok {
 		thrown = failed.Object
 	}
-	if r, ok := in.fromLua(thrown, 0).(redisError); ok {
+	if r, ok := in.fromLua(thrown, 0).(redisError); ok { // such as one that redis.call has raised
 		return r
 	}
 	return redisError(fmt.Sprintf("ERR %.200s", thrown))
+}
+
+// setGlobalList gives scripts a list of strings under a global name.
+func (in *interpreter) setGlobalList(name string, list []string) {
+	table := in.state.CreateTable(len(list), 0)
+	for _, s := range list {
+		table.Append(lua.LString(s))
+		in.longest = max(in.longest, len(s))
+	}
+	in.globals.RawSetString(name, table)
 }
 
 // call implements redis.call, which raises errors, and redis.pcall, which returns them.
@@ -260,22 +305,27 @@ func (in *interpreter) call(L *lua.LState, raise bool) int {
 	return 1
 }
 
+// command runs the Redis command whose name and arguments are on the Lua stack.
 func (in *interpreter) command(L *lua.LState) reply {
 	v := in.view
 	args := make([]string, L.GetTop())
 	for i := range args {
-		var ok bool
-		if args[i], ok = luaText(L.Get(i+1), 17); !ok {
+		arg, ok := luaText(L.Get(i+1), argumentDigits)
+		if !ok {
 			return redisError("ERR Lua redis lib command arguments must be strings or integers")
-		} else if !in.charge(len(args[i])) {
+		}
+		if !in.charge(len(arg)) {
 			return v.refused
 		}
+		args[i] = arg
 	}
 	if len(args) == 0 {
 		return redisError("ERR Please specify at least one argument for this redis lib call")
 	}
+
 	args[0] = strings.ToLower(args[0])
-	switch cmd, known := keyCommands[args[0]]; {
+	cmd, known := keyCommands[args[0]]
+	switch {
 	case args[0] == "select" && len(args) == 2:
 		db, failure := parseDB(args[1])
 		if failure != nil {
@@ -294,12 +344,14 @@ func (in *interpreter) command(L *lua.LState) reply {
 	}
 }
 
+// toLua converts a reply for a script. As in Redis, nil becomes false.
 func (in *interpreter) toLua(r reply) lua.LValue {
 	field := func(name, text string) lua.LValue {
 		table := in.state.CreateTable(0, 1)
 		table.RawSetString(name, lua.LString(text))
 		return table
 	}
+
 	switch r := r.(type) {
 	case int64:
 		return lua.LNumber(r)
@@ -319,13 +371,17 @@ func (in *interpreter) toLua(r reply) lua.LValue {
 	return lua.LFalse
 }
 
+// fromLua converts a script's result to a reply. It charges for each value, because a table can contain itself, or
+// many references to another.
 func (in *interpreter) fromLua(v lua.LValue, depth int) reply {
-	text, _ := v.(lua.LString)
 	if depth > maxReplyDepth {
 		return in.view.refuse(unsupported("a deeply nested reply"))
-	} else if !in.charge(len(text)) {
+	}
+	text, _ := v.(lua.LString)
+	if !in.charge(len(text)) {
 		return in.view.refused
 	}
+
 	switch v := v.(type) {
 	case lua.LNumber:
 		return int64(v)
@@ -342,6 +398,8 @@ func (in *interpreter) fromLua(v lua.LValue, depth int) reply {
 		if text, ok := v.RawGetString("ok").(lua.LString); ok && in.charge(len(text)) {
 			return status(text)
 		}
+
+		// As in Redis, an array ends at its first nil.
 		list := []reply{}
 		for i := 1; v.RawGet(lua.LNumber(i)) != lua.LNil && in.view.refused == ""; i++ {
 			list = append(list, in.fromLua(v.RawGet(lua.LNumber(i)), depth+1))

@@ -34,8 +34,9 @@ func (c *scriptCache) get(sha string) *lua.FunctionProto {
 	code := c.young[sha]
 	old := c.old[sha]
 	c.mu.Unlock()
+
 	if code == nil && old != nil {
-		c.put(sha, old)
+		c.put(sha, old) // so that it survives the next change of generations
 		return old
 	}
 	return code
@@ -44,8 +45,10 @@ func (c *scriptCache) get(sha string) *lua.FunctionProto {
 func (c *scriptCache) put(sha string, code *lua.FunctionProto) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.young == nil || len(c.young) >= scriptGeneration {
-		c.young, c.old = map[string]*lua.FunctionProto{}, c.young
+		c.old = c.young
+		c.young = map[string]*lua.FunctionProto{}
 	}
 	c.young[sha] = code
 }
@@ -68,8 +71,10 @@ func (s *Server) load(sha, source string) (code *lua.FunctionProto, failure repl
 	if code != nil {
 		return code, nil
 	}
+
 	turn := <-s.lua // compiling takes memory too
 	defer func() { s.lua <- turn }()
+
 	code, failure = compileScript(source)
 	if failure == nil {
 		s.scripts.put(sha, code)
@@ -88,6 +93,7 @@ func (c *conn) script(args []string) reply {
 				return refusef("a connection may load %d scripts; %s", maxLoadsPerConn, purpose)
 			}
 		}
+
 		if _, failure := c.srv.load(sha, args[2]); failure != nil {
 			return failure
 		}
@@ -116,6 +122,7 @@ func (s *Server) eval(args []string) program {
 	case keys > int64(len(args)-3):
 		return constant(redisError("ERR Number of keys can't be greater than number of args"))
 	}
+
 	// The code is found when the program first runs, so that a queued one holds only its arguments.
 	var found atomic.Pointer[lua.FunctionProto]
 	return func(v *view) reply {
@@ -124,7 +131,7 @@ func (s *Server) eval(args []string) program {
 		switch {
 		case keys > 1:
 			failure = unsupported("a script with several keys")
-		case code != nil:
+		case code != nil: // from an earlier run
 		case args[0] == "eval":
 			code, failure = s.load(scriptSHA(args[1]), args[1])
 		default:
@@ -133,40 +140,50 @@ func (s *Server) eval(args []string) program {
 				failure = redisError("NOSCRIPT No matching script. Please use EVAL.")
 			}
 		}
+
 		if r, ok := failure.(refusal); ok {
 			return v.refuse(r)
-		} else if failure != nil {
+		}
+		if failure != nil {
 			return failure
 		}
 		found.Store(code)
+
 		in := <-s.lua
 		defer func() { s.lua <- in }()
 		return in.run(v, code, args[3:3+keys], args[3+keys:])
 	}
 }
 
+// compileScript checks a script against the limits and compiles it. A panic of the compiler counts as a syntax error.
 func compileScript(source string) (code *lua.FunctionProto, failure reply) {
 	if len(source) > maxScriptBytes {
 		return nil, refusef("a script may have %d bytes; %s", maxScriptBytes, purpose)
 	}
+
 	syntaxError := func(cause any) reply {
 		return redisError(fmt.Sprintf("ERR Error compiling script (new function): %.200v", cause))
 	}
 	defer func() {
 		if cause := recover(); cause != nil {
-			code, failure = nil, syntaxError(cause)
+			code = nil
+			failure = syntaxError(cause)
 		}
 	}()
+
 	chunk, err := parse.Parse(strings.NewReader(source), "user_script")
 	if err != nil {
 		return nil, syntaxError(err)
 	}
+
 	var w rewriter
 	w.walk(reflect.ValueOf(chunk), 0)
 	if w.problem != "" {
 		return nil, unsupported(w.problem)
 	}
-	if code, err = lua.Compile(chunk, "user_script"); err != nil {
+
+	code, err = lua.Compile(chunk, "user_script")
+	if err != nil {
 		return nil, syntaxError(err)
 	}
 	return code, nil
@@ -184,7 +201,7 @@ func (w *rewriter) walk(v reflect.Value, depth int) {
 		return
 	}
 	switch v.Kind() {
-	case reflect.Interface:
+	case reflect.Interface: // a statement or an expression
 		w.nodes++
 		if w.nodes > maxScriptNodes || depth > maxScriptDepth {
 			w.problem = "a script of this size or depth"

@@ -73,7 +73,9 @@ type Server struct {
 
 // New returns a gateway that has not contacted the cluster yet.
 func New(cfg Config) *Server {
-	cfg.MaxConnections, cfg.CommandTimeout = cmp.Or(cfg.MaxConnections, DefaultMaxConnections), cmp.Or(cfg.CommandTimeout, DefaultCommandTimeout)
+	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, DefaultMaxConnections)
+	cfg.CommandTimeout = cmp.Or(cfg.CommandTimeout, DefaultCommandTimeout)
+
 	s := &Server{cfg: cfg, lua: newInterpreters(), conns: map[*conn]bool{}, slots: make(chan struct{}, sharedSlots)}
 	s.callers.cfg = &s.cfg
 	s.callers.byName = map[callerName]*caller{}
@@ -96,14 +98,19 @@ func (s *Server) Serve(ln net.Listener) {
 		}
 		s.admit(raw)
 	}
+
+	// The lock keeps Ready from adding to s.running once the wait below has begun.
 	s.mu.Lock()
 	s.closing.Store(true)
 	s.mu.Unlock()
-	defer time.AfterFunc(drainTime, s.stopReading).Stop()
+
+	drain := time.AfterFunc(drainTime, s.stopReading)
+	defer drain.Stop()
 	s.running.Wait()
 	s.callers.close()
 }
 
+// stopReading ends the reader of every connection, even one that is blocked in a read.
 func (s *Server) stopReading() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,9 +123,11 @@ func (s *Server) stopReading() {
 // TurnUnready makes Ready fail from now on, so that load balancers stop sending connections. The gateway goes on serving.
 func (s *Server) TurnUnready() { s.unready.Store(true) }
 
+// admit serves a new connection in the background, or closes it if there are too many.
 func (s *Server) admit(raw net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.conns) >= s.cfg.MaxConnections {
 		s.warn("refused a connection: raise --max-connections, or run more gateways", "from", raw.RemoteAddr())
 		if s.cfg.TLS == nil {
@@ -128,6 +137,7 @@ func (s *Server) admit(raw net.Conn) {
 		_ = raw.Close()
 		return
 	}
+
 	c := &conn{srv: s, raw: raw, id: s.lastID.Add(1)}
 	s.conns[c] = true
 	s.running.Go(func() {
@@ -140,7 +150,9 @@ func (s *Server) admit(raw net.Conn) {
 
 // warn logs at most one line a second, because callers can cause these at will.
 func (s *Server) warn(text string, args ...any) {
-	if now := time.Now().Unix(); s.lastWarning.Swap(now) != now {
+	now := time.Now().Unix()
+	previous := s.lastWarning.Swap(now)
+	if previous != now {
 		s.cfg.Logger.Warn(text, args...)
 	}
 }
@@ -158,34 +170,51 @@ func (s *Server) record(cmd *command) {
 	case error:
 		result = "unknown"
 	}
+
 	s.results[result].Inc()
 	s.duration.Observe(time.Since(cmd.arrived).Seconds())
+
 	if result != "ok" && result != "error" {
-		s.warn("a command failed", "command", cmd.name[:min(len(cmd.name), 32)], "caller", cmd.conn.label(cmd.clientName), "reason", cmd.reply)
+		name := cmd.name[:min(len(cmd.name), 32)]
+		s.warn("a command failed", "command", name, "caller", cmd.conn.label(cmd.clientName), "reason", cmd.reply)
 	}
 }
 
 func (s *Server) registerMetrics() {
 	const prefix = "holdfast_redis_"
-	commands := prometheus.NewCounterVec(prometheus.CounterOpts{Name: prefix + "commands_total", Help: "Commands, by result."}, []string{"result"})
+	commands := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: prefix + "commands_total", Help: "Commands, by result.",
+	}, []string{"result"})
 	s.results = map[string]prometheus.Counter{}
 	for _, result := range []string{"ok", "error", "refused", "unavailable", "unknown"} {
 		s.results[result] = commands.WithLabelValues(result)
 	}
+
 	s.duration = prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: prefix + "command_duration_seconds", Help: "Time from reading a command to its result.",
 		Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9),
 	})
+
+	shed := prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: prefix + "tls_handshakes_shed_total",
+		Help: "TLS connections closed because too many handshakes were waiting.",
+	}, func() float64 { return float64(handshake.Shed()) })
+	sessions := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: prefix + "callers", Help: "Sessions with the cluster.",
+	}, s.callers.count)
+	connections := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: prefix + "connections", Help: "Open Redis connections.",
+	}, s.countConns)
+
 	s.registry = prometheus.NewRegistry()
-	s.registry.MustRegister(commands, s.duration, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: prefix + "tls_handshakes_shed_total", Help: "TLS connections closed because too many handshakes were waiting."},
-			func() float64 { return float64(handshake.Shed()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "callers", Help: "Sessions with the cluster."}, s.callers.count),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "connections", Help: "Open Redis connections."}, func() float64 {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			return float64(len(s.conns))
-		}))
+	s.registry.MustRegister(commands, s.duration, shed, sessions, connections,
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+}
+
+func (s *Server) countConns() float64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return float64(len(s.conns))
 }
 
 // Handler serves /livez, /readyz and /metrics.
@@ -213,11 +242,13 @@ func (s *Server) Ready(ctx context.Context) error {
 	s.running.Add(1)
 	s.mu.Unlock()
 	defer s.running.Done()
+
 	c, err := s.callers.join(callerName{label: "redis-gateway health check"})
 	if err != nil {
 		return err
 	}
 	defer s.callers.leave(c)
+
 	if err := c.await(ctx); err != nil {
 		return err
 	}

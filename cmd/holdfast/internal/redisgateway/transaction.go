@@ -18,10 +18,11 @@ const errAborted = redisError("EXECABORT Transaction discarded because of previo
 // watch aborts the transaction if it fails. That cannot happen in Redis, so a driver may go on without the reply.
 func (c *conn) watch(args []string) reply {
 	key := clusterKey(c.db, args[1])
+	watchesAnother := c.tx.watchedKey != "" && c.tx.watchedKey != key
 	switch {
 	case c.tx.open:
 		return redisError("ERR WATCH inside MULTI is not allowed")
-	case len(args) > 2, c.tx.watchedKey != "" && c.tx.watchedKey != key:
+	case len(args) > 2, watchesAnother:
 		c.tx.failure = errAborted
 		return unsupported("watching several keys")
 	case c.tx.watchedKey == "":
@@ -41,11 +42,13 @@ func (c *conn) readWatched(key string) (l lock, err error) {
 	if err := c.connect(); err != nil {
 		return l, err
 	}
+
 	cmd := c.current
 	cmd.key = key
 	cmd.expiry.start(cmd)
 	c.pipeline.await(func(earlier *command) bool { return earlier.key == key })
-	err, _ = cmd.run(func(ctx context.Context) (reply, error) {
+
+	result := cmd.run(func(ctx context.Context) (reply, error) {
 		current, err := readKey(ctx, cmd, false)
 		if err == nil && current.neverRenewed {
 			// Otherwise the first GET, by any caller, would change the watched lease. If another reader is
@@ -57,7 +60,8 @@ func (c *conn) readWatched(key string) (l lock, err error) {
 			l = current.lock
 		}
 		return nil, err
-	}).(error)
+	})
+	err, _ = result.(error)
 	return l, err
 }
 
@@ -87,13 +91,16 @@ func (tx *transaction) add(p program, args []string, failure reply) reply {
 	for _, arg := range args {
 		tx.size += len(arg)
 	}
-	if failure == nil && (tx.size > maxFrame || len(tx.queue) == maxQueued) {
+
+	full := tx.size > maxFrame || len(tx.queue) == maxQueued
+	if failure == nil && full {
 		failure = refusef("a transaction may have %d commands and %d bytes; %s", maxQueued, maxFrame, purpose)
 	}
 	if failure != nil {
 		tx.failure = errAborted
 		return failure
 	}
+
 	tx.queue = append(tx.queue, p)
 	return status("QUEUED")
 }
@@ -103,20 +110,25 @@ func (c *conn) exec([]string) reply {
 	if !tx.open {
 		return redisError("ERR EXEC without MULTI")
 	}
-	c.tx = (transaction{})
+
+	c.tx = transaction{}
 	if tx.failure != nil {
 		return tx.failure
 	}
 	return program(tx.run)
 }
 
+// run is the program of EXEC. A null array tells the caller that the watched key has changed.
 func (tx *transaction) run(v *view) reply {
 	if tx.watchedKey != "" {
 		v.sawTTL = true // through the version of the lease
-		if l := v.open(tx.watchedKey); l == nil || l.token != tx.watched.token || l.leaseVersion != tx.watched.leaseVersion {
+		l := v.open(tx.watchedKey)
+		unchanged := l != nil && l.token == tx.watched.token && l.leaseVersion == tx.watched.leaseVersion
+		if !unchanged {
 			return nullArray{}
 		}
 	}
+
 	v.atomic = true
 	replies := make([]reply, len(tx.queue))
 	size := 0

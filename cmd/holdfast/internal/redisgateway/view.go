@@ -16,10 +16,15 @@ const dbSuffix = "#redis-db" // a suffix, so that access rules for prefixes appl
 
 // clusterKey maps a Redis key to a holdfast key, one to one. Ordinary keys of database 0 map to themselves.
 func clusterKey(db int, name string) string {
-	if db == 0 && name != "" && utf8.ValidString(name) && !strings.Contains(name, "\n") && !strings.Contains(name, dbSuffix) {
+	if db == 0 && isOrdinaryKey(name) {
 		return name
 	}
 	return escapeBinary(name) + dbSuffix + strconv.Itoa(db)
+}
+
+// isOrdinaryKey reports whether name needs no escaping, and cannot be mistaken for a key that clusterKey has mapped.
+func isOrdinaryKey(name string) bool {
+	return name != "" && utf8.ValidString(name) && !strings.Contains(name, "\n") && !strings.Contains(name, dbSuffix)
 }
 
 // escapeBinary percent-encodes what a key or value cannot contain. url.PathUnescape reverses it.
@@ -27,10 +32,12 @@ func escapeBinary(s string) string {
 	if utf8.ValidString(s) && !strings.ContainsAny(s, "%\n") {
 		return s
 	}
+
 	var b strings.Builder
 	for len(s) > 0 {
 		r, n := utf8.DecodeRuneInString(s)
-		if r == '%' || r == '\n' || (r == utf8.RuneError && n == 1) {
+		invalid := r == utf8.RuneError && n == 1
+		if r == '%' || r == '\n' || invalid {
 			fmt.Fprintf(&b, "%%%02X", s[0])
 		} else {
 			b.WriteString(s[:n])
@@ -54,22 +61,33 @@ type lock struct {
 	leader       relay.Leader // that reported it; zero for a guess
 }
 
-// stranger is a lock whose value no caller knows.
-var stranger = lock{held: true, value: "\x00holdfast\xffstranger\x00", ttl: wire.MaxLeaseMS + 1, token: 1}
+// otherHolder is a lock whose value no caller knows.
+var otherHolder = lock{held: true, value: "\x00holdfast\xffstranger\x00", ttl: wire.MaxLeaseMS + 1, token: 1}
 
 // lockOf interprets the first page of a key's holders.
 func lockOf(holders []wire.Holder) lock {
-	if len(holders) == 0 || (holders[0].Limit == 1 && holders[0].RemainingMS == 0) { // the expiry may not be applied yet
+	if len(holders) == 0 {
 		return lock{}
 	}
 	h := holders[0]
-	l := lock{held: true, ttl: max(int64(h.RemainingMS), 1), token: h.Token, leaseVersion: h.LeaseVersion}
-	l.owner = h.Owner
-	l.neverRenewed = h.NeverRenewed
+	if h.Limit == 1 && h.RemainingMS == 0 { // the expiry may not be applied yet
+		return lock{}
+	}
+
+	l := lock{
+		held: true, ttl: max(int64(h.RemainingMS), 1), token: h.Token, leaseVersion: h.LeaseVersion,
+		owner: h.Owner, neverRenewed: h.NeverRenewed,
+	}
+
 	escaped, marked := strings.CutPrefix(h.Value, relay.ValuePrefix)
-	var err error
-	if l.value, err = url.PathUnescape(escaped); err != nil || !marked || h.Released || h.Limit != 1 {
-		l.foreign, l.value = true, "holdfast:"+strconv.FormatUint(h.Token, 10)
+	value, err := url.PathUnescape(escaped)
+	madeByGateway := marked && err == nil && h.Limit == 1
+	if madeByGateway && !h.Released {
+		l.value = value
+	} else {
+		// Even its former holder must not recognize a grant that was broken gracefully, so the value is replaced.
+		l.foreign = true
+		l.value = "holdfast:" + strconv.FormatUint(h.Token, 10)
 	}
 	return l
 }
@@ -92,13 +110,15 @@ func (s scope) try(p program, load func(key string) lock) *view {
 	if v.after.held && v.after.ttl == 0 {
 		v.after.ttl = s.defaultTTL
 	}
+
 	v.op = v.change()
-	if v.refused != "" {
+	if v.refused != "" { // even if a script has caught it
 		v.reply = v.refused
 	}
 	return v
 }
 
+// tryOn runs p on a key with the state l.
 func (s scope) tryOn(p program, l lock) *view {
 	return s.try(p, func(string) lock { return l })
 }
@@ -135,15 +155,18 @@ func (v *view) open(key string) *lock {
 	case len(key) > wire.MaxKeyLen:
 		v.refuse(refusef("the key is too long: use at most %d bytes", wire.MaxKeyLen))
 	case v.key == "":
-		v.key, v.before = key, v.load(key)
+		v.key = key
+		v.before = v.load(key)
 		v.after = v.before
 	}
+
 	if v.refused != "" {
 		return nil
 	}
 	return &v.after
 }
 
+// get returns the key's value, or nil if it is free, and records that the run depends on it.
 func (v *view) get() reply {
 	v.sawValue = true
 	if !v.after.held {
@@ -167,8 +190,8 @@ func (v *view) denies() bool {
 	return v.op == 0 && isNo
 }
 
-// standsFor reports whether the program would do the same on l. A view that has used a TTL never does.
-func (v *view) standsFor(l lock) bool {
+// appliesTo reports whether the program would do the same on l. A view that has used a TTL never does.
+func (v *view) appliesTo(l lock) bool {
 	return !v.sawTTL && l.token == v.before.token && l.value == v.before.value && !l.foreign
 }
 
@@ -187,8 +210,11 @@ var (
 func (v *view) change() wire.Op {
 	before := &v.before
 	after := &v.after
+	staysFree := !before.held && !after.held
+	staysHeld := before.held && after.held && !v.setTTL && before.value == after.value
+
 	switch {
-	case v.refused != "", before.held == after.held && (!after.held || (!v.setTTL && before.value == after.value)):
+	case v.refused != "", staysFree, staysHeld:
 	case before.foreign:
 		v.refuse(refusef("the key is held by a native holdfast client or was broken gracefully, " +
 			"so it cannot be changed through the gateway"))

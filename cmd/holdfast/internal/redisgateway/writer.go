@@ -27,6 +27,7 @@ func (w *writer) run() {
 		}
 		<-cmd.done
 		w.answer(cmd)
+
 		next := w.pipeline.advance()
 		if next != nil && !next.finished() {
 			runtime.Gosched() // the commands of one commit finish together, and can share a write
@@ -34,10 +35,12 @@ func (w *writer) run() {
 		if next == nil && w.srv.closing.Load() && w.pipeline.closeIfIdle() {
 			break
 		}
-		if next == nil || !next.finished() || len(w.out) >= bufferSize {
+		nextIsReady := next != nil && next.finished()
+		if !nextIsReady || len(w.out) >= bufferSize {
 			w.flush()
 		}
 	}
+
 	// A pool checks a connection before each use. If the end arrives together with the last reply, no command is lost.
 	cork(w.raw)
 	w.flush()
@@ -48,14 +51,16 @@ func (w *writer) run() {
 	}
 }
 
+// answer buffers the reply of a finished command. It releases a grant of which the caller will not learn.
 func (w *writer) answer(cmd *command) {
 	cmd.expiry.stop()
 	cmd.cancel(nil)
+
 	switch {
 	case cmd.grant != nil && (w.failed || cmd.abandoned()):
 		cmd.abandonGrant()
 		cmd.reply = errGone
-	case cmd.expires.IsZero():
+	case cmd.expires.IsZero(): // the reply reports no lock
 	case !time.Now().Before(cmd.expires):
 		cmd.abandonGrant()
 		cmd.reply = errExpired
@@ -67,6 +72,7 @@ func (w *writer) answer(cmd *command) {
 			cmd.grant.delivered.Store(true)
 		}
 	}
+
 	w.srv.record(cmd)
 	if why, ok := cmd.reply.(unavailable); ok && !w.mayResend(cmd) {
 		cmd.reply = refusef("%s", string(why))
@@ -78,7 +84,7 @@ func (w *writer) answer(cmd *command) {
 // the whole batch again, so none of the others may have changed anything. Nor may a resend keep a holder from
 // learning that its lock may have expired.
 func (w *writer) mayResend(cmd *command) bool {
-	w.flush()
+	w.flush() // earlier replies must not wait for the rest of the batch
 	incomplete := w.pipeline.isReading()
 	batch := w.pipeline.matching(func(later *command) bool { return later.arrived.Sub(cmd.arrived) < slowCommand })
 	return !incomplete && !slices.ContainsFunc(batch, func(later *command) bool {
@@ -87,12 +93,14 @@ func (w *writer) mayResend(cmd *command) bool {
 	})
 }
 
+// flush writes the buffered replies. If that fails, it closes the connection, and later replies are dropped.
 func (w *writer) flush() {
 	if len(w.out) > 0 && !w.failed {
 		timeout := writeTimeout
-		if !w.expires.IsZero() {
+		if !w.expires.IsZero() { // a blocked write must not deliver a reply long after its lock has ended
 			timeout = min(timeout, max(time.Until(w.expires), slowCommand))
 		}
+
 		_ = w.raw.SetWriteDeadline(time.Now().Add(timeout))
 		if _, err := w.stream.Write(w.out); err != nil {
 			w.failed = true
@@ -100,8 +108,9 @@ func (w *writer) flush() {
 			_ = w.raw.Close()
 		}
 	}
+
 	w.out = w.out[:0]
-	w.expires = (time.Time{})
+	w.expires = time.Time{}
 	if cap(w.out) > 2*bufferSize {
 		w.out = nil
 	}
