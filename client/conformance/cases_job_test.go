@@ -145,12 +145,15 @@ func (c *trial) disconnected(n *script.Node) {
 	c.await("the sessions to end", func() bool { return !hasSession(n) })
 }
 
-// warnings returns the complete lines on the adapter's stderr that report a lost lock as still renewed.
-func (c *trial) warnings() (lines []string) {
+// warnings returns the lines that report a lost lock as still renewed.
+func (c *trial) warnings() []string { return c.logged("still renewed") }
+
+// logged returns the complete lines on the adapter's stderr that contain text.
+func (c *trial) logged(text string) (lines []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for line := range strings.Lines(c.stderr.String()) {
-		if strings.Contains(line, "still renewed") && strings.HasSuffix(line, "\n") {
+		if strings.Contains(line, text) && strings.HasSuffix(line, "\n") {
 			lines = append(lines, line)
 		}
 	}

@@ -57,7 +57,7 @@ func (k *contest) campaign(h *host) *call {
 // startJob returns once the job runs and the rivals have been started.
 func (k *contest) startJob() {
 	k.job = k.campaign(k.holder)
-	k.job.optional().succeeds()
+	k.holder.granted = k.job.optional().succeeds().at
 	for _, h := range k.others {
 		k.waiting = append(k.waiting, k.campaign(h))
 	}

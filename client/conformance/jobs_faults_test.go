@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"crypto/tls"
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/nameserver"
@@ -55,8 +56,13 @@ const (
 	moveTime = 6 * time.Second
 )
 
+// resetConnections strikes each job just before a renewal. It then has the least of its lease left, and no refill can
+// replace the session first.
 func resetConnections(b *testbed) {
-	for _, h := range b.exposed {
+	now := time.Now()
+	byTime := func(x, y *host) int { return x.beforeRenewal(now).Compare(y.beforeRenewal(now)) }
+	for _, h := range slices.SortedFunc(slices.Values(b.exposed), byTime) {
+		sleepUntil(h.beforeRenewal(now))
 		h.resetConnections()
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"syscall"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
@@ -15,8 +16,9 @@ import (
 // and its effect on each of the others can be checked.
 type host struct {
 	*trial
-	files  *tlsFiles
-	routes map[*clustertest.Node]*route
+	files   *tlsFiles
+	routes  map[*clustertest.Node]*route
+	granted time.Time // when its job started; zero for a rival
 }
 
 // connections returns the number of the client's open connections.
@@ -25,6 +27,17 @@ func (h *host) connections() (count int) {
 		count += r.Link("").Conns()
 	}
 	return count
+}
+
+// beforeRenewal returns the first moment after now that shortly precedes a renewal of the job's lock, provided that the
+// client renews every third of the lease. For a rival it returns now.
+func (h *host) beforeRenewal(now time.Time) time.Time {
+	if h.granted.IsZero() {
+		return now
+	}
+	const interval = defaultLease / 3
+	const lead = 500 * time.Millisecond
+	return now.Add(interval - (now.Sub(h.granted)+lead)%interval)
 }
 
 func (h *host) resetConnections() {

@@ -21,6 +21,8 @@ var (
 	clientsFlag   = flag.String("clients", "", "comma-separated `names` of the columns of TestJobs; the default is all")
 )
 
+func wholeTable() bool { return *allFaultsFlag || *adapterFlag != "" }
+
 // A jobClient is a column of the table.
 type jobClient struct {
 	name, adapter string
@@ -68,7 +70,7 @@ func TestJobs(t *testing.T) {
 	var rows []jobFault
 	var names []string
 	for _, f := range jobFaults {
-		if f.eachChange || *allFaultsFlag || *adapterFlag != "" {
+		if f.eachChange || wholeTable() {
 			rows = append(rows, f)
 			names = append(names, f.name)
 		}
@@ -96,7 +98,11 @@ func runRow(t *testing.T, f jobFault, clients []jobClient) []*contest {
 
 	f.inject(b)
 	b.waitReady()
-	time.Sleep(succession)
+	if wholeTable() {
+		time.Sleep(succession)
+	} else {
+		waitForRenewals(b, len(contests))
+	}
 
 	for _, k := range contests {
 		k.finishJob()
@@ -108,6 +114,23 @@ func runRow(t *testing.T, f jobFault, clients []jobClient) []*contest {
 		}
 	}
 	return contests
+}
+
+// waitForRenewals shortens the wait for an overlap. It returns once the remaining lease has grown for that many keys, each
+// by a renewal or a grant to a rival, and at the latest after the time of a succession.
+func waitForRenewals(b *testbed, keys int) {
+	remaining := map[string]int64{}
+	extended := map[string]bool{}
+	leader := b.cluster.WaitLeader()
+	for start := time.Now(); len(extended) < keys && time.Since(start) < succession; time.Sleep(100 * time.Millisecond) {
+		for _, lock := range leader.Locks("").Locks {
+			if before, ok := remaining[lock.Key]; ok && lock.RemainingMS > before {
+				extended[lock.Key] = true
+			}
+			remaining[lock.Key] = lock.RemainingMS
+		}
+	}
+	settle() // lets a rival report its start
 }
 
 // starting lets one row at a time start its adapters, which takes most of its CPU time.

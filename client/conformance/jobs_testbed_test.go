@@ -57,7 +57,7 @@ func startTestbed(t *testing.T, peerProxies bool) *testbed {
 }
 
 func (b *testbed) startHost(name, command string) *host {
-	h := &host{newTrial(b.t, command), newTLSFiles(b.t, b.ca, "worker"), map[*clustertest.Node]*route{}}
+	h := &host{trial: newTrial(b.t, command), files: newTLSFiles(b.t, b.ca, "worker"), routes: map[*clustertest.Node]*route{}}
 	h.start = b.start
 	h.logf("transcript of %s", name)
 	h.useOwnDNS()

@@ -24,6 +24,8 @@ const (
 	long = 200_000
 	// lockRequests are the kinds of request that only a verified leader may receive.
 	lockRequests = "AKRQW"
+	// mainID is the default cluster ID of a scripted node.
+	mainID = 0x0a
 )
 
 // A trial is one run of a case.
@@ -90,6 +92,9 @@ func try(t *testing.T, command string, tc testCase) (f *failure) {
 		}
 		c.end()
 	}()
+	if tc.rule() == dnsRule {
+		c.useOwnDNS()
+	}
 	c.process = c.startAdapter()
 	tc.run(c)
 	c.requireWellFormed()
@@ -147,13 +152,17 @@ func (c *trial) node(changes ...func(*script.Config)) *script.Node {
 }
 
 func (c *trial) nodeOn(host string, changes ...func(*script.Config)) *script.Node {
-	config := script.Config{ID: 0x0a, Name: "main", Oldest: 2}
+	// The port stays reserved after the node has closed. Another case's node there would pass for this cluster's leader.
+	port := testport.Reserve(c.t, 1)
+	return c.nodeAt(fmt.Sprint(host, ":", port), changes...)
+}
+
+func (c *trial) nodeAt(addr string, changes ...func(*script.Config)) *script.Node {
+	config := script.Config{ID: mainID, Name: "main", Oldest: 2}
 	for _, change := range changes {
 		change(&config)
 	}
-	// The port stays reserved after the node has closed. Another case's node there would pass for this cluster's leader.
-	port := testport.Reserve(c.t, 1)
-	n, err := script.Listen(fmt.Sprint(host, ":", port), config, c.logf)
+	n, err := script.Listen(addr, config, c.logf)
 	if err != nil {
 		c.t.Fatal(err)
 	}

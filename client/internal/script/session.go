@@ -46,6 +46,9 @@ func (s *Session) ResetByClient() bool {
 	return s.resetByClient.Load()
 }
 
+// ResetByNode reports whether Reset has been called.
+func (s *Session) ResetByNode() bool { return s.dropped.Load() }
+
 // Reset closes the session with a TCP reset.
 func (s *Session) Reset() {
 	if !s.dropped.Swap(true) && !s.Ended() {

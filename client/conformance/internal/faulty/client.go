@@ -6,11 +6,8 @@ package faulty
 import (
 	"context"
 	crand "crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/binary"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,7 +24,8 @@ type Client struct {
 	Fault string // the one fault that is switched on
 
 	config   adapter.Command
-	tls      *tls.Config
+	files    *tlsFiles // nil without TLS
+	resolver resolver
 	dialing  sync.Mutex
 	current  atomic.Pointer[session]
 	version1 atomic.Bool
@@ -79,7 +77,7 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 			c.events.Done("acquire", cmd.Key, l != nil)
 		}
 		if l == nil {
-			return adapter.Reply{Error: kind}
+			return adapter.Reply{Error: kind, Message: c.files.problem()}
 		}
 		if kind := c.extendToMinimum(cmd, l); kind != "" {
 			return adapter.Reply{Error: kind}
@@ -125,10 +123,13 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 
 func (c *Client) open(cmd adapter.Command) (kind string) {
 	c.config = cmd
+	c.resolver.has = c.has
 	if cmd.CA != "" {
-		pem, _ := os.ReadFile(cmd.CA) // without it, no certificate is accepted
-		c.tls = &tls.Config{RootCAs: x509.NewCertPool()}
-		c.tls.RootCAs.AppendCertsFromPEM(pem)
+		c.files = &tlsFiles{has: c.has, ca: cmd.CA, cert: cmd.Cert, key: cmd.PrivateKey}
+		c.files.load()
+		if c.files.problem() != "" && !c.has("start-without-files") {
+			return adapter.Refused
+		}
 	}
 	_, kind = c.connect(time.Now().Add(transport))
 	return kind

@@ -100,6 +100,9 @@ func (c *Client) discover() (leader *session, refused bool) {
 // probe shakes hands with addr, to which from has redirected unless it is nil, and follows one redirect.
 func (c *Client) probe(addr string, from *session) (p probe) {
 	begin := time.Now()
+	if last := c.current.Load(); c.has("spare-former-address") && last != nil && last.former {
+		return p
+	}
 	s := c.standby(addr)
 	if s == nil || c.has("redial-standbys") {
 		s = c.hello(addr)
@@ -137,6 +140,9 @@ func (c *Client) probe(addr string, from *session) (p probe) {
 
 func (c *Client) trusts(s, from *session) bool {
 	switch {
+	case s.former:
+		accepted := c.current.Load()
+		return accepted != nil && s.id == accepted.id
 	case from == nil:
 		return c.config.Cluster == "" || s.name == c.config.Cluster || c.has("ignore-name")
 	case !s.version2:
@@ -170,18 +176,25 @@ func (c *Client) hello(addr string) *session {
 }
 
 func (c *Client) dial(addr string) *session {
-	conn, err := net.DialTimeout("tcp", addr, time.Second)
+	target, former := c.resolver.resolve(addr)
+	if target == "" {
+		return nil
+	}
+	conn, err := net.DialTimeout("tcp", target, time.Second)
 	if err != nil {
 		return nil
 	}
-	s := &session{c: c, addr: addr, tcp: conn.(*net.TCPConn), conn: conn}
-	if c.tls != nil {
+	s := &session{c: c, addr: addr, former: former, tcp: conn.(*net.TCPConn), conn: conn}
+	if c.files != nil {
 		if c.has("first-tls-host") {
 			addr = c.config.Endpoints[0]
 		}
-		config := c.tls.Clone()
+		config := c.files.load()
 		config.ServerName, _, _ = net.SplitHostPort(addr)
 		s.conn = tls.Client(conn, config)
+	}
+	if former {
+		go c.resolver.leaveWhenNameReturns(s)
 	}
 	go s.read()
 	return s

@@ -17,6 +17,7 @@ type session struct {
 	tcp         *net.TCPConn
 	conn        net.Conn
 	addr        string
+	former      bool // DNS has said that the name in addr does not exist
 	epoch, node uint64
 	version2    bool
 	id          [16]byte

@@ -11,7 +11,7 @@ func (c *Client) spread() time.Duration { return millis(int(c.spreadMS.Load())) 
 
 // keep makes s the standby session of its address if it can be one, and otherwise closes it.
 func (c *Client) keep(s *session) {
-	if !s.subscribed.Load() || c.has("drop-standbys") {
+	if !s.subscribed.Load() || s.former || c.has("drop-standbys") {
 		s.reset()
 		return
 	}
