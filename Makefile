@@ -30,20 +30,21 @@ clean:
 
 # Tests, in four tiers.
 # The slowest packages start first, so that none of them is left running alone at the end.
+# With -short, the slowest tests omit their repeated cases, which test-seeds runs.
 test:
-	$(TEST) ./cluster ./cluster/systemtest ./...
+	$(TEST) -short ./cluster ./cluster/systemtest ./...
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
 test-race:
-	$(RACE) $(TEST) -race -cpu 1 -timeout 30m $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance)$$')
+	$(RACE) $(TEST) -short -race -cpu 1 -timeout 30m $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance)$$')
 test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
-test-nightly: test-releases test-slips test-drill test-conformance-suite test-mutants test-seeds
+test-nightly: test-releases test-slips test-drill test-conformance-suite test-jobs test-mutants test-seeds
 test-all: test test-race test-integration test-nightly
 
 # The parts of test-integration. Their tests mostly wait, so more of them run at once than there are cores.
 INTEGRATION = $(TEST),integration -timeout 15m -parallel 5 -artifacts -outputdir $(CURDIR)/bin
 test-processes: build
-	$(INTEGRATION) $$(.ci/integration-tests)
+	$(INTEGRATION) -short -skip TestScriptAfterMishaps $$(.ci/integration-tests)
 RACED = client internal cmd/holdfast/internal/redisgateway cmd/holdfast/supervise cluster/clustertest/faults_test.go
 test-processes-race: build
 	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
@@ -66,12 +67,14 @@ test-deploy: build
 test-releases: build
 	$(INTEGRATION) $$(.ci/integration-tests $$(grep -l forEachRelease cluster/clustertest/*_test.go)) -all-releases
 test-slips: build
-	$(INTEGRATION) -run TestRecoverySlips ./cluster/clustertest -all-slips
+	$(INTEGRATION) -run 'TestRecoverySlips|TestScriptAfterMishaps' ./cluster/clustertest -all-slips
 test-drill: build
 	$(INTEGRATION) -run TestDrillOnHosts ./cluster/clustertest -whole-drill
 SELF_TESTS = ^(TestFaultsAreCaught|TestWithoutFaults)$$
 test-conformance-suite: build
 	$(INTEGRATION) -run '$(SELF_TESTS)' ./client/conformance
+test-jobs: build
+	$(INTEGRATION) -v -run TestJobs ./client/conformance -all-faults
 test-mutants:
 	$(TEST),integration -timeout 40m -run TestMutants ./cluster/clustertest/mutants
 test-seeds:
