@@ -6,6 +6,9 @@
 // the cases. TestFaultsAreCaught shows that the cases can fail: internal/faulty is a small client with
 // at least one switchable fault per rule.
 //
+// TestJobs uses the same adapters to run the jobs of all clients side by side against real nodes. A row of jobFaults
+// injects a fault into a testbed, and one contest per client records the outcome.
+//
 // # Writing a case
 //
 // A case runs once, so that it also catches a client that breaks a rule only sometimes. It must hold on a
