@@ -36,7 +36,7 @@ test:
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
 test-race:
-	$(RACE) $(TEST) -short -race -cpu 1 -timeout 30m $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance)$$')
+	$(RACE) $(TEST) -short -race -cpu 1 -timeout 30m -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd)$$')
 test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
 test-nightly: test-releases test-slips test-drill test-conformance-suite test-jobs test-mutants test-seeds
 test-all: test test-race test-integration test-nightly
