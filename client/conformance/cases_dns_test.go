@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/nameserver"
@@ -86,13 +87,14 @@ func (c *trial) disconnectedWhileDNSFails(mode nameserver.Mode) (*script.Node, *
 	c.logf("DNS: %s", mode)
 	c.dns.SetMode(mode)
 	c.interrupt(n, unchanged)
-	asked := func() bool { return c.dns.Lookups() > 0 }
+	// A lookup in another letter case may only have bypassed a cache that still has the answer.
+	asked := func() bool { return slices.Contains(c.dns.Lookups(), serviceName) }
 	c.await("a lookup or an acquire", func() bool { return asked() || len(n.Requests("A")) > 1 })
 	if !asked() {
 		c.logf("the client has used a cached answer")
 		sleepUntil(cacheExpiry.Add(time.Second))
 		c.interrupt(n, unchanged)
-		c.await("a lookup", asked)
+		c.await("a lookup", func() bool { return len(c.dns.Lookups()) > 0 })
 	}
 	return n, a
 }

@@ -78,7 +78,7 @@ func whileDNSFails(mode nameserver.Mode, reconnect func(*testbed)) func(*testbed
 		reconnect(b)
 		b.t.Cleanup(func() {
 			for _, h := range b.exposed {
-				if h.dns.Lookups() == 0 {
+				if len(h.dns.Lookups()) == 0 {
 					b.t.Errorf("the fault had no effect, because a client never asked DNS:\n%s", h.tail())
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -34,7 +35,7 @@ type Server struct {
 	mu      sync.Mutex
 	mode    Mode
 	records map[string][]string // IPv4 addresses, by name in lower case
-	lookups int
+	lookups []string
 }
 
 // Listen starts a healthy server without records. resolv.conf cannot name a port, so each server takes port 53 of a
@@ -66,19 +67,19 @@ func (s *Server) SetRecord(name string, ips ...string) {
 	s.records[name] = ips
 }
 
-// SetMode changes the mode, and resets the count of lookups.
+// SetMode changes the mode, and forgets the lookups so far.
 func (s *Server) SetMode(mode Mode) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mode = mode
-	s.lookups = 0
+	s.lookups = nil
 }
 
-// Lookups returns the number of queries for the server's records since the last SetMode.
-func (s *Server) Lookups() int {
+// Lookups returns the names in the queries for the server's records since the last SetMode, in their original letter case.
+func (s *Server) Lookups() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.lookups
+	return slices.Clone(s.lookups)
 }
 
 func (s *Server) serve() {
@@ -105,7 +106,7 @@ func (s *Server) serve() {
 // answer returns the reply to a query, or nil for none. Records have a TTL of 0.
 func (s *Server) answer(query dnsmessage.Message) *dnsmessage.Message {
 	question := query.Questions[0]
-	name := strings.ToLower(strings.TrimSuffix(question.Name.String(), "."))
+	name := strings.TrimSuffix(question.Name.String(), ".")
 	reply := &dnsmessage.Message{
 		Header: dnsmessage.Header{
 			ID: query.ID, Response: true, Authoritative: true,
@@ -116,9 +117,9 @@ func (s *Server) answer(query dnsmessage.Message) *dnsmessage.Message {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	ips, exists := s.records[name]
+	ips, exists := s.records[strings.ToLower(name)]
 	if exists && question.Type == dnsmessage.TypeA {
-		s.lookups++
+		s.lookups = append(s.lookups, name)
 	}
 	switch {
 	case s.mode == Silent:
