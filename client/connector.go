@@ -525,6 +525,12 @@ func (n *connector) recordRedirect(moved *movedError, from target, now time.Dura
 		n.c.logLocked(slog.LevelWarn, "server sent an invalid leader address", "addr", moved.leader, "from", from.Name)
 		return
 	}
+
+	// The client would stay at an ordinary address even after the missing name has returned with another cluster.
+	if from.Former {
+		n.finder.MemberNamed(moved.leader)
+		n.addrs.sync(n.finder.Addresses())
+	}
 	if n.addrs.isMember(from) && n.addrs.isMember(target{Name: moved.leader}) {
 		return // the leader's address remains a member address, for leaveMembers
 	}

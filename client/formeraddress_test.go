@@ -3,10 +3,12 @@ package client
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/wire"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -157,22 +159,38 @@ func TestNoFormerAddressesWithoutAClusterID(t *testing.T) {
 
 // The name is deleted, and created again for another cluster, while the first one keeps running.
 func TestClientLeavesFormerAddressWhenTheNameMoves(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		w := newNetwork(t)
-		c := openByName(w)
-		c.lock()
-		c.connector.finder.LeaderView(0) // turns the refills on
-		c.unlock()
-		if err := c.reconnectWith(nxdomain); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Hour)
+	const leader = "10.0.0.9:7420"
+	for name, former := range map[string]struct {
+		reply   func(wire.Request) wire.Reply
+		members []string
+	}{
+		"it leads":                    {obliging, nil},
+		"it names a member":           {redirectTo(leader), []string{leader}},
+		"it names an unlisted leader": {redirectTo(leader), nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				w := newNetwork(t)
+				c := openByName(w)
+				c.lock()
+				c.connector.finder.LeaderView(0) // turns the refills on
+				c.connector.recordMembers(c.sessions[0], strings.Join(former.members, " "))
+				c.unlock()
 
-		w.runAs("10.0.0.2:7420", staging, obliging)
-		c.dns.Store(&dnsReply{ip: "10.0.0.2"})
-		time.Sleep(3 * time.Second) // the longest pause between refills
-		if err := c.Ping(t.Context()); err != nil || c.Cluster().Name != staging.name {
-			t.Errorf("%v, in cluster %q", err, c.Cluster().Name)
-		}
-	})
+				w.run("10.0.0.1:7420", former.reply)
+				w.run(leader, obliging)
+				if err := c.reconnectWith(nxdomain); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Hour)
+
+				w.runAs("10.0.0.2:7420", staging, obliging)
+				c.dns.Store(&dnsReply{ip: "10.0.0.2"})
+				time.Sleep(3 * time.Second) // the longest pause between refills
+				if err := c.Ping(t.Context()); err != nil || c.Cluster().Name != staging.name {
+					t.Errorf("%v, in cluster %q", err, c.Cluster().Name)
+				}
+			})
+		})
+	}
 }

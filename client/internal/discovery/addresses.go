@@ -127,6 +127,20 @@ func (b *addressBook) setMembers(names []string) {
 	}
 }
 
+// addMember adds an unknown name as that of a voter, unless there are maxMembers such names already.
+func (b *addressBook) addMember(name string) {
+	members := 0
+	for _, a := range *b {
+		if a.Member && !a.Former && a.Index == 0 {
+			members++
+		}
+	}
+
+	if members < maxMembers && b.find(Target{Name: name}) == nil {
+		*b = append(*b, &Address{Target: Target{Name: name}, Member: true})
+	}
+}
+
 // truncate keeps the first n addresses of a name, and none of its former addresses.
 func (b *addressBook) truncate(name string, n int) {
 	*b = slices.DeleteFunc(*b, func(a *Address) bool { return a.Name == name && (a.Index >= n || a.Former) })

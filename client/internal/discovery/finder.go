@@ -220,6 +220,10 @@ func (f *Finder) Members(names []string) {
 	}
 }
 
+// MemberNamed reports the valid address of a leader that a node at a former address has named. If it is new, it extends
+// the list of voters, which may be out of date, and which an older leader does not send.
+func (f *Finder) MemberNamed(name string) { f.addresses.addMember(name) }
+
 // FollowerView reports a view on a standby session, the first one included. announced is false if it answers a probe.
 // A handshake that is discarded does not count: only probes tell a follower that its clients cannot reach the leader.
 func (f *Finder) FollowerView(node uint64, announced bool, now time.Duration) {

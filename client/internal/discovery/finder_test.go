@@ -390,6 +390,20 @@ func TestLastKnownAddresses(t *testing.T) {
 		d.NotFound("a", []string{"10.0.0.1:1"})
 		d.expect(400*ms, "dial a")
 	})
+	searching(t, "names a limited number of members", "a", func(d *driver) {
+		for _, name := range strings.Fields("a b b c d e f g h i j k") {
+			d.MemberNamed(name)
+		}
+		members := ""
+		for _, a := range d.Addresses() {
+			if a.Member {
+				members += a.Name
+			}
+		}
+		if members != "bcdefghij" {
+			d.t.Errorf("the members are %q", members)
+		}
+	})
 	searching(t, "may be a load balancer", "a", func(d *driver) {
 		notFound(d)
 		d.connect(former, 1).Pinged = true
