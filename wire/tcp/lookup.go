@@ -103,6 +103,10 @@ func (d *Dialer) Addrs(ctx context.Context, endpoint string) ([]string, error) {
 	if err := d.notFound[endpoint]; err != nil {
 		return nil, err
 	}
+	// An answer may have arrived since the wait ended, and cleared notFound. The older addresses must not pass for it.
+	if latest := d.cache[endpoint]; latest != nil {
+		return latest, nil
+	}
 	return cached, nil
 }
 

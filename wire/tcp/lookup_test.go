@@ -89,3 +89,31 @@ func TestAddrs(t *testing.T) {
 		}
 	})
 }
+
+// pausingContext delays the caller of Err, as if its goroutine were preempted there.
+type pausingContext struct{ context.Context }
+
+func (c pausingContext) Err() error {
+	time.Sleep(time.Second)
+	return c.Context.Err()
+}
+
+// The name exists again just after Addrs has stopped waiting. That must not bring back its former addresses.
+func TestAnswerJustAfterTheFallbackDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const endpoint = "n1.test:1"
+		d := NewDialer(fallbackDelay)
+		d.Remember(endpoint, "10.0.0.1:1")
+		d.Resolve = func(context.Context, string) ([]net.IPAddr, error) { return nil, &net.DNSError{IsNotFound: true} }
+		d.Refresh(t.Context(), endpoint)
+
+		d.Resolve = func(context.Context, string) ([]net.IPAddr, error) {
+			time.Sleep(fallbackDelay + time.Millisecond)
+			return []net.IPAddr{{IP: net.IPv4(10, 0, 0, 2)}}, nil
+		}
+		got, err := d.Addrs(pausingContext{t.Context()}, endpoint)
+		if !slices.Equal(got, []string{"10.0.0.2:1"}) {
+			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}
