@@ -220,8 +220,12 @@ func (h *handler) forward(ctx context.Context, cmd command) result {
 	if err == nil {
 		err = json.Unmarshal(answer, &res)
 	}
+	if err == nil && !isFinalStatus(res.Code) {
+		err = fmt.Errorf("decode the leader's response: invalid status %d", res.Code)
+	}
+
 	// The leader may have executed the command, so the outcome is unknown without a valid response.
-	if err != nil || !isFinalStatus(res.Code) {
+	if err != nil {
 		return h.errorResult(fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
 	}
 	return result{res.Code, res.Body}

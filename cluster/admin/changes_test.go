@@ -132,6 +132,33 @@ func TestFollowerForwardsChanges(t *testing.T) {
 	}
 }
 
+// fixedRelay is a node whose leader answers every forwarded change with the same bytes.
+type fixedRelay struct {
+	Node
+	response string
+}
+
+func (n fixedRelay) Relay(context.Context, json.RawMessage) (json.RawMessage, error) {
+	return json.RawMessage(n.response), nil
+}
+
+func TestInvalidResponseToAForwardedChange(t *testing.T) {
+	s := newSite(t)
+	s.node.answer = cluster.ErrNotLeader
+	for response, cause := range map[string]string{
+		"":             "unexpected end of JSON input",
+		"null":         "invalid status 0",
+		`{"code":199}`: "invalid status 199",
+		`{"code":600}`: "invalid status 600",
+	} {
+		s.srv.h.cfg.Node = fixedRelay{s.node, response}
+		code, body := s.post("/v1/members/remove", `{"node":"n3"}`, here)
+		if code != http.StatusGatewayTimeout || !strings.Contains(body, cause) {
+			t.Errorf("%q: %d %s", response, code, body)
+		}
+	}
+}
+
 func TestRemoteAndBrowserChangesAreRejected(t *testing.T) {
 	s := newSite(t)
 	for _, c := range []struct {
