@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -202,7 +203,7 @@ func (r *Recorder) Since(n int) (h *History, all int) {
 	}
 
 	// Clients read the clock before they call Add, so they may record out of order.
-	slices.SortStableFunc(h.Ops, func(a, b Op) int { return int(a.Return - b.Return) })
+	slices.SortStableFunc(h.Ops, func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
 	return h, all
 }
 
@@ -215,7 +216,7 @@ func (h *History) byKey() map[string][]*Op {
 	}
 
 	for _, ops := range keys {
-		slices.SortStableFunc(ops, func(a, b *Op) int { return int(a.Call - b.Call) })
+		slices.SortStableFunc(ops, func(a, b *Op) int { return cmp.Compare(a.Call, b.Call) })
 	}
 	return keys
 }
