@@ -28,7 +28,7 @@ type reportedLock struct {
 }
 
 func (r *reportedLocks) add(key, value string, expires time.Time) {
-	// A script can cut these from far longer strings, which the entry would keep alive.
+	// If these are parts of longer strings, the entry must not keep those alive.
 	key = strings.Clone(key)
 	value = strings.Clone(value)
 

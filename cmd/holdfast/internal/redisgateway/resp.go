@@ -87,6 +87,11 @@ func inlineCommand(line string) ([]string, error) {
 	case len(args) == 3 && strings.HasPrefix(args[2], "HTTP/"): // a web page could put commands in the body
 		return nil, protocolError("this port speaks the Redis protocol, not HTTP")
 	}
+
+	// A key and its value outlive the command in a recentGrant, and must not keep the whole line alive.
+	for i := range args {
+		args[i] = strings.Clone(args[i])
+	}
 	return args, nil
 }
 

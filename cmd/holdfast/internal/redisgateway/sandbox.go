@@ -44,6 +44,9 @@ func newInterpreters() interpreters {
 
 // An interpreter runs one script at a time. Scripts can modify neither globals nor libraries, so a run leaves nothing
 // behind for the next.
+//
+// Every string that leaves a script, as an argument of a command or in the reply, is copied. It may be cut from a far
+// longer one, which a queued command or a recentGrant would otherwise keep alive.
 type interpreter struct {
 	context.Context // see Done
 	state           *lua.LState
@@ -317,7 +320,7 @@ func (in *interpreter) command(L *lua.LState) reply {
 		if !in.charge(len(arg)) {
 			return v.refused
 		}
-		args[i] = arg
+		args[i] = strings.Clone(arg) // see interpreter
 	}
 	if len(args) == 0 {
 		return redisError("ERR Please specify at least one argument for this redis lib call")
@@ -386,17 +389,17 @@ func (in *interpreter) fromLua(v lua.LValue, depth int) reply {
 	case lua.LNumber:
 		return int64(v)
 	case lua.LString:
-		return string(v)
+		return strings.Clone(string(v))
 	case lua.LBool:
 		if v {
 			return int64(1)
 		}
 	case *lua.LTable:
 		if text, ok := v.RawGetString("err").(lua.LString); ok && in.charge(len(text)) {
-			return redisError(text)
+			return redisError(strings.Clone(string(text)))
 		}
 		if text, ok := v.RawGetString("ok").(lua.LString); ok && in.charge(len(text)) {
-			return status(text)
+			return status(strings.Clone(string(text)))
 		}
 
 		// As in Redis, an array ends at its first nil.
