@@ -326,7 +326,8 @@ func (w *writer) writeAt(stream int, s segment, blocks []byte, flags int) error 
 		return errors.Join(cmp.Or(err, io.ErrUnexpectedEOF), f.Close())
 	}
 
-	if _, err = f.WriteAt(blocks, s.size); err != nil {
+	_, err = f.WriteAt(blocks, s.size)
+	if err != nil {
 		_ = f.Truncate(s.size) // remove a partly written block
 	}
 	return errors.Join(err, f.Close())

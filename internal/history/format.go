@@ -189,10 +189,15 @@ type rawRow struct {
 // eachRow calls f with the block's rows, oldest first. It stops at a malformed one.
 func (b *block) eachRow(f func(*rawRow)) {
 	var r rawRow
-	for entries := (decoder{b: b.entries}); len(entries.b) > 0; {
+	entries := decoder{b: b.entries}
+	for len(entries.b) > 0 {
 		// r is reset only for each entry, because its rows inherit the holder and the author.
-		r = rawRow{index: entries.number(), at: int64(entries.number())}
-		for d := (decoder{b: entries.text()}); len(d.b) > 0; {
+		r = rawRow{}
+		r.index = entries.number()
+		r.at = int64(entries.number())
+
+		d := decoder{b: entries.text()}
+		for len(d.b) > 0 {
 			r.encoded = d.b
 			r.flags = d.b[0]
 			d.b = d.b[1:]

@@ -170,7 +170,8 @@ func (s *search) scanBlocks(blocks []block) bool {
 				continue
 			}
 			last = min(last, s.newer.after)
-			if last < s.newer.after && !s.archived {
+			adjacent := last == s.newer.after
+			if !adjacent && !s.archived {
 				s.addGap(&b)
 			}
 		}

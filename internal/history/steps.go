@@ -63,10 +63,11 @@ func (d *stepDetector) observe(e Entry, clock time.Duration, idle bool) (step in
 	early := lead >= jitter
 	late := lead <= -jitter
 	replaceable := idle || !d.following
+	keptPace := sinceAnchor >= minStep && jump < jitter
 	switch {
 	case early || (late && replaceable):
 		d.anchor(wall)
-	case e.Current && sinceAnchor >= minStep && jump < jitter:
+	case e.Current && keptPace:
 		d.following = true
 	}
 	return step

@@ -42,7 +42,7 @@ func longOutage(ctx context.Context, r *round) error {
 	}
 	defer jobs.stop()
 
-	// The fault ends before the tally, or else with an early return.
+	// The recorded fault must not include the tally. The deferred call ends it only after an early return.
 	over := sync.OnceFunc(r.during("no quorum", "", false))
 	defer over()
 	majority := len(r.nodes)/2 + 1

@@ -76,14 +76,16 @@ func (r *Result) Timeline() Timeline {
 		t.Most = max(t.Most, n)
 	}
 
-	length := time.Duration(max(len(r.Grants), 1)) * 100 * time.Millisecond
+	length := time.Duration(max(len(r.Grants), 1)) * binWidth
 	x := func(at Millis) float64 { return float64(at) / float64(length) * timelineWidth }
 
 	var path strings.Builder
 	fmt.Fprintf(&path, "M0 %d", timelineHeight)
 	for i, n := range r.Grants {
 		y := float64(timelineHeight) * (1 - float64(n)/float64(t.Most))
-		fmt.Fprintf(&path, "L%.1f %.1fL%.1f %.1f", x(Millis(i)*100*ms), y, x(Millis(i+1)*100*ms), y)
+		left := x(Millis(i) * Millis(binWidth))
+		right := x(Millis(i+1) * Millis(binWidth))
+		fmt.Fprintf(&path, "L%.1f %.1fL%.1f %.1f", left, y, right, y)
 	}
 	fmt.Fprintf(&path, "L%d %dZ", timelineWidth, timelineHeight)
 	t.Bars = path.String()

@@ -53,6 +53,9 @@ type Result struct {
 	pictures map[string]string // HTML visualizations, by non-linearizable key
 }
 
+// binWidth is the time that each element of Result.Grants covers.
+const binWidth = 100 * time.Millisecond
+
 // Round is one injection of a scenario's fault.
 type Round struct {
 	Fault    string `json:"fault"`
@@ -92,7 +95,8 @@ const ms = Millis(time.Millisecond)
 
 // MarshalJSON writes milliseconds, with three decimals at most.
 func (m Millis) MarshalJSON() ([]byte, error) {
-	return fmt.Appendf(nil, "%g", float64(time.Duration(m).Round(time.Microsecond))/float64(time.Millisecond)), nil
+	rounded := time.Duration(m).Round(time.Microsecond)
+	return fmt.Appendf(nil, "%g", float64(rounded)/float64(time.Millisecond)), nil
 }
 
 func (m Millis) String() string {
@@ -189,6 +193,7 @@ func (r *Result) evaluate(h *verify.History, stopped time.Duration) {
 	})...)
 
 	r.summarize(h)
+	r.visualize(h)
 
 	var gaps []Millis
 	for _, one := range r.Rounds {
@@ -229,7 +234,7 @@ func (r *Result) summarize(h *verify.History) {
 			continue
 		}
 
-		bin := int(op.Return / (100 * time.Millisecond))
+		bin := int(op.Return / binWidth)
 		for len(r.Grants) <= bin {
 			r.Grants = append(r.Grants, 0)
 		}
@@ -254,7 +259,10 @@ func (r *Result) summarize(h *verify.History) {
 	r.Before = latencyOf(before)
 	r.During = latencyOf(during)
 	r.After = latencyOf(after)
+}
 
+// visualize draws the history of each key that is not linearizable.
+func (r *Result) visualize(h *verify.History) {
 	r.pictures = map[string]string{}
 	for _, v := range r.Violations {
 		if v.Check != "linear" || v.Undecided() {

@@ -160,6 +160,18 @@ func (sr *scenarioRun) runRound(ctx context.Context, number int) error {
 		r.faults[len(r.faults)-1].To = sr.rec.Now() // it lasted through the cleanup
 	}
 
+	sr.measure(r)
+
+	// A fault that was not observed has no measurements worth printing.
+	if !errors.As(err, new(*unobservedError)) {
+		width := len(strconv.Itoa(sr.cfg.Rounds))
+		sr.cfg.printf("  %*d/%d  %v", width, number, sr.cfg.Rounds, sr.res.Rounds[number-1])
+	}
+	return err
+}
+
+// measure adds a round's faults to the history, and its measurements to the result.
+func (sr *scenarioRun) measure(r *round) {
 	for _, one := range r.faults {
 		sr.rec.AddFault(one)
 	}
@@ -170,13 +182,6 @@ func (sr *scenarioRun) runRound(ctx context.Context, number int) error {
 	sr.res.addRecovery(r.recovery, r.stayedSlow)
 	sr.res.jobs.add(r.jobs)
 	sr.res.evidence = append(sr.res.evidence, r.evidence...)
-
-	// A fault that was not observed has no measurements worth printing.
-	if !errors.As(err, new(*unobservedError)) {
-		width := len(strconv.Itoa(sr.cfg.Rounds))
-		sr.cfg.printf("  %*d/%d  %v", width, number, sr.cfg.Rounds, sr.res.Rounds[number-1])
-	}
-	return err
 }
 
 // hasFailed reports whether the rounds so far fail the scenario. It ends the load, because the checks need a history

@@ -229,7 +229,7 @@ func (o setOptions) apply(v *view, l *lock, command, value string) reply {
 		return failure
 	}
 
-	// Refuse whatever the key's state, so that a caller does not poll for a lock that it cannot get.
+	// These refusals ignore the key's state, so that a caller does not poll for a lock that it can never get.
 	switch {
 	case v.atomic: // only the final state counts, and view.change checks that
 	case o.condition == "":
@@ -267,11 +267,18 @@ func (o setOptions) apply(v *view, l *lock, command, value string) reply {
 func expire(v *view, l *lock, args []string) reply {
 	var nx, xx, gt, lt bool
 	for _, word := range args[3:] {
-		option := map[string]*bool{"nx": &nx, "xx": &xx, "gt": &gt, "lt": &lt}[strings.ToLower(word)]
-		if option == nil {
+		switch strings.ToLower(word) {
+		case "nx":
+			nx = true
+		case "xx":
+			xx = true
+		case "gt":
+			gt = true
+		case "lt":
+			lt = true
+		default:
 			return redisError(fmt.Sprintf("ERR Unsupported option %.128s", word))
 		}
-		*option = true
 		v.sawTTL = true // each option makes the result depend on the current TTL
 	}
 

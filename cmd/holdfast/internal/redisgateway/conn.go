@@ -130,7 +130,7 @@ func (c *conn) releasedUncheckedSince(t time.Time) bool {
 	return latest != nil && latest.After(t)
 }
 
-// next reads a command. Only a caller that owes a password has a deadline for beginning one.
+// next reads a command. The wait for its first byte has no deadline, unless a required password is still missing.
 func (c *conn) next() ([]string, error) {
 	c.frameDeadline = c.authDeadline
 	if c.in.Buffered() == 0 {
@@ -166,9 +166,14 @@ func (c *conn) Read(p []byte) (int, error) {
 
 func (c *conn) newCommand(name string, args []string) *command {
 	cmd := &command{
-		scope: scope{db: c.db, arrived: c.arrivals.earliest(), defaultTTL: c.srv.cfg.DefaultTTL.Milliseconds()},
-		conn:  c, name: name, args: args, size: c.tx.size, done: make(chan struct{}),
-		number: c.commands.Add(1), newestToken: c.srv.recent.newestToken.Load(),
+		scope:       scope{db: c.db, arrived: c.arrivals.earliest(), defaultTTL: c.srv.cfg.DefaultTTL.Milliseconds()},
+		conn:        c,
+		name:        name,
+		args:        args,
+		size:        c.tx.size, // an EXEC keeps the queued commands alive
+		done:        make(chan struct{}),
+		number:      c.commands.Add(1),
+		newestToken: c.srv.recent.newestToken.Load(),
 	}
 	cmd.ctx, cmd.cancel = context.WithCancelCause(c.ctx)
 	for _, arg := range args {
@@ -256,7 +261,8 @@ func (c *conn) enqueue(cmd *command, likely reply) (previous *command) {
 // label names a caller to operators. The cluster itself sees only the gateway's address.
 func (c *conn) label(name string) string {
 	host, _, _ := net.SplitHostPort(c.raw.RemoteAddr().String())
-	return strings.TrimSuffix(host+"/"+name[:min(len(name), 128)], "/") + " (redis)"
+	name = name[:min(len(name), 128)]
+	return strings.TrimSuffix(host+"/"+name, "/") + " (redis)"
 }
 
 // connect gives the connection and its current command a caller.

@@ -68,8 +68,9 @@ func (e *execution) execute(ctx context.Context) (reply, error) {
 
 	e.onOtherHolder = e.tryOn(e.program, otherHolder)
 	taken := guess != nil && guess.op == wire.OpAcquire && !e.uncertain
-	if taken && e.onOtherHolder.denies() && !e.onOtherHolder.inspected() {
-		return e.onOtherHolder.reply, nil // every holder would cause this reply
+	deniedByAnyHolder := e.onOtherHolder.denies() && !e.onOtherHolder.inspected()
+	if taken && deniedByAnyHolder { // no read is needed to learn who holds the key
+		return e.onOtherHolder.reply, nil
 	}
 
 	// A change is checked by its commit, and a denial may be stale. Any other reply needs a confirmed read.
@@ -90,8 +91,10 @@ func (e *execution) execute(ctx context.Context) (reply, error) {
 // acquire because the key is held, and a release because its token has ended.
 func (e *execution) guess() *view {
 	v := e.guessed
+	// A grant's value never changes, so its token confirms that. The guessed TTL is only a placeholder.
+	checksOnlyValue := v.sawValue && !v.sawTTL
 	switch {
-	case v.op == wire.OpRelease && v.sawValue && !v.sawTTL:
+	case v.op == wire.OpRelease && checksOnlyValue:
 		return v
 	case e.polling: // one read can answer the whole queue
 		return nil
@@ -285,7 +288,7 @@ func (e *execution) renew(ctx context.Context, v *view) error {
 	switch {
 	case shortens && e.conn.hasLeft():
 		return errGone
-	case shortens && e.overdue():
+	case shortens && e.overdue(): // the plain renewal below
 	case shortens && !versioned:
 		return refusef("the leader is too old to shorten a TTL: upgrade the cluster")
 	case shortens, v.sawTTL && versioned:
@@ -317,6 +320,8 @@ func (e *execution) release(ctx context.Context, v *view) error {
 
 	result, err := e.send(ctx, relay.Request{Op: op, Token: v.before.token})
 	guessed := v.before.leader == (relay.Leader{})
+	endedSinceRead := errors.Is(err, client.ErrNotHeld) && !guessed && result.Leader == v.before.leader
+
 	// ErrRepeated means that the grant is gone, and that an unanswered attempt may have ended it. That counts as
 	// success for a grant that was read. A guessed one may have ended long before.
 	switch {
@@ -326,7 +331,7 @@ func (e *execution) release(ctx context.Context, v *view) error {
 		return e.checkGuess(ctx, v.before)
 	case errors.Is(err, client.ErrRepeated):
 		return nil
-	case errors.Is(err, client.ErrNotHeld) && !guessed && result.Leader == v.before.leader:
+	case endedSinceRead:
 		return e.answerAsFree(v)
 	}
 	return translate(err)

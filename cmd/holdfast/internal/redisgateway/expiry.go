@@ -53,7 +53,8 @@ func (t *expiryTimer) run() {
 	cmd.cancel(errMayHaveExpired)
 	if known || kind == extension {
 		// Replies are in order, so the holder gets its error only after all earlier commands have ended.
-		for _, earlier := range cmd.conn.pipeline.matching(func(c *command) bool { return c.number < cmd.number }) {
+		isEarlier := func(c *command) bool { return c.number < cmd.number }
+		for _, earlier := range cmd.conn.pipeline.matching(isEarlier) {
 			earlier.cancel(errMayHaveExpired)
 		}
 	}

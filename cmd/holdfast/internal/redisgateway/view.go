@@ -85,7 +85,7 @@ func lockOf(holders []wire.Holder) lock {
 	if madeByGateway && !h.Released {
 		l.value = value
 	} else {
-		// Even its former holder must not recognize a grant that was broken gracefully, so the value is replaced.
+		// Hide the value, so that no caller takes a native client's grant for its own, or one that was broken gracefully.
 		l.foreign = true
 		l.value = "holdfast:" + strconv.FormatUint(h.Token, 10)
 	}
@@ -214,7 +214,7 @@ func (v *view) change() wire.Op {
 	staysHeld := before.held && after.held && !v.setTTL && before.value == after.value
 
 	switch {
-	case v.refused != "", staysFree, staysHeld:
+	case v.refused != "", staysFree, staysHeld: // nothing to commit
 	case before.foreign:
 		v.refuse(refusef("the key is held by a native holdfast client or was broken gracefully, " +
 			"so it cannot be changed through the gateway"))

@@ -2,7 +2,6 @@ package redisgateway
 
 import (
 	"runtime"
-	"slices"
 	"time"
 )
 
@@ -85,12 +84,19 @@ func (w *writer) answer(cmd *command) {
 // learning that its lock may have expired.
 func (w *writer) mayResend(cmd *command) bool {
 	w.flush() // earlier replies must not wait for the rest of the batch
-	incomplete := w.pipeline.isReading()
+
+	if w.pipeline.isReading() { // the batch may have commands that are not in the pipeline yet
+		return false
+	}
+
 	batch := w.pipeline.matching(func(later *command) bool { return later.arrived.Sub(cmd.arrived) < slowCommand })
-	return !incomplete && !slices.ContainsFunc(batch, func(later *command) bool {
+	for _, later := range batch {
 		<-later.done
-		return later.changed || later.uncertain || later.reply == errMayHaveExpired
-	})
+		if later.changed || later.uncertain || later.reply == errMayHaveExpired {
+			return false
+		}
+	}
+	return true
 }
 
 // flush writes the buffered replies. If that fails, it closes the connection, and later replies are dropped.
