@@ -22,9 +22,9 @@ final class AddressBook {
         final Target target;
         /** Whether the user has configured it, so that it is never evicted. */
         final boolean endpoint;
-        /** Whether it is known only from a leader's list of voters: only members have redirected there. */
+        /** Whether it is a former address, or a listed voter's to which only members have redirected. */
         boolean member;
-        /** As of the latest lookup, or null. */
+        /** As of the latest successful lookup, or null. */
         InetSocketAddress ip;
         /** The process that last answered here, or 0 if none has identified itself. */
         long node;
@@ -54,7 +54,9 @@ final class AddressBook {
         long sparedUntil(List<Finder.Session> sessions) {
             long until = PAST;
             for (Finder.Session session : sessions) {
-                if (leadsTo(session)) {
+                // A former address may be a load balancer's, and the only route to the next leader.
+                boolean mayLeadElsewhere = target.former() && session.standsBy();
+                if (leadsTo(session) && !mayLeadElsewhere) {
                     until = Math.max(until, session.sparedUntil());
                 }
             }
@@ -97,13 +99,21 @@ final class AddressBook {
             all.add(new Address(target, false));
         }
         for (Address address : all) {
-            address.member &= !address.target.name().equals(name);
+            if (address.target.name().equals(name) && !address.target.former()) {
+                address.member = false;
+            }
         }
     }
 
     /** Replaces the addresses that are known only as those of voters. */
     void setMembers(List<Endpoint> names) {
-        all.removeIf(address -> address.member && !names.contains(address.target.name()));
+        for (Address address : List.copyOf(all)) {
+            boolean wasListed = address.member && !address.target.former();
+            if (wasListed && !names.contains(address.target.name())) {
+                truncate(address.target.name(), 0);
+            }
+        }
+
         for (Endpoint name : names.subList(0, Math.min(names.size(), MAX_MEMBERS))) {
             var target = new Target(name, 0);
             if (find(target) == null) {
@@ -117,6 +127,25 @@ final class AddressBook {
     /** Keeps the given number of a name's addresses. */
     void truncate(Endpoint name, int count) {
         all.removeIf(address -> address.target.name().equals(name) && address.target.index() >= count);
+    }
+
+    /** Adds a former address for each IP that the name last had, unless it has one. */
+    void addFormer(Endpoint name) {
+        for (Address address : List.copyOf(all)) {
+            var target = new Target(name, address.target.index(), true);
+            boolean lastKnown = address.target.name().equals(name) && address.ip != null;
+            if (lastKnown && find(target) == null) {
+                var former = new Address(target, false);
+                former.member = true;
+                former.ip = address.ip;
+                former.node = address.node;
+                all.add(former);
+            }
+        }
+    }
+
+    void removeFormer(Endpoint name) {
+        all.removeIf(address -> address.target.former() && address.target.name().equals(name));
     }
 
     /** Gives a known name one address for each IP, and reports whether any of them has changed. */

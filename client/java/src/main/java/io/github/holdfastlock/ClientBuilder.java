@@ -134,7 +134,8 @@ public final class ClientBuilder {
         }
         byte[] fixed = secret;
         var file = secretFile != null || fixed != null ? secretFile : environment.file("HOLDFAST_SECRET_FILE");
-        return new HoldfastClient(new Config(nodes, tlsContext(), Credentials.secret(file, () -> fixed),
+        return new HoldfastClient(new Config(nodes, HostLookup::shared, tlsSettings(),
+                Credentials.secret(file, () -> fixed),
                 label != null ? label : defaultLabel(),
                 setting(clusterName, "HOLDFAST_CLUSTER_NAME", ClientBuilder::checkedName, ""),
                 setting(connectTimeout, "HOLDFAST_CONNECT_TIMEOUT",
@@ -164,9 +165,9 @@ public final class ClientBuilder {
         return value != null ? value : fallback;
     }
 
-    private Supplier<SSLContext> tlsContext() {
-        SSLContext fixed = context;
-        if (fixed != null) {
+    private Supplier<Config.Tls> tlsSettings() {
+        if (context != null) {
+            var fixed = new Config.Tls(context, List.of());
             return () -> fixed;
         }
         var caFile = ca != null || systemCa ? ca : environment.file("HOLDFAST_TLS_CA");
@@ -180,10 +181,10 @@ public final class ClientBuilder {
                 throw new IllegalArgumentException(certificateFile.setting()
                         + ": a client certificate needs TLS; call tls, or set HOLDFAST_TLS_CA to a file or \"system\"");
             }
-            return () -> null;
+            return () -> Config.Tls.NONE;
         }
         boolean system = caFile == null || ca == null && "system".equals(caFile.path().toString());
-        return Credentials.tls(system ? null : caFile, certificateFile, keyFile);
+        return new TlsFiles(system ? null : caFile, certificateFile, keyFile)::load;
     }
 
     private static String checkedName(String name) {

@@ -6,11 +6,7 @@ import static io.github.holdfastlock.Clock.SECOND;
 
 import io.github.holdfastlock.AddressBook.Address;
 import java.lang.System.Logger.Level;
-import java.net.InetAddress;
-import java.net.InetSocketAddress;
-import java.net.UnknownHostException;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -26,9 +22,9 @@ final class Connector extends Task {
     static final long RECENT_CALL = SECOND;
     /** The end of a call does not wake this task, which keeps calls cheap, so a search checks that it is needed. */
     private static final long POLL = 50 * MILLI;
-    private static final int MAX_IPS_PER_NAME = 32;
 
     final Finder finder;
+    final Resolver resolver;
     final Verifier verifier;
     final Diagnosis diagnosis;
 
@@ -43,6 +39,7 @@ final class Connector extends Task {
     Connector(Engine engine) {
         super(engine);
         finder = new Finder(engine.config.endpoints(), () -> ThreadLocalRandom.current().nextDouble());
+        resolver = new Resolver(engine);
         verifier = new Verifier(engine, dialers.values());
         diagnosis = new Diagnosis(dialers.values());
         syncDialers();
@@ -95,30 +92,27 @@ final class Connector extends Task {
             dialers.get(target).start(!finder.searching() && sessionsAtMembers().isEmpty());
         }
         for (Endpoint name : plan.resolve) {
-            engine.workers.execute(() -> refresh(name));
+            resolver.start(name, true); // one of its nodes is missing
         }
         sleepUntil(finder.searching() ? Math.min(plan.wakeAt, now + POLL) : plan.wakeAt);
     }
 
-    /** Looks a name up, and tells the finder. This blocks, so it runs on a worker. */
-    List<InetSocketAddress> resolve(Endpoint name) throws UnknownHostException {
-        List<InetSocketAddress> ips = Arrays.stream(InetAddress.getAllByName(name.host()))
-                .sorted((a, b) -> Arrays.compareUnsigned(a.getAddress(), b.getAddress())).limit(MAX_IPS_PER_NAME)
-                .map(ip -> new InetSocketAddress(ip, name.port())).toList();
-        engine.loop.submit(() -> {
-            finder.resolved(name, ips, Clock.now());
-            syncDialers();
-            wake();
-        });
-        return ips;
-    }
-
-    private void refresh(Endpoint name) {
-        try {
-            resolve(name);
-        } catch (UnknownHostException e) {
-            Workers.logNow(Level.DEBUG, "cannot resolve " + e.getMessage(), null);
+    /** Passes the result of a lookup to the finder and to the name's dialers (last-known-addresses). */
+    void recordLookup(Resolver.Lookup lookup) {
+        if (lookup.failure == null) {
+            finder.resolved(lookup.name, lookup.ips, Clock.now());
+        } else if (verifier.cluster.joined()) {
+            // The JVM reports every failure as UnknownHostException, so each counts as NXDOMAIN.
+            finder.notFound(lookup.name);
         }
+
+        syncDialers();
+        for (Dialer dialer : dialers.values()) {
+            if (dialer.name.equals(lookup.name)) {
+                dialer.route.recordLookup(lookup);
+            }
+        }
+        wake();
     }
 
     /** Keeps one dialer for each of the finder's addresses. */
@@ -127,7 +121,8 @@ final class Connector extends Task {
         for (Address address : finder.addresses()) {
             if (!dialers.containsKey(address.target)) {
                 Dialer first = dialers.get(new Target(address.target.name(), 0));
-                var referral = first != null ? first.referral : new Verifier.Referral();
+                boolean sharesReferral = first != null && !address.target.former();
+                var referral = sharesReferral ? first.referral : new Verifier.Referral();
                 dialers.put(address.target, new Dialer(engine, address, referral));
             }
         }
@@ -135,6 +130,7 @@ final class Connector extends Task {
 
     /** Takes back the dials that a shortage has kept from starting. */
     void recovered() {
+        resolver.recovered();
         syncDialers();
         for (Dialer dialer : dialers.values()) {
             if (!dialer.dialing()) {
@@ -204,7 +200,7 @@ final class Connector extends Task {
         finder.members(names);
         syncDialers();
         for (Dialer dialer : dialers.values()) {
-            if (dialer.address.member) {
+            if (dialer.address.member && !dialer.address.target.former()) {
                 verifier.refer(dialer.referral, dialers.get(link.target), link.peer);
             }
         }
@@ -251,7 +247,8 @@ final class Connector extends Task {
     /** Forgets the names that nodes of an earlier cluster have given. */
     void clusterReplaced(Identity current) {
         for (Dialer dialer : dialers.values()) {
-            if (!dialer.address.endpoint && !dialer.referral.cluster.id().equals(current.id())) {
+            boolean givenByNode = !dialer.address.endpoint && !dialer.address.target.former();
+            if (givenByNode && !dialer.referral.cluster.id().equals(current.id())) {
                 finder.forget(dialer.name);
             }
         }
@@ -262,6 +259,10 @@ final class Connector extends Task {
         finder.sessionEnded(Clock.now());
         if (broken) {
             finder.failed(link.target, Clock.now());
+            Dialer dialer = dialers.get(link.target);
+            if (dialer != null) {
+                dialer.route.failed = true;
+            }
         }
         wake();
     }

@@ -6,7 +6,6 @@ import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
-import java.lang.System.Logger.Level;
 import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.Charset;
@@ -27,18 +26,15 @@ import java.util.ArrayList;
 import java.util.Base64;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.atomic.AtomicReference;
-import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
-import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
-/** Reads secrets and certificates from files, again for each connection, so that they can be rotated. */
+/** Reads and parses the files with secrets, certificates and keys. */
 final class Credentials {
     private static final int MAX_FILE = 1 << 20;
     private static final int INTEGER = 0x02;
@@ -78,68 +74,47 @@ final class Credentials {
         return data.length >= 2 && (data[0] == (byte) 0xfe || data[0] == 0) ? StandardCharsets.UTF_16BE : UTF_8;
     }
 
-    static Supplier<byte[]> secret(Source file, Supplier<byte[]> none) {
-        return file == null ? none : reloading(() -> List.of(file.read()),
-                texts -> Text.encode(file.setting + ": the secret", texts.get(0).strip(), 1, 255));
-    }
-
-    /** Where a file is null, the JVM's stores apply. The certificate and its key are both null or both set. */
-    static Supplier<SSLContext> tls(Source ca, Source certificate, Source key) {
-        return reloading(() -> List.of(ca == null ? "" : ca.read(), key == null ? "" : certificate.read(),
-                key == null ? SystemKeyStore.version() : key.read()),
-                texts -> {
-                    try {
-                        SSLContext context = SSLContext.getInstance("TLS");
-                        context.init(key == null ? SystemKeyStore.load()
-                                        : identity(certificate, texts.get(1), key, texts.get(2)),
-                                ca == null ? null : trust(ca, texts.get(0)), null);
-                        return context;
-                    } catch (GeneralSecurityException | IOException e) {
-                        throw new IllegalArgumentException("cannot set up TLS: " + e.getMessage(), e);
-                    }
-                });
-    }
-
-    /** Loads a value now, and again when its files have changed. If they have become unusable, the last one stays. */
-    private static <T> Supplier<T> reloading(Supplier<List<String>> read, Function<List<String>, T> parse) {
-        List<String> first = read.get();
-        var latest = new AtomicReference<>(Map.entry(first, parse.apply(first)));
-        var problem = new AtomicReference<String>();
-        return () -> {
-            try {
-                List<String> texts = read.get();
-                if (!texts.equals(latest.get().getKey())) {
-                    latest.set(Map.entry(texts, parse.apply(texts)));
-                }
-                problem.set(null);
-            } catch (IllegalArgumentException e) {
-                if (!e.getMessage().equals(problem.getAndSet(e.getMessage()))) {
-                    Workers.logNow(Level.WARNING, e.getMessage() + "; using its previous contents", null);
-                }
-            }
-            return latest.get().getValue();
-        };
-    }
-
-    private static TrustManager[] trust(Source file, String pem) throws GeneralSecurityException, IOException {
-        KeyStore store = emptyStore();
-        for (Certificate certificate : certificates(file, pem)) {
-            store.setCertificateEntry("ca" + store.size(), certificate);
+    /** Returns a supplier that reads the file each time, so that the secret can be rotated. */
+    static Supplier<byte[]> secret(Source file, Supplier<byte[]> withoutFile) {
+        if (file == null) {
+            return withoutFile;
         }
-        var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
-        factory.init(store);
-        return factory.getTrustManagers();
+
+        var secret = new LastValid<byte[]>(() -> List.of(file.read()),
+                texts -> Text.encode(file.setting + ": the secret", texts.get(0).strip(), 1, 255));
+        return () -> secret.load().value();
     }
 
-    private static KeyManager[] identity(Source file, String pem, Source keyFile, String keyPem)
-            throws GeneralSecurityException, IOException {
+    static TrustManager[] trust(Source file, String pem) {
+        try {
+            KeyStore store = emptyStore();
+            for (Certificate certificate : certificates(file, pem)) {
+                store.setCertificateEntry("ca" + store.size(), certificate);
+            }
+
+            var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+            factory.init(store);
+            return factory.getTrustManagers();
+        } catch (GeneralSecurityException | IOException e) {
+            throw file.invalid("cannot be used for TLS: " + e.getMessage());
+        }
+    }
+
+    static KeyManager[] keyPair(Source file, String pem, Source keyFile, String keyPem) {
         Certificate[] chain = certificates(file, pem);
-        char[] password = "memory".toCharArray();
-        KeyStore store = emptyStore();
-        store.setKeyEntry("client", privateKey(keyFile, keyPem, chain[0].getPublicKey()), password, chain);
-        var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
-        factory.init(store, password);
-        return factory.getKeyManagers();
+        PrivateKey key = privateKey(keyFile, keyPem, file, chain[0].getPublicKey());
+
+        try {
+            char[] password = "memory".toCharArray();
+            KeyStore store = emptyStore();
+            store.setKeyEntry("client", key, password, chain);
+
+            var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+            factory.init(store, password);
+            return factory.getKeyManagers();
+        } catch (GeneralSecurityException | IOException e) {
+            throw file.invalid("cannot be used for TLS: " + e.getMessage());
+        }
     }
 
     private static KeyStore emptyStore() throws GeneralSecurityException, IOException {
@@ -168,7 +143,7 @@ final class Credentials {
         return certificates.toArray(new Certificate[0]);
     }
 
-    private static PrivateKey privateKey(Source file, String pem, PublicKey publicKey) {
+    private static PrivateKey privateKey(Source file, String pem, Source certificate, PublicKey publicKey) {
         Matcher block = blocks("(?<legacy>RSA |EC )?PRIVATE KEY", pem);
         if (!block.find()) {
             throw file.invalid("contains no unencrypted PEM private key; check the path, or remove the passphrase");
@@ -190,7 +165,8 @@ final class Credentials {
             }
             return key;
         } catch (GeneralSecurityException | IllegalArgumentException e) {
-            throw file.invalid("is not the key of the certificate: " + e.getMessage());
+            throw file.invalid("is not the key of the certificate in " + Text.quote(certificate.path.toString())
+                    + ": " + e.getMessage());
         }
     }
 

@@ -13,7 +13,8 @@ final class Dialer extends Task {
 
     final Address address;
     final Endpoint name;
-    /** All addresses of the name share it. */
+    final Route route;
+    /** All addresses of the name share it, except the former ones. */
     final Verifier.Referral referral;
     // The outcome of the latest attempt in this search. Only an endpoint's identity counts as seen.
     boolean tried;
@@ -24,7 +25,8 @@ final class Dialer extends Task {
 
     // The attempt in progress.
     private final Queue<Link.Request> unanswered = new ArrayDeque<>();
-    private boolean refill;
+    /** Whether it is a refill that goes to the last known IP, which by now may belong to another host. */
+    private boolean skipsLookup;
     private long dialedAt;
     private Link link;
     private int version = 2;
@@ -38,6 +40,7 @@ final class Dialer extends Task {
         this.address = address;
         this.referral = referral;
         name = address.target.name();
+        route = new Route(this, address);
     }
 
     void reset() {
@@ -62,9 +65,9 @@ final class Dialer extends Task {
         return link != null;
     }
 
-    /** Starts an attempt. A refill goes to the last known IP, which by now may belong to another host. */
+    /** Starts an attempt. */
     void start(boolean isRefill) {
-        refill = isRefill;
+        skipsLookup = isRefill && route.lookupMayHideMove();
         dialedAt = Clock.now();
         dial(2);
     }
@@ -75,7 +78,8 @@ final class Dialer extends Task {
         probed = false;
         answered = false;
         unanswered.clear();
-        link = new Link(engine, address.target, refill ? address.ip : null, this);
+        link = new Link(engine, address.target, this);
+        route.begin(link, skipsLookup);
     }
 
     /** Advances the handshake, and reports whether its ping has been answered (pong-first). */
@@ -98,6 +102,7 @@ final class Dialer extends Task {
         if (link.error != null) {
             throw link.error;
         }
+        route.advance(link);
         if (link.connected()) {
             if (unanswered.isEmpty()) {
                 greet();
@@ -117,7 +122,7 @@ final class Dialer extends Task {
             greeted = true;
             long owner = version == 2 ? Wire.STANDBY_OWNER : engine.requestOwner();
             send(owner, new Wire.Frame('H', engine.config.label()).u8(version).u64(owner));
-            boolean checksIdentity = refill || !address.endpoint || !engine.config.clusterName().isEmpty();
+            boolean checksIdentity = skipsLookup || !address.endpoint || !engine.config.clusterName().isEmpty();
             if (link.secret != null && version == 2 && checksIdentity) {
                 return; // withhold-secret
             }
@@ -148,7 +153,7 @@ final class Dialer extends Task {
         if (reply.op() == 'I') {
             link.peer = Identity.of(reply);
             Verifier verifier = engine.connector.verifier;
-            if (refill && !link.peer.id().equals(verifier.cluster.id())) {
+            if (skipsLookup && !link.peer.id().equals(verifier.cluster.id())) {
                 throw new UnavailableException("the last known address now leads to " + link.peer);
             }
             verifier.check(this, link.peer);
@@ -196,6 +201,7 @@ final class Dialer extends Task {
         boolean stalled = !answered && !unreachable && now - dialedAt >= SLOW_FAILURE && !rejected();
         // Only TLS handshakes queue, so without TLS a timeout means that the node is frozen.
         overloaded = stalled && (link.secured() || now - dialedAt < engine.config.connectTimeout());
+        route.failed = error != null;
         Finder finder = engine.connector.finder;
         if (error != null && finder.searching()) {
             finder.failed(address.target, now);
@@ -219,7 +225,7 @@ final class Dialer extends Task {
         if (!answered) {
             engine.connector.finder.setMoved(address.target, false);
         }
-        if (refill) { // a search that has begun meanwhile must ask the name's current address
+        if (skipsLookup) { // a search that has begun meanwhile must ask the name's current address
             error = new UnavailableException(cause.getMessage());
             finish();
             return;

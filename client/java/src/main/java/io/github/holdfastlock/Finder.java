@@ -150,10 +150,16 @@ final class Finder {
 
     /** A name has these sorted addresses, and at least one. */
     void resolved(Endpoint name, List<InetSocketAddress> ips, long now) {
+        addresses.removeFormer(name);
         boolean changed = addresses.setIps(name, ips);
         if (changed && search == null) {
             scheduleRefill(FIRST_REFILL, now);
         }
+    }
+
+    /** A name may no longer exist. Until it is resolved again, the IPs that it last had are member addresses. */
+    void notFound(Endpoint name) {
+        addresses.addFormer(name);
     }
 
     /** A node of another cluster has given this name. */
@@ -223,9 +229,10 @@ final class Finder {
         return address != null && address.endpoint;
     }
 
+    /** A former target counts even after its removal, because a session there may outlast it. */
     boolean isMember(Target target) {
         Address address = addresses.find(target);
-        return address != null && address.member;
+        return target.former() || (address != null && address.member);
     }
 
     /** A leader's list of voters has these valid addresses. */
@@ -367,8 +374,9 @@ final class Finder {
     }
 
     /**
-     * Returns the names that a refill looks up. The JVM would cache the old address of a node that is restarting, and
-     * give it to the next search. So a name is looked up only if its node is still missing once the cluster is quiet.
+     * Returns the names that a refill looks up, apart from its dials. Where the JVM's cache cannot be bypassed, it
+     * would keep the old address of a node that is restarting, and give it to the next search. So a name is looked up
+     * only if its node is still missing once the cluster is quiet.
      */
     private List<Endpoint> staleNames(List<Session> sessions) {
         if (refillPause < SETTLED_REFILL) {

@@ -7,11 +7,9 @@ import static io.github.holdfastlock.Clock.SECOND;
 
 import java.io.IOException;
 import java.net.InetSocketAddress;
-import java.net.UnknownHostException;
 import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
 import java.util.HashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import javax.net.ssl.SSLException;
@@ -59,7 +57,9 @@ final class Link {
 
     private final Engine engine;
     private final Transport transport = new Transport();
-    private final InetSocketAddress knownIp;
+    /** Is set by the worker that connects. */
+    private volatile Config.Tls tls = Config.Tls.NONE;
+    private boolean hasReplied;
     /** Whether nothing has arrived since the latest request. */
     private boolean unheard;
     private SelectionKey key;
@@ -102,45 +102,35 @@ final class Link {
         }
     }
 
-    /** Starts to connect to the given IP, or if that is null, to the result of a lookup. */
-    Link(Engine engine, Target target, InetSocketAddress knownIp, Task watcher) {
+    Link(Engine engine, Target target, Task watcher) {
         this.engine = engine;
         this.target = target;
-        this.knownIp = knownIp;
         address = target.name();
         this.watcher = watcher;
         engine.links.add(this);
-        engine.workers.execute(this::dial);
     }
 
-    private void dial() {
-        try {
-            open();
-        } catch (Error e) {
-            engine.loop.fault = e;
-        }
+    /** Starts to connect. TLS verifies the target's name, wherever the IP came from. */
+    void connect(InetSocketAddress ip) {
+        engine.workers.execute(() -> {
+            try {
+                open(ip);
+            } catch (Error e) {
+                engine.loop.fault = e;
+            }
+        });
     }
 
-    private void open() {
+    private void open(InetSocketAddress ip) {
         try {
             Config config = engine.config;
             byte[] currentSecret = config.secret().get();
-            transport.open(address, ip(), config.tls().get(), (int) Clock.ceil(config.connectTimeout(), MILLI));
+            tls = config.tls().get();
+            transport.open(address, ip, tls.context(), (int) Clock.ceil(config.connectTimeout(), MILLI));
             engine.loop.submit(() -> opened(currentSecret));
         } catch (IOException | RuntimeException | LinkageError e) {
             engine.loop.submit(() -> failed(e));
         }
-    }
-
-    private InetSocketAddress ip() throws IOException {
-        if (knownIp != null) {
-            return knownIp;
-        }
-        List<InetSocketAddress> ips = engine.connector.resolve(address);
-        if (target.index() >= ips.size()) {
-            throw new IOException("the host name has fewer addresses than before");
-        }
-        return ips.get(target.index());
     }
 
     private void opened(byte[] currentSecret) {
@@ -306,6 +296,7 @@ final class Link {
 
     private void dispatch(Wire.Reply reply) throws Wire.InvalidReply {
         heardAt = Clock.now();
+        hasReplied = true;
         unheard = false;
         if (pingedAt != NEVER || retired) {
             pingedAt = NEVER;
@@ -360,14 +351,16 @@ final class Link {
     }
 
     private void failed(Throwable cause) {
+        // In TLS 1.3 a node refuses a certificate after the client's handshake, and a reset can overtake its alert.
+        boolean blamesFiles = secured() && !hasReplied && !tls.problems().isEmpty();
+        String files = blamesFiles ? "; " + String.join("; ", tls.problems()) : "";
+
         if (cause instanceof SSLException) {
             close(new UnavailableException("TLS failed: " + cause.getMessage()
-                    + "; check that the port uses TLS, the CA, the host name and the client certificate",
+                    + "; check that the port uses TLS, the CA, the host name and the client certificate" + files,
                     cause instanceof SSLHandshakeException || !engine.sessions.reached()));
-        } else if (cause instanceof UnknownHostException) {
-            close(new UnavailableException("cannot resolve " + cause.getMessage()));
         } else {
-            close(new UnavailableException(Objects.toString(cause.getMessage(), cause.toString())));
+            close(new UnavailableException(Objects.toString(cause.getMessage(), cause.toString()) + files));
         }
     }
 

@@ -7,11 +7,11 @@ import java.util.List;
 
 /** What the client must do now to find the leader, as the {@link Finder} has decided. */
 final class Plan {
-    /** Start a handshake with each, and call dialEnded after it. Outside a search, use the last known IP. */
+    /** Start a handshake with each, and call dialEnded after it. */
     final List<Target> dial = new ArrayList<>();
     /** Send a probe on the sessions at these positions. */
     final List<Integer> probe = new ArrayList<>();
-    /** Look up each, and call resolved if that succeeds. */
+    /** Look up each, and call resolved or notFound. */
     final List<Endpoint> resolve = new ArrayList<>();
     /** Ask for the next plan then, or after the next event. */
     long wakeAt = NEVER;

@@ -31,7 +31,8 @@ final class Shortage {
         try {
             SocketChannel.open().close();
             for (Class<?> type : List.of(Wire.class, Level.class, CompletableFuture.class, Collectors.class,
-                    Acquire.Releaser.class, LockOptions.class, Scopes.class, LazyResults.class, Transport.class)) {
+                    Acquire.Releaser.class, LockOptions.class, Scopes.class, LazyResults.class, Transport.class,
+                    HostLookup.class, Config.Tls.class)) {
                 Class.forName(type.getName());
             }
         } catch (IOException e) {

@@ -14,7 +14,7 @@ import javax.net.ssl.KeyManagerFactory;
 final class SystemKeyStore {
     private static final String PROPERTY = "javax.net.ssl.keyStore";
 
-    private SystemKeyStore() { }
+    private boolean loadedBefore;
 
     /** Returns a text that changes when the file changes, or becomes readable. */
     static String version() {
@@ -25,8 +25,11 @@ final class SystemKeyStore {
         }
     }
 
-    /** Returns null without a usable store. That is no error, because the store may be meant for other servers. */
-    static KeyManager[] load() {
+    /**
+     * Returns null if there has never been a usable store. That is no error, because the store may be meant for other
+     * servers. If the store has become unusable, this throws, so that the caller keeps the last valid one.
+     */
+    KeyManager[] load() {
         String path = System.getProperty(PROPERTY, "");
         if (path.isEmpty()) {
             return null;
@@ -39,9 +42,14 @@ final class SystemKeyStore {
             store.load("NONE".equals(path) ? null : new ByteArrayInputStream(read()), password);
             var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
             factory.init(store, "PKCS11".equalsIgnoreCase(type) ? null : password);
+            loadedBefore = true;
             return factory.getKeyManagers();
         } catch (GeneralSecurityException | IOException e) {
-            Workers.logNow(Level.WARNING, PROPERTY + ": cannot load " + Text.quote(path) + ": " + e.getMessage()
+            String problem = PROPERTY + ": cannot load " + Text.quote(path) + ": " + e.getMessage();
+            if (loadedBefore) {
+                throw new IllegalArgumentException(problem, e);
+            }
+            Workers.logNow(Level.WARNING, problem
                     + "; connecting without a client certificate. Check the path and " + PROPERTY + "Password", null);
             return null;
         }

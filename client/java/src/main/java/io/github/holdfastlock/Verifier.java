@@ -43,6 +43,9 @@ final class Verifier {
         if (dialer.address.endpoint) {
             return Identity.NONE;
         }
+        if (dialer.address.target.former()) {
+            return cluster;
+        }
         Identity referrer = dialer.referral.cluster;
         return cluster.joined() && !referrer.joined() ? cluster : referrer;
     }

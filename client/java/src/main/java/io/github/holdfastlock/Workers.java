@@ -18,7 +18,11 @@ import java.util.concurrent.atomic.AtomicBoolean;
 
 /** The daemon threads for all that may block. A blocked task delays no other, yet a burst needs few threads. */
 final class Workers implements Executor {
+    /** How long a closing client waits for its lookups. */
+    private static final long LOOKUP_TIMEOUT = SECOND / 10;
+
     private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
+    private final Set<Thread> lookingUp = ConcurrentHashMap.newKeySet();
     private final Queue<Runnable> queue = new ConcurrentLinkedQueue<>();
     /** Whether a thread is on its way to the queue. */
     private final AtomicBoolean coming = new AtomicBoolean();
@@ -85,6 +89,23 @@ final class Workers implements Executor {
         }
     }
 
+    /** Runs a name lookup. It cannot be interrupted, so {@link #awaitEnd} leaves a slow one behind. */
+    void executeLookup(Runnable lookup) {
+        execute(() -> {
+            try {
+                lookingUp.add(Thread.currentThread());
+            } catch (OutOfMemoryError e) {
+                // The lookup must run all the same, because dialers wait for it.
+            }
+
+            try {
+                lookup.run();
+            } finally {
+                lookingUp.remove(Thread.currentThread());
+            }
+        });
+    }
+
     /** Sends a thread to the queue. If none can be started, the tasks wait for a busy one or for the next call. */
     void summon() {
         if (!queue.isEmpty() && coming.compareAndSet(false, true)) {
@@ -131,12 +152,17 @@ final class Workers implements Executor {
     void awaitEnd() {
         var others = new ArrayList<>(threads);
         others.remove(Thread.currentThread());
+
+        long lookupsUntil = Clock.now() + LOOKUP_TIMEOUT;
+        others.forEach(thread -> join(thread, lookupsUntil));
+        others.removeAll(lookingUp);
+
         long until = Clock.now() + SECOND;
         others.forEach(thread -> join(thread, until));
         others.forEach(Thread::interrupt);
         others.forEach(thread -> join(thread, until + 2 * SECOND));
         if (others.stream().anyMatch(Thread::isAlive)) {
-            logNow(Level.WARNING, "a callback or a name lookup ignores its interrupt and outlives the client", null);
+            logNow(Level.WARNING, "a callback ignores its interrupt and outlives the client", null);
         }
     }
 }

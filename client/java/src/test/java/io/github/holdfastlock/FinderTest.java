@@ -66,7 +66,9 @@ class FinderTest {
         while (now < 600 * SECOND) {
             Plan plan = finder.plan(new Finder.Status(sessions, urgent, deadline), now);
             var actions = new ArrayList<String>();
-            plan.dial.forEach(each -> actions.add("dial " + each.name().host() + "'".repeat(each.index())));
+            for (Target each : plan.dial) {
+                actions.add((each.former() ? "dial former " : "dial ") + each.name().host() + "'".repeat(each.index()));
+            }
             plan.resolve.forEach(each -> actions.add("resolve " + each.host()));
             for (int index : plan.probe) {
                 actions.add("probe " + (char) sessions.get(index).node());
@@ -236,6 +238,34 @@ class FinderTest {
         resolve('b', 1, 2);
         resolve('b', 1);
         expect("nothing");
+    }
+
+    @Test
+    void lastKnownAddressesStayMembersThroughListsAndRedirects() {
+        searching("a", "", 0);
+        members("bc");
+        resolve('a', 1, 2);
+        resolve('b', 3);
+        "aabc".chars().forEach(host -> finder.notFound(name((char) host)));
+        finder.leaderNamed(name('b'), now);
+        members("");
+        expect("0: dial a, dial b, dial a'", "1000: dial former a, dial former a', dial former b", "nothing");
+    }
+
+    @Test
+    void lastKnownAddressesGiveWayToAFreshAnswer() {
+        searching("a", "", 0);
+        finder.notFound(name('a'));
+        resolve('a', 1);
+        expect("0: dial a", "nothing");
+        assertTrue(finder.isMember(new Target(name('a'), 0, true)));
+    }
+
+    @Test
+    void lastKnownAddressesAreNotSparedByAStandbySession() {
+        searching("a", "a", 0);
+        finder.notFound(name('a'));
+        expect("0: dial a, probe a", "400: probe a", "800: probe a", "1000: dial former a");
     }
 
     @Test

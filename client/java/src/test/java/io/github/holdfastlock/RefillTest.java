@@ -24,11 +24,11 @@ class RefillTest extends NodeTestBase {
     }
 
     @Test
-    void aRefillNeedsNoLookupAndGivesAStrangerNoSecret(@TempDir Path dir) throws Exception {
+    void aRefillAtTheLastKnownAddressGivesAStrangerNoSecret(@TempDir Path dir) throws Exception {
         try (var moving = new DurableNode(dir.resolve("data"))) {
             Endpoint at = Endpoint.parse(moving.endpoint);
             Path hosts = Files.writeString(dir.resolve("hosts"), at.host() + " node.test\n");
-            Process idle = node.java("-Djdk.net.hosts.file=" + hosts, "-Dsun.net.inetaddr.ttl=0",
+            Process idle = node.java("-Djdk.net.hosts.file=" + hosts,
                     "-cp", "classes" + File.pathSeparator + "test-classes", Idle.class.getName(),
                     "node.test:" + at.port()).directory(Node.PROJECT.resolve("target").toFile())
                     .redirectError(ProcessBuilder.Redirect.INHERIT).start();

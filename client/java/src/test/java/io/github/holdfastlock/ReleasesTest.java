@@ -14,8 +14,8 @@ class ReleasesTest {
     private static final int MAX_UNANSWERED = 65_536;
     private static final int MAX_IN_FLIGHT = 256;
 
-    private final Engine engine = new Engine(
-            new Config(List.of(), () -> null, () -> null, new byte[0], "", Clock.SECOND, false, new Hooks() { }));
+    private final Engine engine = new Engine(new Config(List.of(), HostLookup::shared, () -> Config.Tls.NONE,
+            () -> null, new byte[0], "", Clock.SECOND, false, new Hooks() { }));
 
     @AfterEach
     void stop() throws IOException {

@@ -3,12 +3,16 @@ package io.github.holdfastlock;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 
+import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.MessageDigest;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.HashMap;
@@ -104,6 +108,11 @@ class SecurityTest {
                 try (var client = with("TLS_CERT", "", "TLS_KEY", "").connect()) {
                     client.lock("dev/store").close();
                 }
+                try (var client = with("TLS_CERT", "", "TLS_KEY", "").build()) {
+                    Files.delete(dir.resolve("store.p12"));
+                    client.lock("dev/store").close();
+                    assertEquals(1, warnings.count("last valid"));
+                }
             } finally {
                 System.clearProperty("javax.net.ssl.keyStore");
                 System.clearProperty("javax.net.ssl.keyStorePassword");
@@ -124,6 +133,66 @@ class SecurityTest {
             Files.delete(file);
             client.lock("billing/b").close();
         }
+    }
+
+    @Test
+    void unusableFilesAreKeptWithOneWarningUntilTheyAreValidAgain() throws Exception {
+        List<Path> paths = List.of(copy("ca.pem"), copy("dev.pem"), copy("dev-key.pem"));
+        var sources = paths.stream().map(path -> new Credentials.Source("tls", path)).toList();
+        var files = new TlsFiles(sources.get(0), sources.get(1), sources.get(2));
+        Config.Tls valid = files.load();
+        for (Path path : paths) {
+            String pem = Files.readString(path);
+            String half = pem.substring(0, pem.length() / 2);
+            String subtle = pem.contains("PRIVATE") ? Files.readString(dir.resolve("n1-key.pem")) : pem + half;
+            for (String damaged : List.of("", "garbage", half, subtle)) {
+                try (var warnings = new Warnings()) {
+                    Files.writeString(path, damaged);
+                    assertSame(valid.context(), files.load().context());
+                    Files.delete(path);
+                    assertSame(valid.context(), files.load().context());
+                    assertEquals(1, warnings.count("last valid"));
+                    assertEquals(1, warnings.count(path.toString()));
+                }
+                Files.writeString(path, pem);
+                assertEquals(valid, files.load());
+            }
+        }
+    }
+
+    @Test
+    void aValidCaFileTakesEffectBesideABrokenKeyWhichTheErrorNames() throws Exception {
+        Path ca = copy("ca.pem");
+        Path key = copy("dev-key.pem");
+        try (var client = with("TLS_CA", ca.toString(), "TLS_KEY", key.toString()).build()) {
+            Files.delete(key);
+            Files.writeString(ca, Files.readString(dir.resolve("dev.pem")));
+            Node.fails(UnavailableException.class, key.toString(), () -> client.lock("dev/kept"));
+            Files.writeString(ca, Files.readString(dir.resolve("ca.pem")));
+            client.lock("dev/kept").close();
+        }
+    }
+
+    @Test
+    void aBundleThatIsCutOffFromTheStartWorks() throws Exception {
+        Path ca = copy("ca.pem");
+        Files.writeString(ca, Files.readString(ca) + "-----BEGIN CERTIFICATE-----\nMIIB");
+        with("TLS_CA", ca.toString()).connect().close();
+    }
+
+    @Test
+    void buildingAClientReadsAFileOnlyOnceBecauseItMayBeAPipe() throws Exception {
+        Node.run(new ProcessBuilder("mkfifo", file("pipe")));
+        Process writer = new ProcessBuilder("cp", file("ca.pem"), file("pipe")).start();
+        try {
+            assertTimeoutPreemptively(Duration.ofMinutes(1), () -> with("TLS_CA", file("pipe")).build().close());
+        } finally {
+            writer.destroy();
+        }
+    }
+
+    private static Path copy(String name) throws IOException {
+        return Files.copy(dir.resolve(name), Files.createTempDirectory(dir, "copy").resolve(name));
     }
 
     @Test

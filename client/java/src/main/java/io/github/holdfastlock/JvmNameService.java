@@ -1,0 +1,50 @@
+package io.github.holdfastlock;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.FileInputStream;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.UnknownHostException;
+import java.util.Arrays;
+
+/** The JVM's resolver. */
+final class JvmNameService implements HostLookup.NameService {
+    /** The service by which a program replaces the resolver, since Java 18. */
+    private static final String PROVIDER = "java.net.spi.InetAddressResolverProvider";
+
+    @Override
+    public InetAddress[] lookUp(String host) throws UnknownHostException {
+        return InetAddress.getAllByName(host);
+    }
+
+    /**
+     * Only DNS is known to ignore case. A custom resolver or a hosts file may override one spelling and leave the
+     * others to DNS, whose answer could then lead to another cluster.
+     */
+    @Override
+    public boolean ignoresCase(String host) {
+        try {
+            boolean replaced = System.getProperty("jdk.net.hosts.file") != null || hasCustomResolver();
+            return !replaced && !isInHostsFile(host);
+        } catch (SecurityException e) {
+            return false;
+        }
+    }
+
+    private static boolean hasCustomResolver() {
+        boolean onClassPath = ClassLoader.getSystemResource("META-INF/services/" + PROVIDER) != null;
+        return onClassPath || ModuleLayer.boot().modules().stream()
+                .flatMap(module -> module.getDescriptor().provides().stream())
+                .anyMatch(provided -> PROVIDER.equals(provided.service()));
+    }
+
+    private static boolean isInHostsFile(String host) {
+        try (var in = new FileInputStream("/etc/hosts")) {
+            String entries = new String(in.readAllBytes(), ISO_8859_1).replaceAll("#.*", "");
+            return Arrays.stream(entries.split("\\s+")).anyMatch(host::equalsIgnoreCase);
+        } catch (IOException e) {
+            return false;
+        }
+    }
+}

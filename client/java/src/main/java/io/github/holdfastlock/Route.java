@@ -1,0 +1,83 @@
+package io.github.holdfastlock;
+
+import io.github.holdfastlock.AddressBook.Address;
+import java.net.InetSocketAddress;
+
+/** Chooses the IP for each attempt of a dialer: that of a lookup, or the last known one (last-known-addresses). */
+final class Route {
+    /** Whether the latest attempt found no leader, or its session broke. The JVM's cache is then bypassed. */
+    boolean failed;
+
+    private final Task dialer;
+    private final Address address;
+    /** The lookup for which the attempt waits, or null. */
+    private Resolver.Lookup awaited;
+
+    // From the latest lookup of the name that has ended, whichever dialer started it.
+    private String lookupFailure;
+    private boolean canBypassCache;
+
+    Route(Task dialer, Address address) {
+        this.dialer = dialer;
+        this.address = address;
+    }
+
+    void recordLookup(Resolver.Lookup lookup) {
+        lookupFailure = lookup.failure;
+        canBypassCache = lookup.canBypassCache;
+    }
+
+    /**
+     * Reports whether a refill had better use the last known IP. The node may be restarting, and a lookup would then
+     * put its old address into a cache that the next search cannot bypass.
+     */
+    boolean lookupMayHideMove() {
+        return !canBypassCache && lookupFailure == null;
+    }
+
+    /** Connects the link of a new attempt, or starts the lookup for it. */
+    void begin(Link link, boolean skipLookup) {
+        if (skipLookup || address.target.former()) {
+            connect(link, address.ip);
+            return;
+        }
+
+        awaited = dialer.engine.connector.resolver.start(address.target.name(), failed);
+        awaited.waiters.add(dialer);
+        dialer.sleepUntil(awaited.fallbackAt);
+    }
+
+    /** Connects the link once its lookup has ended or is slow. It throws if the name does not resolve. */
+    void advance(Link link) {
+        if (awaited == null) {
+            return;
+        }
+
+        if (awaited.done) {
+            connect(link, resolvedIp());
+        } else if (dialer.timedOut(awaited.fallbackAt)) {
+            // Silence after a failure must not give a former address the trust of an endpoint again.
+            if (lookupFailure != null) {
+                throw new UnavailableException(lookupFailure);
+            }
+            if (address.ip != null) {
+                connect(link, address.ip);
+            }
+        }
+    }
+
+    private InetSocketAddress resolvedIp() {
+        if (awaited.failure != null) {
+            throw new UnavailableException(awaited.failure);
+        }
+        if (address.target.index() >= awaited.ips.size()) {
+            throw new UnavailableException("the host name has fewer addresses than before");
+        }
+        return awaited.ips.get(address.target.index());
+    }
+
+    private void connect(Link link, InetSocketAddress ip) {
+        link.connect(ip);
+        awaited = null;
+    }
+}
