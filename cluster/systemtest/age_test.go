@@ -32,6 +32,7 @@ func prefixMetrics(n *Node) map[string]float64 {
 
 // n1 sees the grant, n2 keeps no history, and n3 receives the grant in a snapshot.
 func TestAgeIsExactOrALowerBound(t *testing.T) {
+	t.Parallel()
 	tune := func(cfg *node.Config) {
 		withCronPrefix(cfg)
 		cfg.Cluster.LogStore = "bolt" // the WAL would keep serving compacted entries
@@ -97,6 +98,7 @@ func TestAgeIsExactOrALowerBound(t *testing.T) {
 }
 
 func TestPrefixMetrics(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Tune: withCronPrefix}, func(t *testing.T, c *Cluster) {
 		cl := c.Client()
 		check(t, cl.Do(t.Context(), "cron/done", func(context.Context) error { return nil }, client.WithAtLeast(time.Hour)))

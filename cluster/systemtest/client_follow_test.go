@@ -25,6 +25,7 @@ var silentFaults = map[string]func(*Node){"frozen": (*Node).Freeze, "power loss"
 
 // A busy caller and an idle waiter go on as soon as there is a leader, and an idle holder when it next has a request.
 func TestClientsFollowASilentLeader(t *testing.T) {
+	t.Parallel()
 	for name, fault := range silentFaults {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{}, func(t *testing.T, c *Cluster) {
@@ -65,6 +66,7 @@ func TestClientsFollowASilentLeader(t *testing.T) {
 // A caller goes on right after the election, wherever in its cycle the leader dies. That includes a grant that was
 // committed but not reported.
 func TestClientFollowsAKilledLeader(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		for phase := time.Duration(0); phase < 3*DiskLatency; phase += DiskLatency / 2 {
 			old := c.WaitReady()
@@ -93,6 +95,7 @@ var waitingClients = flag.Int("clients", 20, "number of clients in TestLiveLeade
 // Waiters on a live leader keep their sessions. A sudden delay or stall costs each at most a connection to each of the
 // leader's addresses, and a lasting delay none.
 func TestLiveLeaderKeepsItsClients(t *testing.T) {
+	t.Parallel()
 	const alias = "alias:7420"
 	clients := *waitingClients
 	for name, tc := range map[string]struct {
@@ -161,6 +164,7 @@ func TestLiveLeaderKeepsItsClients(t *testing.T) {
 
 // With TLS, a secret and a cluster name, the handshake takes four round trips, which is more than a second here.
 func TestDistantClientConnects(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{TLS: true}, func(t *testing.T, c *Cluster) {
 		for _, n := range c.Nodes {
 			c.Net.SetLatency(ClientHost, n.Host, 140*time.Millisecond)
@@ -176,6 +180,7 @@ func TestDistantClientConnects(t *testing.T) {
 }
 
 func TestProbes(t *testing.T) {
+	t.Parallel()
 	const hold = 150 * time.Millisecond
 	probe := wire.Request{Op: wire.OpPing, Owner: wire.ProbeOwner}
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
@@ -229,6 +234,7 @@ func TestProbes(t *testing.T) {
 // Callers that each reuse a key of their own have no queue to lose. A planned stop holds none of them back, wherever in
 // their cycle it falls.
 func TestPlannedStopDelaysNoLoneCaller(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		cl := c.Client()
 		for phase := time.Duration(0); phase < 6*DiskLatency; phase += DiskLatency / 4 {

@@ -15,6 +15,7 @@ import (
 
 // Run also fails if one of the closed client's goroutines outlives the job.
 func TestJobThatOutlastsCloseKeepsOthersOut(t *testing.T) {
+	t.Parallel()
 	for form, run := range scopedForms {
 		t.Run(form, func(t *testing.T) {
 			Run(t, Config{}, func(t *testing.T, c *Cluster) {
@@ -56,6 +57,7 @@ func (l stillRenewedLog) Write(line []byte) (int, error) {
 }
 
 func TestJobThatNeverReturnsIsReported(t *testing.T) {
+	t.Parallel()
 	breakKey := func(t *testing.T, c *Cluster, key string) {
 		operator := c.Client()
 		state, err := operator.Query(t.Context(), key)

@@ -16,6 +16,7 @@ import (
 
 // TestWaitersKeepTheirOrder queues clients, and replaces the leader before they are served.
 func TestWaitersKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	const jobs = 8
 	for name, fault := range map[string]func(*Node){"planned stop": (*Node).Stop, "kill -9": (*Node).Kill, "power loss": (*Node).PowerOff} {
 		t.Run(name, func(t *testing.T) {
@@ -51,6 +52,7 @@ func TestWaitersKeepTheirOrder(t *testing.T) {
 // TestRedirectToAnotherCluster gives a client one follower of "prod", whose leader advertises an address at
 // which "staging" answers (etcd 7588).
 func TestRedirectToAnotherCluster(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1, Name: "staging"}, func(t *testing.T, staging *Cluster) {
 		prod := staging.Neighbor(Config{Name: "prod", Tune: func(c *node.Config) { c.Cluster.AdvertiseClientAddr = staging.Nodes[0].Client }})
 		_, err := client.Open(t.Context(), []string{prod.Others(prod.Leader())[0].Client}, prod.Options()...)
@@ -62,6 +64,7 @@ func TestRedirectToAnotherCluster(t *testing.T) {
 
 // A follower that has not yet given up on its dead leader must not make the client give up.
 func TestSlowFailoverIsNotAWrongAddress(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Tune: func(c *node.Config) { c.Cluster.HeartbeatTimeout = 4 * time.Second }}, func(t *testing.T, c *Cluster) {
 		follower := c.Others(c.Leader())[0]
 		for _, n := range c.Others(follower) { // without a quorum, no election can end the test early
@@ -77,6 +80,7 @@ func TestSlowFailoverIsNotAWrongAddress(t *testing.T) {
 // TestOrphanEndsWithNewLeader loses the reply to an acquire, and then the leader that sent it. The caller gets
 // ErrIndeterminate, and the client releases the orphaned grant as soon as there is a new leader.
 func TestOrphanEndsWithNewLeader(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		cut, old := newCutter(c), c.Leader()
 		cut.cut = func() { c.Net.Reject(cut.host.Name(), old.Host) } // otherwise the client releases it at once
@@ -97,6 +101,7 @@ func TestOrphanEndsWithNewLeader(t *testing.T) {
 // TestRollingRestart restarts each node in turn under load. No acquire may fail, only the leader's restart may
 // cause a leader change, and that takes no election timeout.
 func TestRollingRestart(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		callers := loadtest.Loop{Callers: 6, Period: Prompt, Key: func(caller, _ int) string {
 			return fmt.Sprint("key", max(caller, 3)) // four share a key, so that there is a queue to redirect

@@ -56,6 +56,7 @@ func takeQuorumAway(c *Cluster, stop func(*Node)) (restore func()) {
 }
 
 func TestJobThatOutlastsAnOutageKeepsOthersOut(t *testing.T) {
+	t.Parallel()
 	for form, run := range scopedForms {
 		for fault, stop := range map[string]func(*Node){"kill": (*Node).Kill, "power off": (*Node).PowerOff} {
 			t.Run(form+"/"+fault, func(t *testing.T) {
@@ -93,6 +94,7 @@ func TestJobThatOutlastsAnOutageKeepsOthersOut(t *testing.T) {
 }
 
 func TestJobThatEndsInAnOutageFreesItsKey(t *testing.T) {
+	t.Parallel()
 	for form, run := range scopedForms {
 		for _, endsAfter := range []time.Duration{0, client.DefaultLease} { // before and after the loss
 			t.Run(fmt.Sprint(form, "/", endsAfter), func(t *testing.T) {
@@ -114,6 +116,7 @@ func TestJobThatEndsInAnOutageFreesItsKey(t *testing.T) {
 }
 
 func TestCloseAfterAnOutageFreesTheKeyWhenTheJobEnds(t *testing.T) {
+	t.Parallel()
 	for form, run := range scopedForms {
 		t.Run(form, func(t *testing.T) {
 			Run(t, Config{}, func(t *testing.T, c *Cluster) {

@@ -92,6 +92,7 @@ func (k *cutConn) Read(b []byte) (int, error) {
 // TestCutAtEveryByte breaks the client's connection at every byte of an exchange, in both directions. An
 // acquire that is reported as definitely not granted must never be granted.
 func TestCutAtEveryByte(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, cutAtEveryByte)
 }
 
@@ -133,6 +134,7 @@ func cutAtEveryByte(t *testing.T, c *Cluster) {
 // be free for the next client at once: an orphaned grant would block it for a whole lease. Sometimes the
 // session closes instead, and then the key must be free when that lease expires.
 func TestCancelRacesGrant(t *testing.T) {
+	t.Parallel()
 	forSeeds(t, Config{Nodes: 1}, cancelRacesGrant)
 }
 

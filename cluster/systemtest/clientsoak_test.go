@@ -22,6 +22,7 @@ const longestSoakLease = 3 * time.Second
 // two clients may report a valid lock on one key at the same time. Nothing may leak: no grant beyond its
 // lease, no session and no goroutine, which would fail the bubble.
 func TestClientSoak(t *testing.T) {
+	t.Parallel()
 	forSeeds(t, Config{}, soakClients)
 }
 

@@ -14,6 +14,7 @@ import (
 // TestComplaints checks for bugs that users have reported in other lock services. The reports are named
 // in parentheses.
 func TestComplaints(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]func(*testing.T, *Node){
 		"a lease does not run while its owner waits (etcd 9921)":          leaseStartsWithGrant,
 		"a retried release does not end a newer grant (etcd 22082)":       retriedRelease,

@@ -33,6 +33,7 @@ func cloneCluster(t *testing.T, c *Cluster, nodes int) *Cluster {
 }
 
 func TestClonesLeaveTheOriginalAlone(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct{ members, listed, started int }{{3, 3, 3}, {3, 3, 2}, {3, 2, 2}, {3, 3, 1}, {5, 3, 3}} {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			t.Parallel()
@@ -82,6 +83,7 @@ func TestClonesLeaveTheOriginalAlone(t *testing.T) {
 
 // A node probes every address in its list, and an outdated entry can lead to a clone with another history of members.
 func TestListedCloneStopsNoNode(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		clones := cloneCluster(t, c, 3)
 		for _, clone := range clones.Nodes {
@@ -107,6 +109,7 @@ func TestListedCloneStopsNoNode(t *testing.T) {
 
 // The peer list overrides a stored address only if the two have nothing in common.
 func TestMovesWithOutdatedPeerLists(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		token := c.Leader().Dial().Lock("job", 250)
 		for i, n := range c.Nodes[1:] {
@@ -128,6 +131,7 @@ func TestMovesWithOutdatedPeerLists(t *testing.T) {
 }
 
 func TestAllAddressesSwap(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		token := c.Leader().Dial().Lock("job", 250)
 		var peers []cluster.Peer
@@ -168,6 +172,7 @@ func awaitAddresses(t *testing.T, c *Cluster) {
 
 // A rehearsal serves on another machine, even if it has kept some or all of the original's peer list.
 func TestRecoveryRehearsal(t *testing.T) {
+	t.Parallel()
 	for name, list := range map[string]func(own, original []cluster.Peer) []cluster.Peer{
 		"only itself":     func(own, _ []cluster.Peer) []cluster.Peer { return own },
 		"the other nodes": func(own, original []cluster.Peer) []cluster.Peer { return append(own, original[1:]...) },

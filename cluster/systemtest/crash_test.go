@@ -11,6 +11,7 @@ import (
 
 // After kill -9 the next leader serves within one election, without a timeout or a split vote.
 func TestCrashIsNoticedAtOnce(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		cfg                       Config
 		loaded, restarts, oneDown bool
@@ -52,6 +53,7 @@ func TestCrashIsNoticedAtOnce(t *testing.T) {
 
 // Closed connections and refused ports cause no election while a quorum hears the leader.
 func TestWrongSuspicionDeposesNoLeader(t *testing.T) {
+	t.Parallel()
 	reject := func(c *Cluster, a *Node, others ...*Node) {
 		for _, b := range others {
 			c.Net.Reject(a.Host, b.Host)

@@ -16,6 +16,7 @@ import (
 
 // A node that lost its disk rejoins as a voter, and no grant is lost.
 func TestWipedNode(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		leader := c.Leader()
 		token := leader.Dial().Lock("job", 200)
@@ -36,6 +37,7 @@ func TestWipedNode(t *testing.T) {
 
 // Two wiped nodes do not bootstrap a new cluster, whether the third is down or up, and the third keeps its log.
 func TestTwoWipedNodes(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		third := c.Nodes[2]
 		c.Leader().Dial().Lock("job", 200)
@@ -76,6 +78,7 @@ func refusesToForm(t *testing.T, c *Cluster) {
 
 // Tokens keep increasing after the cluster has lost all of its data.
 func TestRebuiltCluster(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, func(t *testing.T, c *Cluster) {
 		n := c.Nodes[0]
 		conn := n.Dial()
@@ -94,6 +97,7 @@ func TestRebuiltCluster(t *testing.T) {
 
 // A node that is pointed at another cluster is rejected, and both sides report it.
 func TestForeignPeer(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		leader := c.Leader()
 		token := leader.Dial().Lock("job", 200)

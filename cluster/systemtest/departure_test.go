@@ -21,7 +21,6 @@ const (
 
 // withReadyDelay runs a test on a cluster whose nodes have passed their ready delay.
 func withReadyDelay(t *testing.T, nodes int, test func(*testing.T, *Cluster)) {
-	t.Parallel()
 	Run(t, Config{Nodes: nodes, Tune: func(c *node.Config) { c.Admin.ReadyDelay = readyDelay }}, func(t *testing.T, c *Cluster) {
 		time.Sleep(readyDelay + time.Second)
 		test(t, c)
@@ -64,6 +63,7 @@ func wantNoStop(t *testing.T, safe <-chan *Node, d time.Duration) {
 }
 
 func TestHealthyClusterDelaysNoStop(t *testing.T) {
+	t.Parallel()
 	withReadyDelay(t, 3, func(t *testing.T, c *Cluster) {
 		for _, n := range c.Nodes {
 			stopNext(t, terminate(t, n), Prompt).Start()
@@ -75,9 +75,11 @@ func TestHealthyClusterDelaysNoStop(t *testing.T) {
 
 // A rollout stops a node while another is down. The callers do not notice.
 func TestStopWaitsForMissingVoter(t *testing.T) {
+	t.Parallel()
 	for name, fail := range map[string]func(*Node){"killed": (*Node).Kill, "powered off": (*Node).PowerOff} {
 		for _, role := range []string{"leader", "follower"} {
 			t.Run(name+"/"+role, func(t *testing.T) {
+				t.Parallel()
 				withReadyDelay(t, 3, func(t *testing.T, c *Cluster) {
 					leader := c.Leader()
 					down, stopping := c.Others(leader)[0], c.Others(leader)[1]
@@ -110,6 +112,7 @@ func TestStopWaitsForMissingVoter(t *testing.T) {
 
 // A leader change or a short stall of the remaining voter is not an outage that ends the wait.
 func TestStopWaitsThroughShortOutage(t *testing.T) {
+	t.Parallel()
 	withReadyDelay(t, 3, func(t *testing.T, c *Cluster) {
 		c.Nodes[0].Kill()
 		c.WaitReady()
@@ -125,6 +128,7 @@ func TestStopWaitsThroughShortOutage(t *testing.T) {
 
 // An eviction and a rollout may each stop a node at the same instant.
 func TestSimultaneousStopsTakeTurns(t *testing.T) {
+	t.Parallel()
 	withReadyDelay(t, 3, func(t *testing.T, c *Cluster) {
 		safe := terminate(t, c.Nodes[1], c.Nodes[2])
 		first := stopNext(t, safe, Patience)
@@ -136,6 +140,7 @@ func TestSimultaneousStopsTakeTurns(t *testing.T) {
 
 // After a scale-down from five pods to three, the next stop waits until the two are no longer members.
 func TestStopWaitsForMemberRemoval(t *testing.T) {
+	t.Parallel()
 	withReadyDelay(t, 5, func(t *testing.T, c *Cluster) {
 		stopNext(t, terminate(t, c.Nodes[4]), Prompt)
 		stopNext(t, terminate(t, c.Nodes[3]), Prompt)
@@ -151,8 +156,10 @@ func TestStopWaitsForMemberRemoval(t *testing.T) {
 // A cluster of three has two voters while it replaces a lost disk, or once the lost node has been removed. Neither
 // ends the wait.
 func TestStopWaitsWithTwoVoters(t *testing.T) {
+	t.Parallel()
 	for _, repair := range []string{"replace", "remove"} {
 		t.Run(repair, func(t *testing.T) {
+			t.Parallel()
 			withReadyDelay(t, 3, func(t *testing.T, c *Cluster) {
 				lost := c.Nodes[1]
 				lost.Kill()
@@ -177,6 +184,7 @@ func TestStopWaitsWithTwoVoters(t *testing.T) {
 
 // An uninstall, a restart of all pods and the repair of a cluster that is down do not hang.
 func TestStopWithoutQuorumToKeep(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		nodes, down, stopping int
 		limit                 time.Duration
@@ -188,6 +196,7 @@ func TestStopWithoutQuorumToKeep(t *testing.T) {
 		"no leader":          {5, 3, 1, outageTime + 2*stopAttempt},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			withReadyDelay(t, tc.nodes, func(t *testing.T, c *Cluster) {
 				for _, n := range c.Nodes[:tc.down] {
 					n.Kill()

@@ -104,6 +104,7 @@ func (u discoveryCaller) job(ctx context.Context, lease time.Duration) error {
 // No call fails and no job is stopped, by any single fault, in any topology, alone or among 10,000 other clients.
 // With -v, the test prints each cell.
 func TestDiscoveryMatrix(t *testing.T) {
+	t.Parallel()
 	for name, fault := range discoveryFaults {
 		for company, spread := range map[string]time.Duration{"alone": 0, "fleet": 2 * time.Second} {
 			t.Run(name+"/"+company, func(t *testing.T) {

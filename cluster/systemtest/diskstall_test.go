@@ -18,6 +18,7 @@ func onBothStores(t *testing.T, name string, test func(*testing.T, *Cluster)) {
 // The pause is too short to end the leader's term, which would stop the clock anyway. TestNemesisJobs has this case for
 // the default store.
 func TestDiskPauseGivesNoJobASecondHolder(t *testing.T) {
+	t.Parallel()
 	checkStaggeredJobs(t, Config{Tune: onBolt}, 20, 3*time.Second, func(c *Cluster) {
 		pauseAllDisks(c, 2500*time.Millisecond)
 	})
@@ -25,6 +26,7 @@ func TestDiskPauseGivesNoJobASecondHolder(t *testing.T) {
 
 // Each commit counts for up to a second of the lease.
 func TestDeadHolderExpiresOnSlowDisks(t *testing.T) {
+	t.Parallel()
 	const leaseSeconds = 10
 	for name, tc := range map[string]struct {
 		cfg           Config
@@ -55,6 +57,7 @@ func TestDeadHolderExpiresOnSlowDisks(t *testing.T) {
 
 // A caller such as curl tries no second node after a 503.
 func TestNodeWithHungDiskRedirects(t *testing.T) {
+	t.Parallel()
 	for role, choose := range map[string]func(*Cluster) *Node{
 		"leader":   (*Cluster).Leader,
 		"follower": func(c *Cluster) *Node { return c.Others(c.Leader())[0] },
@@ -84,6 +87,7 @@ func TestNodeWithHungDiskRedirects(t *testing.T) {
 
 // A node that exits fails the test.
 func TestStoreTimeoutAboveItsDefault(t *testing.T) {
+	t.Parallel()
 	patient := Config{Tune: func(c *node.Config) { c.Cluster.StoreTimeout = 5 * time.Minute }}
 	Run(t, patient, func(t *testing.T, c *Cluster) {
 		token := c.Leader().Dial().Lock("job", 10)

@@ -12,6 +12,7 @@ import (
 // TestExpiry lets more leases expire at once than fit into one log entry. Each key has a waiter, whose grant
 // shows when the lease ended.
 func TestExpiry(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, func(t *testing.T, c *Cluster) {
 		expire(t, c.Nodes[0], 5*c.Nodes[0].Config.FrontEnd.MaxBatchOps)
 	})

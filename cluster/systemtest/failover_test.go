@@ -17,6 +17,7 @@ import (
 // TestLeaderKilled follows one lock through kill -9 of the leader, that node's return, and a restart of
 // all three nodes.
 func TestLeaderKilled(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		holder, waiter := c.Leader().Dial(), c.Leader().Dial()
 		sent := time.Now()
@@ -63,6 +64,7 @@ func TestLeaderKilled(t *testing.T) {
 
 // Every follower redirects every request to the leader, and then closes the session cleanly.
 func TestFollowersRedirect(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		leader, key := c.Leader(), []byte("job")
 		reqs := []wire.Request{
@@ -88,6 +90,7 @@ func TestFollowersRedirect(t *testing.T) {
 // A planned leader change redirects every waiter to the new leader without an election timeout, and the lock
 // stays held throughout.
 func TestPlannedLeaderChange(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*Cluster, *Node){
 		"stop":     func(_ *Cluster, old *Node) { old.Stop() },
 		"transfer": func(c *Cluster, old *Node) { c.Transfer(c.Others(old)[0]) },
@@ -130,6 +133,7 @@ func TestPlannedLeaderChange(t *testing.T) {
 // A lease survives several leader changes and never expires early. Each change may delay its end by the outage
 // and one tick interval.
 func TestFailoversWithinOneLease(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		const lease = 30 * time.Second
 		conn, sent := c.Leader().Dial(), time.Now()
@@ -158,6 +162,7 @@ func TestFailoversWithinOneLease(t *testing.T) {
 // A leader that has been replaced without knowing it expires no lease early and grants nothing, whatever its
 // clients have sent meanwhile.
 func TestDeposedLeaderGrantsNothing(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]struct{ begin, end func(*Cluster, *Node) }{
 		"frozen":  {func(_ *Cluster, n *Node) { n.Freeze() }, func(_ *Cluster, n *Node) { n.Thaw() }},
 		"cut off": {(*Cluster).Isolate, func(c *Cluster, _ *Node) { c.Net.Heal() }},
@@ -214,6 +219,7 @@ func movedOrClosed(t *testing.T, conn *Conn) {
 // Nothing is granted without a quorum, a pending acquire is redirected or disconnected, and the lock is unchanged
 // once the quorum is back.
 func TestNoQuorum(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		leader := c.Leader()
 		conn := leader.Dial()

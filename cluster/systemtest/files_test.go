@@ -60,6 +60,7 @@ func checkLastCopyIsSafe(t *testing.T, n *Node, locks int) {
 }
 
 func TestDeletedFilesAreNoticed(t *testing.T) {
+	t.Parallel()
 	patterns := map[string][]string{
 		cluster.LogStoreWAL:  {"", "*", "node.json", "raft.db", "raft.mark", "wal", "wal/*.wal", "wal/wal-meta.db", "snapshots"},
 		cluster.LogStoreBolt: {"", "raft.db"},
@@ -122,6 +123,7 @@ func TestEmptySnapshotDirectoryIsCreatedAgain(t *testing.T) {
 }
 
 func TestDeletedSnapshotIsReplaced(t *testing.T) {
+	t.Parallel()
 	for _, pattern := range []string{"*", "*/state.bin", "*/meta.json"} {
 		t.Run(pattern, func(t *testing.T) {
 			t.Parallel()
@@ -151,6 +153,7 @@ func TestDeletedSnapshotIsReplaced(t *testing.T) {
 
 // A drain or a rolling restart must not begin to discard the last copies.
 func TestPlannedStopCountsNoVoterWithoutFiles(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		for _, n := range c.Nodes {
 			check(t, os.Rename(n.Config.Cluster.DataDir, n.Config.Cluster.DataDir+".moved"))
@@ -174,6 +177,7 @@ func TestPlannedStopCountsNoVoterWithoutFiles(t *testing.T) {
 
 // The node keeps writing to the moved files, so they must stay a complete directory.
 func TestMovedDirectoryStaysComplete(t *testing.T) {
+	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
@@ -199,6 +203,7 @@ func TestMovedDirectoryStaysComplete(t *testing.T) {
 }
 
 func TestFailedNodeOutlivesItsFiles(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, func(t *testing.T, c *Cluster) {
 		n := c.Nodes[0]
 		dir := n.Config.Cluster.DataDir
@@ -219,6 +224,7 @@ func TestFailedNodeOutlivesItsFiles(t *testing.T) {
 }
 
 func TestJoinOnly(t *testing.T) {
+	t.Parallel()
 	// Any one initial member keeps all of them from bootstrapping.
 	for _, tc := range []struct {
 		nodes    int

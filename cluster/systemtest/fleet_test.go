@@ -95,6 +95,7 @@ func (f *waitingFleet) finish(t *testing.T) {
 
 // The fleet is large enough for paced announcements, and the key is freed as early as possible.
 func TestLeaderChangeNeedsNoHandshake(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*Cluster, *Node){
 		"kill":      func(_ *Cluster, n *Node) { n.Kill() },
 		"power off": func(_ *Cluster, n *Node) { n.PowerOff() },
@@ -120,6 +121,7 @@ func TestLeaderChangeNeedsNoHandshake(t *testing.T) {
 }
 
 func TestLeaderHandsOverToWhereItsFleetIs(t *testing.T) {
+	t.Parallel()
 	for restarted := range 2 {
 		Run(t, Config{}, func(t *testing.T, c *Cluster) {
 			f := startWaitingFleet(t, c, 400)
@@ -138,6 +140,7 @@ func TestLeaderHandsOverToWhereItsFleetIs(t *testing.T) {
 
 // A node that redirects or closes all sessions at once misses its heartbeats meanwhile.
 func TestStoppingLeaderPacesItsFleet(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		f := startWaitingFleet(t, c, 400)
 		c.Leader().Stop()
@@ -152,6 +155,7 @@ func TestStoppingLeaderPacesItsFleet(t *testing.T) {
 }
 
 func TestRollingRestartCostsOneHandshakePerNode(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{TLS: true}, func(t *testing.T, c *Cluster) {
 		const size = 10
 		f := startWaitingFleet(t, c, size)
@@ -171,6 +175,7 @@ func TestRollingRestartCostsOneHandshakePerNode(t *testing.T) {
 
 // Before and after a crash of the leader, a client that holds and waits sends nothing but its renewals.
 func TestIdleWaitersOnlyRenew(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		const size, renewals = 10, 4
 		f := startWaitingFleet(t, c, size)
@@ -188,6 +193,7 @@ func TestIdleWaitersOnlyRenew(t *testing.T) {
 
 // A client that cannot reach the leader paces its probes, also while its only node shuts down.
 func TestSearchingClientDoesNotSpin(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*Cluster, *Node){
 		"stop":     func(_ *Cluster, n *Node) { n.Stop() },
 		"transfer": func(c *Cluster, n *Node) { c.Transfer(c.Others(n)[0]) },
@@ -217,6 +223,7 @@ func TestSearchingClientDoesNotSpin(t *testing.T) {
 
 // Standby sessions must not keep a client from the leader when every address leads to a random node.
 func TestStandbySessionsBehindLoadBalancers(t *testing.T) {
+	t.Parallel()
 	for _, endpoints := range [][]string{{"lb:1"}, {"lb:1", "lb:2"}} {
 		Run(t, Config{}, func(t *testing.T, c *Cluster) {
 			order := append(c.Others(c.Leader()), c.Leader())
@@ -236,6 +243,7 @@ func TestStandbySessionsBehindLoadBalancers(t *testing.T) {
 }
 
 func TestFullFollowerEvictsStandbySessions(t *testing.T) {
+	t.Parallel()
 	for _, limit := range []func(*node.Config){
 		func(c *node.Config) { c.FrontEnd.MaxSessions = 2 },
 		func(c *node.Config) { c.FrontEnd.MaxSessionsPerAddress = 2 },

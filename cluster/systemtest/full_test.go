@@ -17,6 +17,7 @@ import (
 
 // At each limit, the Go client, the HTTP API and the warning name it, and all three recover when there is room.
 func TestFullNodeNamesItsLimit(t *testing.T) {
+	t.Parallel()
 	limits := []struct {
 		name, want string
 		tune       func(*node.Config)

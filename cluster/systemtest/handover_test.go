@@ -71,6 +71,7 @@ func expectNoHandover(t *testing.T, c *Cluster) {
 // With -seeds and -v this prints the distribution of the recovery time. Random loss can delay any step without
 // bound, and about one run in fifty misses the limit, so that case requires the median of five runs.
 func TestSickLeaderHandsOver(t *testing.T) {
+	t.Parallel()
 	for name, sicken := range sicknesses {
 		t.Run(name, func(t *testing.T) {
 			runs := *seedsFlag
@@ -108,6 +109,7 @@ func recoveryTime(t *testing.T, c *Cluster, sicken func(*Cluster, *Node) func())
 }
 
 func TestHandoverLeavesEvidence(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{TLS: true}, func(t *testing.T, c *Cluster) {
 		old, term, callers := c.Leader(), c.Term(), lightLoad(t, c)
 		slowFsync(c, old)
@@ -134,6 +136,7 @@ func TestHandoverLeavesEvidence(t *testing.T) {
 }
 
 func TestSickFollowerCostsLittle(t *testing.T) {
+	t.Parallel()
 	forSicknesses(t, func(t *testing.T, c *Cluster, sicken func(*Node) func()) {
 		leader, term, callers := c.Leader(), c.Term(), loadtest.Loop{}.Start(t, c.Client())
 		healthy := callers.Rate(100 * time.Millisecond)
@@ -155,6 +158,7 @@ func TestSickFollowerCostsLittle(t *testing.T) {
 }
 
 func TestNoHandoverAmongEquals(t *testing.T) {
+	t.Parallel()
 	forSicknesses(t, func(t *testing.T, c *Cluster, sicken func(*Node) func()) {
 		lightLoad(t, c)
 		sicken(c.Leader())
@@ -167,6 +171,7 @@ func TestNoHandoverAmongEquals(t *testing.T) {
 }
 
 func TestNoHandover(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		cfg   Config
 		fault func(c *Cluster, leader *Node)
@@ -207,6 +212,7 @@ func TestNoHandover(t *testing.T) {
 
 // The second handover waits for the pause after the first, which another node made, and avoids that node.
 func TestHandoverBacksOffAndAvoidsSickNodes(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 5}, func(t *testing.T, c *Cluster) {
 		first := c.Leader()
 		lightLoad(t, c)
@@ -224,6 +230,7 @@ func TestHandoverBacksOffAndAvoidsSickNodes(t *testing.T) {
 
 // In an idle cluster all logs are equal, so nothing else would keep leadership from the sick node.
 func TestSickNodeIsTheLastChoice(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*Node){"stop": (*Node).Stop, "kill": (*Node).Kill} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{}, func(t *testing.T, c *Cluster) {

@@ -16,6 +16,7 @@ import (
 
 // Each way of losing the leader looks different on the network, and the callers get over each of them.
 func TestWaysToLoseTheLeader(t *testing.T) {
+	t.Parallel()
 	// The client pings a silent session, looks for another leader, and gives the session a last chance.
 	const silentSession = 2 * time.Second
 	for name, way := range map[string]struct {
@@ -59,6 +60,7 @@ func TestWaysToLoseTheLeader(t *testing.T) {
 
 // A cycle of one caller is two commits, and each waits for the leader's fsync.
 func TestDiskLatencySetsTheRate(t *testing.T) {
+	t.Parallel()
 	Run(t, withoutHandover, func(t *testing.T, c *Cluster) {
 		callers := loadtest.Loop{}.Start(t, c.Client())
 		for _, fsync := range []time.Duration{10 * time.Millisecond, 100 * time.Millisecond} {
@@ -73,6 +75,7 @@ func TestDiskLatencySetsTheRate(t *testing.T) {
 }
 
 func TestNodeExitsWhenItsDiskHangs(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Tune: func(c *node.Config) { c.Cluster.StoreTimeout = 5 * time.Second }}, func(t *testing.T, c *Cluster) {
 		old := c.Leader()
 		token := old.Dial().Lock("job", 60)

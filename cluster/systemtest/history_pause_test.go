@@ -58,6 +58,7 @@ func freezeAllNodes(c *Cluster) {
 // Whatever stops the cluster clock, the wall clock goes on, and so does the time for which a grant is held. Besides the
 // nodes that see the pause, one catches up on it from the leader, and one replays it after a restart.
 func TestPausedExpiryCountsAsHeld(t *testing.T) {
+	t.Parallel()
 	const followerDelay = 500*time.Millisecond + Prompt // it learns of a commit with the next tick at the latest
 	for name, tc := range map[string]struct {
 		cfg   Config

@@ -26,6 +26,7 @@ func historyOf(c *Cluster, n *Node, query string) (page history.Page, text strin
 
 // TestHistoryOnEveryNode also checks that both log stores keep the time of an entry.
 func TestHistoryOnEveryNode(t *testing.T) {
+	t.Parallel()
 	tune := func(cfg *node.Config) {
 		if cfg.Cluster.NodeID == "n2" {
 			cfg.Cluster.LogStore = "bolt"
@@ -78,6 +79,7 @@ func TestHistoryOnEveryNode(t *testing.T) {
 
 // The replies to a handshake and to reads are not grants.
 func TestClientsCountOnlyGrantsAsGranted(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, func(t *testing.T, c *Cluster) {
 		_, err := c.Client(client.WithLabel("worker")).Acquire(t.Context(), "job")
 		check(t, err)
@@ -91,6 +93,7 @@ func TestClientsCountOnlyGrantsAsGranted(t *testing.T) {
 }
 
 func TestExpiriesAreLogged(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, func(t *testing.T, c *Cluster) {
 		n := c.Nodes[0]
 		conn := n.Dial()

@@ -34,6 +34,7 @@ func contains(t *testing.T, text string, parts ...string) {
 
 // Every node names the leader's HTTP address, and sends an acquire there.
 func TestHTTPRedirects(t *testing.T) {
+	t.Parallel()
 	for name, secured := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{TLS: secured}, func(t *testing.T, c *Cluster) {
@@ -55,6 +56,7 @@ func TestHTTPRedirects(t *testing.T) {
 
 // A request that waits at a leader that is stopped moves on to the next one.
 func TestHTTPWaiterFollowsTheLeader(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		old := c.Leader()
 		conn := old.Dial()
@@ -71,6 +73,7 @@ func TestHTTPWaiterFollowsTheLeader(t *testing.T) {
 
 // Followers notice when a node returns with another HTTP address, or with none.
 func TestHTTPAddressChanges(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		n := c.Leader()
 		n.HTTP = n.Host + ":8080"
@@ -91,6 +94,7 @@ func TestHTTPAddressChanges(t *testing.T) {
 
 // A caller follows a follower of "prod" to an address at which "staging" answers, and gets no lock there.
 func TestHTTPRedirectToAnotherCluster(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1, Name: "staging"}, func(t *testing.T, staging *Cluster) {
 		wrong := staging.Nodes[0]
 		prod := staging.Neighbor(Config{Name: "prod", Tune: func(c *node.Config) { c.Cluster.AdvertiseHTTPAddr = wrong.HTTP }})
@@ -101,6 +105,7 @@ func TestHTTPRedirectToAnotherCluster(t *testing.T) {
 
 // TestOperatorsView checks what the admin API of each node reports about a lock.
 func TestOperatorsView(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		leader := c.Leader()
 		holder := leader.Dial()

@@ -24,6 +24,7 @@ func openSharded(t *testing.T, c *Cluster) *client.Sharded {
 }
 
 func TestOppositeKeyOrdersDoNotDeadlock(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		s := openSharded(t, c)
 		keys := []string{t.Name() + "/1", t.Name() + "/2", t.Name() + "/3"}
@@ -54,6 +55,7 @@ func TestOppositeKeyOrdersDoNotDeadlock(t *testing.T) {
 }
 
 func TestAtLeastDelaysOnlyTheReleaseOfUsedKeys(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		s, ctx := openSharded(t, c), t.Context()
 		first, second := "first", "second"
@@ -88,6 +90,7 @@ func TestAtLeastDelaysOnlyTheReleaseOfUsedKeys(t *testing.T) {
 
 // The holder renews its short lease for a while and disappears without a release, and then the leader fails.
 func TestAtLeastOutlastsTheHolder(t *testing.T) {
+	t.Parallel()
 	const minimum = time.Minute
 	for name, opt := range map[string]client.AcquireOption{"renewed": {}, "not renewed": client.WithoutRenewal(), "shared": client.WithShared()} {
 		t.Run(name, func(t *testing.T) {

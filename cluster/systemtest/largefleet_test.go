@@ -212,6 +212,8 @@ func (u usage) perClient(since usage, clients int) string {
 
 // No grant expires under a job, and a dead holder's does. If the clients have a session with the next leader, no job
 // stops either, and grants resume within a second.
+//
+// The test is not parallel, because it reports the CPU time and the allocations of the whole process.
 func TestLargeFleet(t *testing.T) {
 	crash := func(_ *testing.T, f *jobFleet) { f.c.Leader().Kill() }
 	for _, tc := range []struct {

@@ -155,6 +155,7 @@ func (x *cell) handedOver() {
 // TestMatrix checks every cell of the table in wire/PROTOCOL.md. It also fails if a cell is specified but not
 // tested, tested but not specified, or reworded.
 func TestMatrix(t *testing.T) {
+	t.Parallel()
 	limits := func(c *frontend.Config) { c.MaxWaitersPerKey, c.MaxGrants = maxWaitersPerKey, maxGrants }
 	table := spectest.Table(t, "11. Request × key state")
 	tested := map[string]bool{}

@@ -240,6 +240,7 @@ func (x *holdersCell) waits() {
 }
 
 func TestMatrixVersion2(t *testing.T) {
+	t.Parallel()
 	table := spectest.Table(t, "Requests of version 2 × key state")
 	states := []string{free, room, noRoom, roomQueued, delayed, follower}
 	if !slices.Equal(table[0][1:], states) {

@@ -34,6 +34,7 @@ func startCheckedJob(t *testing.T, cl *client.Client, lease time.Duration) (chec
 }
 
 func TestJobOutlivesItsOnlyEndpoint(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*Node){"kill": (*Node).Kill, "power off": (*Node).PowerOff, "freeze": (*Node).Freeze, "stop": (*Node).Stop} {
 		for _, tls := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/tls=", tls), func(t *testing.T) {
@@ -51,6 +52,7 @@ func TestJobOutlivesItsOnlyEndpoint(t *testing.T) {
 }
 
 func TestJobOutlivesAllItsNodes(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		c.Transfer(c.Nodes[2]) // so that no redirect names a new node before the last old one is lost
 		checkRuns := startCheckedJob(t, c.ClientOf([]string{c.Nodes[2].Client}), defaultLease)

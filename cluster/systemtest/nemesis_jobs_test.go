@@ -19,6 +19,7 @@ import (
 // TestNemesisJobs checks both halves of "One job at a time" in docs/guarantees.md. Unlike the other nemesis tests, it
 // spares no quorum and does not let the cluster recover between faults.
 func TestNemesisJobs(t *testing.T) {
+	t.Parallel()
 	// Random faults rarely meet the shortest lease just before its renewal. The outage is too short to end the term of
 	// a leader whose disk pauses, which would stop the clock anyway.
 	const outage = 9 * time.Second

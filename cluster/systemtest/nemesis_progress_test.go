@@ -110,6 +110,7 @@ func (u *users) expectProgress(limit time.Duration) {
 // TestNemesisProgress spares a random quorum, apart from slow and pausing disks, and piles lasting faults on
 // everything else.
 func TestNemesisProgress(t *testing.T) {
+	t.Parallel()
 	for name, p := range promises {
 		for i := range max(*seedsFlag, 2) {
 			seed := *seedFlag + i

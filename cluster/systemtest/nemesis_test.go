@@ -15,6 +15,7 @@ import (
 
 // TestFaults runs a loaded cluster through one kind of fault at a time.
 func TestFaults(t *testing.T) {
+	t.Parallel()
 	bolt := func(c *node.Config) { c.Cluster.LogStore = cluster.LogStoreBolt }
 	snapshots := func(c *node.Config) {
 		c.Cluster.SnapshotInterval, c.Cluster.SnapshotThreshold, c.Cluster.TrailingLogs = 200*time.Millisecond, 20, 64
@@ -47,6 +48,7 @@ func failedOver(c verify.Coverage) bool { return c.FailOvers > 0 }
 // TestNemesis injects random faults. A history without an expiry, an unknown result, a timeout or a failover
 // proves too little, and fails.
 func TestNemesis(t *testing.T) {
+	t.Parallel()
 	scenario{inject: func(n *nemesis) {
 		n.killLeader()
 		n.cutClients()

@@ -75,6 +75,7 @@ func startEmpty(n *Node) {
 }
 
 func TestOldNodesGiveWay(t *testing.T) {
+	t.Parallel()
 	for _, cfg := range []struct {
 		nodes, old int
 		tls        bool
@@ -121,6 +122,7 @@ func TestOldNodesGiveWay(t *testing.T) {
 
 // Another old node boots while the new cluster is down, and so cannot find it. It must get no quorum.
 func TestSupersededNodeDoesNotVote(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		loseQuorum(c)
 		survivor := c.Nodes[0]
@@ -143,6 +145,7 @@ func TestSupersededNodeDoesNotVote(t *testing.T) {
 
 // The operator has missed a node that still runs, and a client has kept its session there.
 func TestRunningOldNodeGivesWay(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		c.Transfer(c.Nodes[1])
 		cl := c.Client()
@@ -160,6 +163,7 @@ func TestRunningOldNodeGivesWay(t *testing.T) {
 
 // The new cluster has replaced the lost nodes at other addresses, so it proves nothing about the old one's cluster.
 func TestUnlistedOldNodeLeavesTheClients(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{TLS: true}, func(t *testing.T, c *Cluster) {
 		loseQuorum(c)
 		survivor, old := c.Nodes[0], c.Nodes[2]
@@ -180,6 +184,7 @@ func TestUnlistedOldNodeLeavesTheClients(t *testing.T) {
 }
 
 func TestRecoveredNodeGivesWayToItsPeers(t *testing.T) {
+	t.Parallel()
 	for _, wayBack := range []string{"former directory", "empty directory"} {
 		t.Run(wayBack, func(t *testing.T) {
 			t.Parallel()
@@ -226,6 +231,7 @@ func TestRecoveredNodeGivesWayToItsPeers(t *testing.T) {
 }
 
 func TestTwoRecoveredSurvivors(t *testing.T) {
+	t.Parallel()
 	for _, delay := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond, 20 * time.Millisecond, time.Second, 5 * time.Second} {
 		t.Run(delay.String(), func(t *testing.T) {
 			t.Parallel()
@@ -261,6 +267,7 @@ func TestTwoRecoveredSurvivors(t *testing.T) {
 
 // A recovered node that was cut off has begun to serve. Neither cluster may stop the other.
 func TestServingClustersOnlyReportEachOther(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		n := c.Nodes[0]
 		n.Stop()
@@ -294,6 +301,7 @@ func TestServingClustersOnlyReportEachOther(t *testing.T) {
 
 // A follower that restarts hears of the other cluster before it hears from its own leader.
 func TestRestartedFollowerStaysWithItsLeader(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 5}, func(t *testing.T, c *Cluster) {
 		duplicate, follower := c.Nodes[0], c.Nodes[1]
 		c.Transfer(c.Nodes[4])
@@ -316,6 +324,7 @@ func TestRestartedFollowerStaysWithItsLeader(t *testing.T) {
 
 // A node of the new cluster is started with its old data again, as configuration management might.
 func TestOldDataRevivesNoSupersededNode(t *testing.T) {
+	t.Parallel()
 	for name, before := range map[string]func(c *Cluster){
 		"while the new cluster answers": func(*Cluster) {},
 		"later": func(c *Cluster) {
@@ -349,6 +358,7 @@ func TestOldDataRevivesNoSupersededNode(t *testing.T) {
 
 // A peer's address leads to another cluster only for a moment, as with a stale DNS record.
 func TestSupersededNodesResume(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		loseQuorum(c)
 		n := c.Nodes[0]
@@ -374,6 +384,7 @@ func TestSupersededNodesResume(t *testing.T) {
 
 // The search for other clusters must not prolong an outage by much while a machine is off.
 func TestSilentPeerBarelyDelaysTheFirstLeader(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		c.Nodes[2].PowerOff()
 		for _, n := range c.Nodes[:2] {
@@ -394,6 +405,7 @@ func TestSilentPeerBarelyDelaysTheFirstLeader(t *testing.T) {
 
 // With a long heartbeat timeout, an ordinary failover takes as long as an outage with the default one.
 func TestLongElectionIsNoOutage(t *testing.T) {
+	t.Parallel()
 	slow := func(cfg *node.Config) { cfg.Cluster.HeartbeatTimeout = 6 * time.Second }
 	Run(t, Config{Tune: slow}, func(t *testing.T, c *Cluster) {
 		c.Leader().PowerOff()
@@ -410,6 +422,7 @@ func TestLongElectionIsNoOutage(t *testing.T) {
 }
 
 func TestStoredMarkerKeepsANodeOut(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		n := c.Nodes[1]
 		n.Stop()

@@ -33,6 +33,7 @@ func runTrio(t *testing.T, name string, test func(*testing.T, trio)) {
 func (c trio) part(a, b string) { c.Net.Partition([]string{a}, []string{b}) }
 
 func TestProgress(t *testing.T) {
+	t.Parallel()
 	besideSlowVoter := func(end func(*Node)) func(trio) {
 		return func(c trio) {
 			c.a.SetDiskLatency(workingFsync)
@@ -63,6 +64,7 @@ func TestProgress(t *testing.T) {
 
 // The old leader must not use its faster disk to overtake its successor's election.
 func TestDesertedLeaderGivesWayToSlowDisks(t *testing.T) {
+	t.Parallel()
 	runTrio(t, "clients cut off", func(t *testing.T, c trio) {
 		u, term := startUsersWithLease(t, c.Cluster, longLease), c.Term()
 		c.a.SetDiskLatency(workingFsync)
@@ -77,6 +79,7 @@ func TestDesertedLeaderGivesWayToSlowDisks(t *testing.T) {
 }
 
 func TestIdleLeaderThatNoCommandReaches(t *testing.T) {
+	t.Parallel()
 	for name, before := range map[string]func(*testing.T, trio){
 		"never used":      func(*testing.T, trio) {},
 		"after a command": func(_ *testing.T, c trio) { c.Client().Close() },
@@ -105,6 +108,7 @@ func TestIdleLeaderThatNoCommandReaches(t *testing.T) {
 
 // A voter's four fsyncs take longer than the timeout of an RPC.
 func TestThrottledDisksElectALeader(t *testing.T) {
+	t.Parallel()
 	runTrio(t, "leader killed", func(t *testing.T, c trio) {
 		const fsync = 700 * time.Millisecond
 		c.a.SetDiskLatency(fsync)
@@ -117,6 +121,7 @@ func TestThrottledDisksElectALeader(t *testing.T) {
 }
 
 func TestSlowVotersNeedOneElection(t *testing.T) {
+	t.Parallel()
 	for i := range 4 { // raft's main loop makes random choices
 		runTrio(t, fmt.Sprint(i), func(t *testing.T, c trio) {
 			term := c.Term()
@@ -131,6 +136,7 @@ func TestSlowVotersNeedOneElection(t *testing.T) {
 }
 
 func TestSlowVoterKeepsUp(t *testing.T) {
+	t.Parallel()
 	runTrio(t, "other follower killed", func(t *testing.T, c trio) {
 		c.a.SetDiskLatency(workingFsync)
 		began, callers := time.Now(), loadtest.Loop{}.Start(t, c.Client())
@@ -144,6 +150,7 @@ func TestSlowVoterKeepsUp(t *testing.T) {
 }
 
 func TestWorseDiskIsReplacedNoLater(t *testing.T) {
+	t.Parallel()
 	for _, ms := range []time.Duration{150, 350, 500, 900, 1400, 2500} {
 		runTrio(t, fmt.Sprint(ms*time.Millisecond), func(t *testing.T, c trio) {
 			lightLoad(t, c.Cluster)
@@ -158,6 +165,7 @@ func TestWorseDiskIsReplacedNoLater(t *testing.T) {
 }
 
 func TestLeaderStays(t *testing.T) {
+	t.Parallel()
 	// search is a client that looks for the leader in vain.
 	search := func(t *testing.T, c trio, label string) {
 		c.part(c.leader.Host, "outsider")
@@ -209,6 +217,7 @@ func TestLeaderStays(t *testing.T) {
 }
 
 func TestFaultOfAllLinksDoesNotKeepMovingTheLeader(t *testing.T) {
+	t.Parallel()
 	runTrio(t, "large packets dropped", func(t *testing.T, c trio) {
 		for _, n := range c.Nodes {
 			c.Net.DropLarger(n.Host, memnet.Any, 1400)
@@ -231,6 +240,7 @@ func expectServed(t *testing.T, n *Node, path, want string) {
 
 // The status, the metric for the alerts and a planned stop agree on who could take over.
 func TestOnlyUsefulVotersCount(t *testing.T) {
+	t.Parallel()
 	for problem, fault := range map[string]func(trio){
 		"cannot reach":    func(c trio) { c.part(c.a.Host, c.b.Host) },
 		"has a slow disk": func(c trio) { c.a.SetDiskLatency(700 * time.Millisecond) },
@@ -260,6 +270,7 @@ func TestOnlyUsefulVotersCount(t *testing.T) {
 }
 
 func TestStopWaitsForDegradedCluster(t *testing.T) {
+	t.Parallel()
 	runTrio(t, "the followers have just lost each other", func(t *testing.T, c trio) {
 		time.Sleep(1100 * time.Millisecond)
 		c.part(c.a.Host, c.b.Host)
@@ -290,6 +301,7 @@ func TestStopWaitsForDegradedCluster(t *testing.T) {
 }
 
 func TestTransferReportsTheWinner(t *testing.T) {
+	t.Parallel()
 	runTrio(t, "slow target", func(t *testing.T, c trio) {
 		c.a.SetDiskLatency(workingFsync)
 		lightLoad(t, c.Cluster)

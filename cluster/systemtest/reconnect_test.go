@@ -40,6 +40,7 @@ func awaitFreeKey(t *testing.T, limit time.Duration, leader *Node, key string) {
 // Jobs keep their grants although their handshakes take longer than their leases. Only then does a dead holder's lease
 // end late.
 func TestJobsOutlastTheirHandshakes(t *testing.T) {
+	t.Parallel()
 	crash := func(c *Cluster) { c.Leader().Kill() }
 	for name, tc := range map[string]struct {
 		jobs   int
@@ -93,6 +94,7 @@ func TestJobsOutlastTheirHandshakes(t *testing.T) {
 
 // The callers have no certificate, and never stop coming.
 func TestEndlessHandshakesDelayExpiryByTwoMinutes(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1, TLS: true}, func(t *testing.T, c *Cluster) {
 		leader, began := c.Leader(), time.Now()
 		leader.Dial().Lock("dead", uint8(promisedLease.Seconds()))
@@ -128,6 +130,7 @@ func clientHello(t *testing.T) []byte {
 // A fleet that does not fit in the queue dials three times as often. But with the default limit, a longer queue would
 // take the places of the standby sessions.
 func TestHandshakeQueueGrowsWithTheSessionLimit(t *testing.T) {
+	t.Parallel()
 	const callers = 4200
 	hello := clientHello(t)
 	defaultLimit := frontend.DefaultConfig().MaxSessions

@@ -14,6 +14,7 @@ import (
 
 // A follower's admin port is enough to read what only the leader knows, with or without authentication.
 func TestReadThroughAnotherNode(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]Config{"plain": {}, "TLS": {TLS: true}} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, cfg, func(t *testing.T, c *Cluster) {
@@ -70,6 +71,7 @@ func TestReadThroughAnotherNode(t *testing.T) {
 
 // A follower's overview leads with the lock that has waiters, although many locks are older.
 func TestFollowerShowsTheStuckLock(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{TLS: true}, func(t *testing.T, c *Cluster) {
 		leader, cl := c.Leader(), c.Client()
 		follower, other := c.Others(leader)[0], c.Others(leader)[1]

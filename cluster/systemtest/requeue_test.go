@@ -18,6 +18,7 @@ import (
 
 // Readers that are queued behind a writer stay behind it, whichever of them finds the next leader first.
 func TestReadersStayBehindAWriter(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*Node){
 		"planned stop": (*Node).Stop, "kill -9": (*Node).Kill, "power loss": (*Node).PowerOff,
 		"slow disk": func(n *Node) { slowFsync(nil, n) },
@@ -54,6 +55,7 @@ func TestReadersStayBehindAWriter(t *testing.T) {
 
 // HTTP callers that follow redirects keep their order and their total wait across two leadership transfers.
 func TestHTTPWaitersKeepTheirPlaces(t *testing.T) {
+	t.Parallel()
 	const waiters, wait = 8, 15 * time.Second
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		old := c.Leader()
@@ -97,6 +99,7 @@ func TestHTTPWaitersKeepTheirPlaces(t *testing.T) {
 
 // A former leader with a slow disk applies its successor's Takeover late. It redirects its waiters all the same.
 func TestSlowFormerLeaderRedirectsHTTPWaiters(t *testing.T) {
+	t.Parallel()
 	for name, handsOver := range map[string]bool{"handover": true, "leader transfer": false} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{Tune: func(cfg *node.Config) { cfg.Cluster.LeaderHandover = handsOver }}, func(t *testing.T, c *Cluster) {
@@ -117,6 +120,7 @@ func TestSlowFormerLeaderRedirectsHTTPWaiters(t *testing.T) {
 }
 
 func TestHTTPTimeAlreadyWaited(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		c.Leader().Dial().Lock("job", 255)
 		follower := c.Others(c.Leader())[0]

@@ -15,6 +15,7 @@ import (
 
 // A session that stalls is closed exactly at its timeout, and does not delay a good client meanwhile.
 func TestStalledSessionsAreClosed(t *testing.T) {
+	t.Parallel()
 	frame, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpAcquire, Lease: 60, Owner: 5, Text: bytes.Repeat([]byte("d"), 40)})
 	check(t, err)
 	const timeout = time.Second
@@ -53,6 +54,7 @@ func TestStalledSessionsAreClosed(t *testing.T) {
 // TestReleaseWakesReadersTogether counts the log entries that hold a writer's release and the grants of
 // the readers behind it.
 func TestReleaseWakesReadersTogether(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		const count = 1000
 		leader := c.Leader()

@@ -12,6 +12,7 @@ import (
 // TestGrowPastOneCluster follows a key that moves to another cluster when the shard list changes. It
 // must never be available in both, its tokens must increase, and other keys must be unaffected.
 func TestGrowPastOneCluster(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1, Name: "a"}, func(t *testing.T, a *Cluster) { grow(t, a, a.Neighbor(Config{Nodes: 1, Name: "b"})) })
 }
 
@@ -83,6 +84,7 @@ func grow(t *testing.T, a, b *Cluster) {
 
 // A token is released at its key's home, even by a program that may not acquire the key because it is moving.
 func TestShardedReleaseToken(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1, Name: "a"}, func(t *testing.T, a *Cluster) {
 		ctx, b := t.Context(), a.Neighbor(Config{Nodes: 1, Name: "b"})
 		homes := map[string]*client.Client{"a": a.Client(), "b": b.Client()}

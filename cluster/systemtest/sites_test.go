@@ -38,6 +38,7 @@ func spreadOverRegions(c *Cluster) {
 
 // A node that exits fails the test.
 func TestAllDisksPause(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		cfg          Config
 		pause, lease time.Duration
@@ -60,6 +61,7 @@ func TestAllDisksPause(t *testing.T) {
 }
 
 func TestLeaderWithHungDiskStepsDown(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]Config{
 		"wal": {}, "bolt": {Tune: onBolt}, "handovers turned off": withoutHandover,
 		"long heartbeat timeout": {Tune: func(c *node.Config) { c.Cluster.HeartbeatTimeout = 3 * time.Second }},
@@ -85,6 +87,7 @@ func TestLeaderWithHungDiskStepsDown(t *testing.T) {
 }
 
 func TestSlowDisksReplaceAHungOne(t *testing.T) {
+	t.Parallel()
 	runTrio(t, "one slow follower", func(t *testing.T, c trio) {
 		const fsync = 600 * time.Millisecond
 		lightLoad(t, c.Cluster)
@@ -99,6 +102,7 @@ func TestSlowDisksReplaceAHungOne(t *testing.T) {
 
 // More than cluster.InFlight entries are committed while the node's join request is on its way.
 func TestReplacementIsPromotedUnderLoad(t *testing.T) {
+	t.Parallel()
 	for name, handicap := range map[string]func(*Cluster, *Node){
 		"distant": func(c *Cluster, far *Node) {
 			for _, n := range c.Others(far) {
@@ -128,6 +132,7 @@ func TestReplacementIsPromotedUnderLoad(t *testing.T) {
 // The leader's heartbeats pass, but neither its entries nor its TLS handshakes. The seed shifts the fault against the
 // renewals and the steps of the join.
 func TestStuckLeaderStepsDown(t *testing.T) {
+	t.Parallel()
 	dropLargePackets := func(c *Cluster) { c.Net.DropLarger(c.WaitLeader().Host, memnet.Any, 1400) }
 	t.Run("five nodes, one rejoining", func(t *testing.T) {
 		forSeeds(t, Config{Nodes: 5}, func(t *testing.T, c *Cluster, seed uint64) {

@@ -11,6 +11,7 @@ import (
 // A fleet of holders that also wait, and have no session with the next leader, keeps its locks. It has renewed them
 // within twice the time that its handshakes take.
 func TestFleetWithoutSessions(t *testing.T) {
+	t.Parallel()
 	const size, handshake = 400, 10 * time.Millisecond
 	twoRestart := func(c *Cluster) {
 		for _, n := range c.Nodes {

@@ -29,7 +29,6 @@ func forgetOrigin(t *testing.T, nodes ...*Node) {
 
 // withStoppedProduction runs a test on a new and on an upgraded cluster, whose nodes have granted "job" and are down.
 func withStoppedProduction(t *testing.T, test func(t *testing.T, c *Cluster, token uint64)) {
-	t.Parallel()
 	for _, upgraded := range []bool{false, true} {
 		t.Run(fmt.Sprint("upgraded=", upgraded), func(t *testing.T) {
 			t.Parallel()
@@ -78,6 +77,7 @@ func refusesClientsOfBoth(t *testing.T, c *Cluster, own, stranger *Node) {
 }
 
 func TestProductionIgnoresANodeThatWasStartedAlone(t *testing.T) {
+	t.Parallel()
 	withStoppedProduction(t, func(t *testing.T, c *Cluster, token uint64) {
 		spare := c.Neighbor(Config{Name: "spare", Nodes: 4, Stopped: true, Tune: func(cfg *node.Config) { cfg.Cluster.ClusterName = c.Name }})
 		n4 := spare.Nodes[3]
@@ -103,6 +103,7 @@ func TestProductionIgnoresANodeThatWasStartedAlone(t *testing.T) {
 }
 
 func TestVolumesReturnOneByOne(t *testing.T) {
+	t.Parallel()
 	withStoppedProduction(t, func(t *testing.T, c *Cluster, token uint64) {
 		startOnVolume("-missing", c.Nodes...)
 		c.WaitReady()
@@ -127,6 +128,7 @@ func TestVolumesReturnOneByOne(t *testing.T) {
 
 // The other installation has the same names, and its follower n3 answers at the address of production's.
 func TestProductionIgnoresAnotherInstallation(t *testing.T) {
+	t.Parallel()
 	withStoppedProduction(t, func(t *testing.T, c *Cluster, token uint64) {
 		other := c.Neighbor(Config{Name: "other", Tune: func(cfg *node.Config) { cfg.Cluster.ClusterName = c.Name }})
 		stranger := other.Nodes[2]
@@ -169,6 +171,7 @@ func restore(t *testing.T, leader *Node, archive string) {
 
 // Only the leader sees a backup, and it is lost right after the restore. The old node is two generations behind.
 func TestOldNodeGivesWayToARestoredCluster(t *testing.T) {
+	t.Parallel()
 	withStoppedProduction(t, func(t *testing.T, c *Cluster, _ uint64) {
 		startOnVolume("", c.Nodes...)
 		rebuild(t, c, "-second")
@@ -188,6 +191,7 @@ func TestOldNodeGivesWayToARestoredCluster(t *testing.T) {
 }
 
 func TestNodeGivesWayToAClusterOfUnknownOrigin(t *testing.T) {
+	t.Parallel()
 	withStoppedProduction(t, func(t *testing.T, c *Cluster, _ uint64) {
 		survivor := c.Nodes[0]
 		survivor.Recover()
@@ -227,8 +231,8 @@ func TestPeersRepairTheOrigin(t *testing.T) {
 }
 
 func TestStoredOriginsAreRead(t *testing.T) {
-	const ancestor, source = "fac5d5c645d2cb7e6138276b53d08661", "c1801483e3392f84480dff5089968f3e"
 	t.Parallel()
+	const ancestor, source = "fac5d5c645d2cb7e6138276b53d08661", "c1801483e3392f84480dff5089968f3e"
 	Run(t, Config{Nodes: 1, Name: "holdfast"}, func(t *testing.T, c *Cluster) {
 		n := c.Nodes[0]
 		descendsFrom := func(want string) {

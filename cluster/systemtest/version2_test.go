@@ -39,6 +39,7 @@ func list(t testing.TB, c *Conn, key string) listing {
 
 // TestVersionsOnOneNode checks the hello of each version, and that a version 1 session cannot use version 2.
 func TestVersionsOnOneNode(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, func(t *testing.T, cluster *Cluster) {
 		node := cluster.Nodes[0]
 		c, welcome := node.Dial2()
@@ -75,6 +76,7 @@ func TestVersionsOnOneNode(t *testing.T) {
 // TestBoundsOfVersion2 reaches each bound exactly, is rejected one beyond it, and succeeds again once
 // there is capacity.
 func TestBoundsOfVersion2(t *testing.T) {
+	t.Parallel()
 	cfg := single(func(c *frontend.Config) {
 		c.MaxHoldersPerKey, c.MaxWatchers, c.MaxValueBytes, c.MaxLease = 3, 2, 2000, 10*time.Minute
 		c.MaxWaitersPerKey, c.MaxGrants = 2, 5
@@ -183,6 +185,7 @@ func queueAndGrantsBound(_ *testing.T, c *Conn) {
 
 // A long list arrives complete and in token order, even if JSON needs six bytes for each byte of a value.
 func TestHoldersArePaged(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, func(t *testing.T, cluster *Cluster) {
 		c, _ := cluster.Nodes[0].Dial2()
 		var want []wire.Holder
@@ -210,6 +213,7 @@ func TestHoldersArePaged(t *testing.T) {
 
 // Waiters are granted when room appears in any way: a writer leaves the queue, a delay ends, or a lease does.
 func TestRoomIsPassedOn(t *testing.T) {
+	t.Parallel()
 	Run(t, Config{Nodes: 1}, func(t *testing.T, cluster *Cluster) {
 		node := cluster.Nodes[0]
 		c, _ := node.Dial2()
