@@ -212,10 +212,14 @@ func (d *damageTrial) checkAdvice(err error) {
 	d.t.Fatalf("no safe remedy in: %v", err)
 }
 
-func forEachLayout(t *testing.T, layouts []layout, test func(*testing.T, *damageTrial)) {
+// forEachLayout runs test with both layouts on both stores. With -short, each store gets a different one of the layouts.
+func forEachLayout(t *testing.T, layouts [2]layout, test func(*testing.T, *damageTrial)) {
 	t.Parallel()
-	for _, store := range []string{LogStoreWAL, LogStoreBolt} {
+	for i, store := range []string{LogStoreWAL, LogStoreBolt} {
 		for _, where := range layouts {
+			if testing.Short() && where != layouts[i] {
+				continue
+			}
 			simulateSub(t, store+"/"+string(where), func(t *testing.T) { test(t, newDamageTrial(t, store, where)) })
 		}
 	}
@@ -251,7 +255,7 @@ func (f fileImage) damage(kind string, rng *rand.Rand) *fileImage {
 
 // Whichever file of one node is damaged, that node refuses or recovers, no other node stops, and no grant is lost.
 func TestDamagedFile(t *testing.T) {
-	forEachLayout(t, []layout{inLog, inSnapshot}, func(t *testing.T, d *damageTrial) {
+	forEachLayout(t, [2]layout{inLog, inSnapshot}, func(t *testing.T, d *damageTrial) {
 		rng := rand.New(rand.NewPCG(*damageSeed, 0))
 		image := d.images[d.victim]
 		served := 0
@@ -294,7 +298,7 @@ func (d *damageTrial) runWithFlip(pattern, text string, offset int) error {
 
 // Damage to what the node has twice, in a snapshot and in the log, blocks neither the node nor Recover.
 func TestRedundantDataMayBeDamaged(t *testing.T) {
-	forEachLayout(t, []layout{inLog, inBoth}, func(t *testing.T, d *damageTrial) {
+	forEachLayout(t, [2]layout{inLog, inBoth}, func(t *testing.T, d *damageTrial) {
 		log := map[string]string{LogStoreWAL: "*.wal", LogStoreBolt: "raft.db"}[d.victim.cfg.LogStore]
 		for _, key := range []string{"key-04", "key-07", "key-14"} { // the laggard's last entry to the snapshot's
 			if err := d.runWithFlip(log, key, 0); err != nil {

@@ -235,9 +235,13 @@ func TestProbes(t *testing.T) {
 // their cycle it falls.
 func TestPlannedStopDelaysNoLoneCaller(t *testing.T) {
 	t.Parallel()
+	step := DiskLatency / 4
+	if testing.Short() {
+		step = DiskLatency
+	}
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		cl := c.Client()
-		for phase := time.Duration(0); phase < 6*DiskLatency; phase += DiskLatency / 4 {
+		for phase := time.Duration(0); phase < 6*DiskLatency; phase += step {
 			old := c.WaitReady()
 			callers := loadtest.Loop{Period: 6 * DiskLatency, Key: func(int, int) string { return "own" }}.Start(t, cl)
 			time.Sleep(Prompt + phase)

@@ -59,6 +59,9 @@ func TestJobThatOutlastsAnOutageKeepsOthersOut(t *testing.T) {
 	t.Parallel()
 	for form, run := range scopedForms {
 		for fault, stop := range map[string]func(*Node){"kill": (*Node).Kill, "power off": (*Node).PowerOff} {
+			if testing.Short() && fault == "power off" && form != "Do" {
+				continue
+			}
 			t.Run(form+"/"+fault, func(t *testing.T) {
 				Run(t, Config{}, func(t *testing.T, c *Cluster) {
 					const lease = 5 * time.Second

@@ -34,7 +34,12 @@ func cloneCluster(t *testing.T, c *Cluster, nodes int) *Cluster {
 
 func TestClonesLeaveTheOriginalAlone(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct{ members, listed, started int }{{3, 3, 3}, {3, 3, 2}, {3, 2, 2}, {3, 3, 1}, {5, 3, 3}} {
+	type sizes struct{ members, listed, started int }
+	cases := []sizes{{3, 3, 2}, {3, 2, 2}}
+	if !testing.Short() {
+		cases = append(cases, sizes{3, 3, 3}, sizes{3, 3, 1}, sizes{5, 3, 3})
+	}
+	for _, tc := range cases {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			t.Parallel()
 			Run(t, Config{Nodes: tc.members}, func(t *testing.T, c *Cluster) {

@@ -106,6 +106,9 @@ func TestLeaderChangeNeedsNoHandshake(t *testing.T) {
 			c.Transfer(n)
 		},
 	} {
+		if testing.Short() && (name == "kill" || name == "stop") {
+			continue // one failure and one planned change remain
+		}
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{}, func(t *testing.T, c *Cluster) {
 				f := startWaitingFleet(t, c, 400)

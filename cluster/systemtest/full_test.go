@@ -31,6 +31,9 @@ func TestFullNodeNamesItsLimit(t *testing.T) {
 	}
 	for _, limit := range limits {
 		for _, secure := range []bool{false, true} {
+			if testing.Short() && secure && limit.name != "total" {
+				continue
+			}
 			t.Run(fmt.Sprintf("%s/tls=%v", limit.name, secure), func(t *testing.T) {
 				tune := func(c *node.Config) {
 					limit.tune(c)

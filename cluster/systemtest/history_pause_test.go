@@ -3,6 +3,7 @@ package systemtest
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"testing"
 	"time"
 
@@ -60,6 +61,7 @@ func freezeAllNodes(c *Cluster) {
 func TestPausedExpiryCountsAsHeld(t *testing.T) {
 	t.Parallel()
 	const followerDelay = 500*time.Millisecond + Prompt // it learns of a commit with the next tick at the latest
+	furtherDiskFaults := []string{"disk stall", "bolt stall under load", "slow disks"}
 	for name, tc := range map[string]struct {
 		cfg   Config
 		pause func(*Cluster)
@@ -72,6 +74,9 @@ func TestPausedExpiryCountsAsHeld(t *testing.T) {
 		"slow disks":            {Config{}, slowDisks},
 		"frozen nodes":          {Config{}, freezeAllNodes},
 	} {
+		if testing.Short() && slices.Contains(furtherDiskFaults, name) {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			tc.cfg.Nodes = 5
 			Run(t, tc.cfg, func(t *testing.T, c *Cluster) {

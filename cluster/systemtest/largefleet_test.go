@@ -227,6 +227,9 @@ func TestLargeFleet(t *testing.T) {
 		{name: "restart", event: func(_ *testing.T, f *jobFleet) { restartAllNodes(f.c) }},
 		{name: "balancer", event: crash, balanced: true},
 	} {
+		if testing.Short() && tc.name == "rolling" {
+			continue // TestRollingRestartCostsOneHandshakePerNode also restarts each node under a fleet
+		}
 		t.Run(tc.name, func(t *testing.T) {
 			advisedCores := 2 * ((*fleetSize + clientsPerTwoCores - 1) / clientsPerTwoCores)
 			model := HandshakeModel{Cores: cmp.Or(*fleetCores, advisedCores), SharedCore: *fleetShared}

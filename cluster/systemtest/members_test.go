@@ -37,6 +37,9 @@ func TestJobOutlivesItsOnlyEndpoint(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*Node){"kill": (*Node).Kill, "power off": (*Node).PowerOff, "freeze": (*Node).Freeze, "stop": (*Node).Stop} {
 		for _, tls := range []bool{false, true} {
+			if testing.Short() && tls && name != "power off" {
+				continue
+			}
 			t.Run(fmt.Sprint(name, "/tls=", tls), func(t *testing.T) {
 				t.Parallel()
 				Run(t, Config{TLS: tls}, func(t *testing.T, c *Cluster) {

@@ -38,7 +38,12 @@ func TestNemesisJobs(t *testing.T) {
 			}
 		})
 	})
-	for i := range max(*seedsFlag, 4) {
+
+	minSeeds := uint64(4)
+	if testing.Short() {
+		minSeeds = 2
+	}
+	for i := range max(*seedsFlag, minSeeds) {
 		seed := *seedFlag + i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { checkJobs(t, seed) })
 	}

@@ -148,6 +148,9 @@ func TestStuckLeaderStepsDown(t *testing.T) {
 		})
 	})
 	for _, nodes := range []int{3, 5} {
+		if testing.Short() && nodes == 5 {
+			continue
+		}
 		t.Run(fmt.Sprint(nodes, " nodes in three regions"), func(t *testing.T) {
 			forSeeds(t, Config{Nodes: nodes, TLS: true, Tune: distantSites}, func(t *testing.T, c *Cluster, seed uint64) {
 				spreadOverRegions(c)

@@ -29,6 +29,9 @@ func TestFleetWithoutSessions(t *testing.T) {
 		"two restart":     {event: twoRestart},
 		"behind balancer": {event: func(c *Cluster) { c.Leader().Kill() }, balanced: true},
 	} {
+		if testing.Short() && name != "two restart" {
+			continue // TestLargeFleet has the other events, with fewer clients
+		}
 		t.Run(name, func(t *testing.T) {
 			Run(t, fleetCluster(size, HandshakeModel{Cores: 2}), func(t *testing.T, c *Cluster) {
 				f := startJobFleet(t, c, size, tc.balanced)

@@ -87,7 +87,7 @@ func TestScriptCommands(t *testing.T) {
 		{"", "refused missing", 64, "cannot read", ""},
 	} {
 		s.shell(c.code, c.env+" "+script+" "+c.args, c.output, c.calls)
-		if c.code == 0 || c.code == 255 {
+		if !testing.Short() && (c.code == 0 || c.code == 255) {
 			s.shell(c.code, c.env+" bash "+script+" "+c.args, c.output, c.calls)
 		}
 	}
