@@ -67,10 +67,7 @@ func TestCorruptByteInBoltIsDetectedOrHarmless(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	step := 997
-	if testing.Short() {
-		step = 9973
-	}
+	const step = 997
 	detected, harmless := 0, 0
 	for at := 0; at < len(good); at += step {
 		bad := append([]byte(nil), good...)
