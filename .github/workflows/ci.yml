@@ -44,9 +44,26 @@ jobs:
           - test-releases test-slips test-drill test-conformance-suite
           - test-mutants
           - test-seeds
+          - test-jobs
     uses: ./.github/workflows/debian.yml
     with:
       targets: ${{ matrix.targets }}
+
+  newest-go-and-node:
+    name: ${{ matrix.targets }} (newest Go and Node.js)
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    strategy:
+      fail-fast: false
+      matrix:
+        targets:
+          - test test-race vulncheck
+          - test-processes
+          - test-conformance test-typescript
+    uses: ./.github/workflows/debian.yml
+    with:
+      targets: ${{ matrix.targets }}
+      go-version: stable
+      node-version: latest
 
   java-adapters:
     runs-on: ubuntu-24.04

@@ -7,6 +7,14 @@ on:
         description: Targets of the Makefile, separated by spaces
         type: string
         required: true
+      go-version:
+        description: The version of Go, by default the oldest that is supported
+        type: string
+        default: "1.26"
+      node-version:
+        description: The version of Node.js, by default the oldest that is supported
+        type: string
+        default: "20"
 
 jobs:
   check:
@@ -19,18 +27,29 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: ${{ inputs.go-version }}
           check-latest: true
           cache: false
-      # .ci/run needs Debian 12, Node.js 20, loop devices, network namespaces and a Docker daemon of its own.
+      - uses: actions/setup-node@v6
+        with:
+          node-version: ${{ inputs.node-version }}
+          check-latest: true
+          package-manager-cache: false
+      # .ci/run needs Debian 12, loop devices, network namespaces and a Docker daemon of its own.
       # A job container would share the runner's daemon, which sees neither its files nor its ports.
+      # The Go and Node.js from above come first in PATH, because Debian's packages bring an older Node.js.
       - name: Run .ci/run on Debian
         env:
           TARGETS: ${{ inputs.targets }}
         run: |
           docker run --rm --init --privileged --cgroupns host --env TARGETS --env GITHUB_ACTIONS \
             --volume /dev:/dev --volume /tmp --volume /var/lib/docker \
-            --volume "$(go env GOROOT):/usr/local/go:ro" --volume "$PWD:/src" --workdir /src \
-            node:20-bookworm sh -ec '
+            --volume "$(go env GOROOT):/usr/local/go:ro" --env WANT_GO="$(go env GOVERSION)" \
+            --volume "$(dirname "$(command -v node)")/..:/opt/node:ro" --env WANT_NODE="$(node --version)" \
+            --volume "$PWD:/src" --workdir /src \
+            buildpack-deps:bookworm sh -exc '
               git config --system safe.directory /src
-              PATH=/usr/local/go/bin:$PATH .ci/run $TARGETS'
+              export PATH=/usr/local/go/bin:/opt/node/bin:$PATH GOTOOLCHAIN=local
+              test "$(go env GOVERSION)" = "$WANT_GO"
+              test "$(node --version)" = "$WANT_NODE"
+              .ci/run $TARGETS'
