@@ -14,7 +14,6 @@ import (
 
 	"github.com/hashicorp/raft"
 	walfs "github.com/hashicorp/raft-wal/fs"
-	"golang.org/x/sys/unix"
 )
 
 // testSegment is a segment and its expected content.
@@ -65,13 +64,6 @@ func (s *testSegment) check() {
 	if err != nil || !bytes.HasPrefix(got, s.want) || bytes.Count(got, []byte{0}) != len(got)-len(s.want) {
 		s.t.Fatalf("the file does not hold exactly the %d bytes that were written: %v", len(s.want), err)
 	}
-}
-
-// supportsDirectIO reports whether statx says that the file supports direct I/O, and only from aligned
-// memory.
-func (s *testSegment) supportsDirectIO() bool {
-	var st unix.Statx_t
-	return unix.Statx(unix.AT_FDCWD, s.Name(), 0, unix.STATX_DIOALIGN, &st) == nil && st.Dio_mem_align > 1 && st.Dio_offset_align <= blockSize
 }
 
 // A segment holds exactly what was written. The batch lengths lie around the block size and the zero fill,

@@ -161,7 +161,7 @@ func TestFailedReleasePrintsItsCommand(t *testing.T) {
 			g.key, g.releaseErr = key, kind
 			cfg := &lockConfig{open: func(context.Context, *cli.Env, *lockConfig) (locker, error) { return granted(g), nil }}
 			root := cli.Assemble(env, &cobra.Command{Use: "holdfast"}, lockCommand(env, cfg), newRelease(env))
-			cli.Execute(t.Context(), env, root, []string{"lock", "--key=" + key, "--lease", "10m", "--endpoints", "a:1,b:2", "--", "/bin/true"})
+			cli.Execute(t.Context(), env, root, []string{"lock", "--key=" + key, "--lease", "10m", "--endpoints", "a:1,b:2", "--", "/bin/sh", "-c", ":"})
 			_, command, _ := strings.Cut(stderr.String(), "run: ")
 			words, err := exec.Command("sh", "-c", `holdfast() { printf '%s|' "$@"; }; `+command).Output()
 			if want := "release|--endpoints=a:1,b:2|--|" + key + "|42|"; err != nil || string(words) != want {

@@ -34,7 +34,9 @@ func notifySocket(t *testing.T, watchdogUsec string, pid int) (next func() strin
 
 func allNotifications(t *testing.T, watchdogUsec string, pid int) (next func() string) {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "notify")
+	// The path is relative, because a socket's address holds only about 100 bytes, which TMPDIR alone may exceed.
+	const path = "notify"
+	t.Chdir(t.TempDir())
 	socket, err := net.ListenPacket("unixgram", path)
 	if err != nil {
 		t.Fatal(err)
