@@ -80,10 +80,10 @@ func TestOnceTakeover(t *testing.T) {
 				_, err := os.Stat(filepath.Join(dir, "started"))
 				return err
 			})
-			all := []*Process{first, start("standby"), start("standby")}
+			all := []*Process{first, start("waiter"), start("waiter")}
 			Eventually(t, func() error {
 				if waiters := c.Query("job").Waiters; waiters != 2 && !first.Ended() {
-					return fmt.Errorf("%d standbys", waiters)
+					return fmt.Errorf("%d waiters", waiters)
 				}
 				return nil
 			})

@@ -107,8 +107,8 @@ func (a *application) addReplica(pod corev1.PodSpec) {
 	a.replicas = append(a.replicas, a.startPod(fmt.Sprint("scheduler-", len(a.replicas)), pod, "--restart", "always"))
 }
 
-// awaitStandbys waits until the Deployment's key has that many waiters.
-func (a *application) awaitStandbys(n int) {
+// awaitWaiters waits until the Deployment's key has that many waiters.
+func (a *application) awaitWaiters(n int) {
 	eventually(a.t, func() error {
 		out, err := tryDocker("exec", a.replicas[len(a.replicas)-1], "holdfast", "query", "billing/scheduler", "-o", "json")
 		if !regexp.MustCompile(fmt.Sprintf(`"waiters": ?%d\b`, n)).MatchString(out) {
@@ -118,16 +118,16 @@ func (a *application) awaitStandbys(n int) {
 	})
 }
 
-// checkReadiness requires that a standby is ready, and that a misconfigured one would stall a rollout.
-func (a *application) checkReadiness(standby string, c corev1.Container) {
+// checkReadiness requires that a waiter is ready, and that a misconfigured one would stall a rollout.
+func (a *application) checkReadiness(waiter string, c corev1.Container) {
 	probe := c.ReadinessProbe.Exec.Command
-	docker(a.t, append([]string{"exec", standby}, probe...)...)
+	docker(a.t, append([]string{"exec", waiter}, probe...)...)
 	for mistake, command := range map[string][]string{
 		"HOLDFAST_ENDPOINTS=127.0.0.1:1": probe,
 		"HOLDFAST_CLUSTER_NAME=other":    probe,
 		"HOLDFAST_SECRET_FILE=":          slices.Concat(c.Command, c.Args), // anyone may ping, so the replica must exit
 	} {
-		_, err := tryDocker(append([]string{"exec", "--env", mistake, standby}, command...)...)
+		_, err := tryDocker(append([]string{"exec", "--env", mistake, waiter}, command...)...)
 		if err == nil {
 			a.t.Errorf("%v succeeds with %s", command, mistake)
 		}
@@ -201,7 +201,7 @@ func TestApplication(t *testing.T) {
 	a.awaitEvents(1, a.replicas...)
 	a.addReplica(replica)
 	a.addReplica(replica)
-	a.awaitStandbys(2)
+	a.awaitWaiters(2)
 	a.checkReadiness(a.replicas[2], replica.Containers[0])
 	docker(t, "stop", a.replicas[0])
 	events := a.awaitEvents(3, a.replicas...)
@@ -217,7 +217,7 @@ func TestApplication(t *testing.T) {
 	}
 	docker(t, "rm", "-f", a.prefix+a.pod(first))
 	second := a.leaderAmong((first+1)%3, (first+2)%3)
-	a.awaitStandbys(1)
+	a.awaitWaiters(1)
 	a.awaitEvents(3, a.replicas...)
 
 	docker(t, "rm", "-f", a.prefix+a.pod(second))

@@ -2,7 +2,7 @@ package mutants
 
 // Each comment states the effect of the mutant on a user.
 var superviseMutants = []mutant{
-	// Under --once, a standby starts beside a step of the failed run.
+	// Under --once, a waiter starts beside a step of the failed run.
 	{"retry beside a leftover step", "cmd/holdfast/supervise/supervise.go",
 		"failed := r.code() != 0 || ", "failed := ",
 		"./cmd/holdfast/supervise", "TestStepsOfAFailedRunEndBeforeTheRetry"},

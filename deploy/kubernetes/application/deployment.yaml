@@ -16,11 +16,11 @@ spec:
       containers:
         - name: scheduler
           image: billing
-          # After 24 h, the longest wait, a standby exits with code 75 and the kubelet restarts it.
+          # After 24 h, the longest wait, a waiting pod exits with code 75 and the kubelet restarts it.
           command: [holdfast, lock, billing/scheduler, --wait, 24h, --]
           args: [/app/scheduler]
           # Stops a rollout whose replicas cannot reach holdfast, so the old ones keep working. Do not probe the
-          # program: it does not run in a standby, so a rolling update would wait forever.
+          # program: it does not run in a waiting pod, so a rolling update would wait forever.
           readinessProbe:
             exec:
               command: [holdfast, ping]

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// standbyWait is the shortest default of --wait with --once. A standby must outlast the runs before its own,
-	// but the standbys of a hung job must not pile up in silence for a day.
-	standbyWait = time.Hour
+	// onceWait is the shortest default of --wait with --once. A waiter must outlast the runs before its own,
+	// but the waiters of a hung job must not pile up in silence for a day.
+	onceWait = time.Hour
 	// earlierAttempts is how many runs that last until --at-most the default wait covers.
 	earlierAttempts = 3
 	// minRecordTime is how long a success waits to be recorded if --wait is shorter.
@@ -48,13 +48,13 @@ func (c *lockConfig) prepareOnce(env *cli.Env) error {
 	}
 
 	if !c.given("wait") {
-		c.wait = c.defaultStandbyWait()
+		c.wait = c.defaultOnceWait()
 	}
 	if err := checkDuration("once", c.once, client.MinLease, client.MaxExtendedLease); err != nil {
 		return err
 	}
 
-	// A frozen standby is granted the key after the success, and holds it for a lease. The next standby checks the
+	// A frozen waiter is granted the key after the success, and holds it for a lease. The next waiter checks the
 	// marker only after that, when a shorter period has already ended.
 	if c.once <= c.lease {
 		env.Warnf("warning: --once %s is not above --lease %s, so the job can run twice if a waiting machine freezes; "+
@@ -63,15 +63,15 @@ func (c *lockConfig) prepareOnce(env *cli.Env) error {
 	return nil
 }
 
-// defaultStandbyWait returns the default of --wait with --once.
-func (c *lockConfig) defaultStandbyWait() time.Duration {
+// defaultOnceWait returns the default of --wait with --once.
+func (c *lockConfig) defaultOnceWait() time.Duration {
 	if c.atMost == 0 {
-		return standbyWait
+		return onceWait
 	}
 	const longest = client.MaxExtendedWait
 	// At worst an attempt hangs, ignores SIGTERM, and leaves its key to expire. The bounds prevent an overflow.
 	attempt := min(c.atMost, longest) + min(c.killAfter, longest) + c.lease
-	return min(max(earlierAttempts*attempt, standbyWait), longest)
+	return min(max(earlierAttempts*attempt, onceWait), longest)
 }
 
 // onceLocker is the locker of --once. It grants the key only if the job has no recorded success.
@@ -90,7 +90,7 @@ func newOnceLocker(l *clientLocker, env *cli.Env, cfg *lockConfig) *onceLocker {
 // Acquire returns an error with exit code 0 if the job is to be skipped.
 func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 	for {
-		// If the job succeeds during an outage, the key must keep the standbys out until that is recorded.
+		// If the job succeeds during an outage, the key must keep the waiters out until that is recorded.
 		locks, err := l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease())
 		if errors.Is(err, client.ErrUnsupported) {
 			return nil, fmt.Errorf("--once: %w", err)
@@ -161,10 +161,10 @@ func (l *onceLocker) skipNotice(done *client.Holder, waited time.Duration) strin
 	return ""
 }
 
-// calledAt returns when the wait began. Unlike the time of the grant, it is the schedule's tick on a standby too.
+// calledAt returns when the wait began. Unlike the time of the grant, it is the schedule's tick on a waiter too.
 func (l *onceLocker) calledAt() time.Time { return l.waiter.until.Add(-l.cfg.wait) }
 
-// recordSuccess records this caller's run. It waits through an outage as long as a standby does.
+// recordSuccess records this caller's run. It waits through an outage as long as a waiter does.
 func (l *onceLocker) recordSuccess(ctx context.Context) error {
 	limit := max(l.cfg.wait, minRecordTime)
 	notice := time.AfterFunc(releaseTimeout, func() {

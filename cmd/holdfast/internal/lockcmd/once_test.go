@@ -60,7 +60,7 @@ func outage(c *virtual.Cluster) {
 	}
 }
 
-// The record may be slow after an outage, for example at a full cluster. No standby may start meanwhile.
+// The record may be slow after an outage, for example at a full cluster. No waiter may start meanwhile.
 func TestOnceKeepsItsKeyAfterAnOutage(t *testing.T) {
 	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		l := virtualOnce(c)
@@ -194,6 +194,6 @@ func virtualOnce(c *virtual.Cluster) *onceLocker {
 	lockCommand(env, cfg) // sets the defaults
 	cfg.keys = []string{"job"}
 	cfg.once = time.Minute
-	cfg.wait = standbyWait
+	cfg.wait = onceWait
 	return newOnceLocker(&clientLocker{Client: c.Client(), waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
 }
