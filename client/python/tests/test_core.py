@@ -10,9 +10,9 @@ import holdfast
 from holdfast._core import wire
 from holdfast._core.acquire import Acquire
 from holdfast._core.engine import Engine
-from holdfast._core.link import Link, Lookup, Rejected, Unreachable
 from holdfast._core.options import Config, Spec
 from holdfast._core.scheduler import Task
+from holdfast._core.session import Lookup, Rejected, Session, Unreachable
 
 
 class World:
@@ -30,13 +30,13 @@ class World:
     def look_up(self, lookup: Lookup) -> None:
         lookup.ips = [(0, lookup.name)]
 
-    def dial(self, link: Link) -> None:
-        self.link = link
-        self.events.append(lambda: link.opened())
+    def dial(self, session: Session) -> None:
+        self.session = session
+        self.events.append(lambda: session.opened())
 
-    def write(self, link: Link, data: bytes, droppable: bool) -> bool:
+    def write(self, session: Session, data: bytes, droppable: bool) -> bool:
         if self.full and droppable:
-            link.congested = True
+            session.congested = True
             return False
         while data:
             layout = wire._REQUESTS[data[:1]]
@@ -45,13 +45,13 @@ class World:
             if op in b"HP":
                 reply = struct.pack(">cQ", op.replace(b"H", b"I"), header[-1])
                 reply += struct.pack(">QQB", 0, self.cluster_id, 2) + self.cluster_name if op == b"H" else b""
-                self.events.append(lambda reply=reply: link.received(reply + b"\n"))
+                self.events.append(lambda reply=reply: session.received(reply + b"\n"))
             else:
-                self.link = link
+                self.session = session
                 self.requests.append((op.decode(), tuple(header)))
         return True
 
-    def close(self, link: Link, reset: bool) -> None:
+    def close(self, session: Session, reset: bool) -> None:
         self.resets += reset
 
     def advance(self, seconds: float = 0) -> None:
@@ -78,12 +78,12 @@ class World:
 
     def reply(self, op: str, *fields: int) -> None:
         """Answer the latest request."""
-        owner = list(self.link.pending)[-1]
-        self.link.received(op.encode() + wire._REPLIES[ord(op)][0].pack(owner, *fields) + b"\n")
+        owner = list(self.session.pending)[-1]
+        self.session.received(op.encode() + wire._REPLIES[ord(op)].header.pack(owner, *fields) + b"\n")
         self.advance()
 
     def hang_up(self) -> None:
-        self.link.close(holdfast.Unavailable("closed"))
+        self.session.close(holdfast.Unavailable("closed"))
 
     @property
     def ops(self) -> str:
@@ -105,9 +105,9 @@ def test_only_a_short_wait_skips_the_ping_of_an_idle_session(world: World, wait:
 
 
 def test_a_campaign_logs_an_outage_every_minute(world: World, caplog: pytest.LogCaptureFixture) -> None:
-    world.dial = lambda link: world.events.append(lambda: link.close(holdfast.Unavailable("refused")))
+    world.dial = lambda session: world.events.append(lambda: session.close(holdfast.Unavailable("refused")))
     call = Acquire(world.engine, [b"k"], Spec(wait=255))
-    call.leading = True
+    call.group.campaigning = True
     world.engine.start(call.task)
     world.advance(66)
     assert caplog.text.count("still campaigning for 'k': no leader reachable: node:1: refused") == 2
@@ -152,13 +152,13 @@ def answer_during_pause(op: str, silent: bool, reading: int) -> tuple[World, Tas
     world = World()
     held = world.acquire(lease=200)
     world.reply("A", 7, 0)
-    link, readings = world.link, itertools.count()
+    session, readings = world.session, itertools.count()
 
     def now() -> float:
         if len(world.requests) == 2 and next(readings) == reading:
             world.time += 30
-            reply = struct.pack(">cQ", op.encode(), next(iter(link.pending))) + b"\n"
-            world.events.append(lambda: link.received(reply))
+            reply = struct.pack(">cQ", op.encode(), next(iter(session.pending))) + b"\n"
+            world.events.append(lambda: session.received(reply))
         return world.time
 
     world.engine.now = now
@@ -214,7 +214,7 @@ def test_timeout_after_a_new_attempt_needs_confirmation(world: World, confirmed:
     world.reply("T")
     while not call.task.done:
         world.advance(0.05)
-        if confirmed and world.link.pending:
+        if confirmed and world.session.pending:
             world.reply("S", 0, 0, 0, 0)
     assert type(call.task.error) is (holdfast.Timeout if confirmed else holdfast.Indeterminate)
     assert world.time >= 2
@@ -225,7 +225,7 @@ def test_acquire_that_met_a_full_buffer_is_never_sent_late(world: World) -> None
     call = world.acquire(wait=1)
     world.advance(2)
     world.full = False
-    world.link.drained()
+    world.session.flushed()
     world.advance(1)
     assert type(call.task.error) is holdfast.Unavailable and world.ops == ""
 
@@ -235,7 +235,8 @@ def test_http_reply_from_a_known_cluster_is_an_outage(world: World, monkeypatch:
     world.reply("T")
     world.hang_up()
     with monkeypatch.context() as patch:  # as a proxy without a backend answers
-        patch.setattr(world, "write", lambda link, *_: world.events.append(lambda: link.received(b"HTTP/1.1 503")))
+        patch.setattr(world, "write",
+                      lambda session, *_: world.events.append(lambda: session.received(b"HTTP/1.1 503")))
         call = world.acquire()
         world.advance(2)
     world.advance(1)
@@ -245,7 +246,7 @@ def test_http_reply_from_a_known_cluster_is_an_outage(world: World, monkeypatch:
 def test_a_rejection_is_reported_although_another_address_of_the_name_has_no_node(world: World) -> None:
     errors = {(0, "127.0.0.1"): Rejected("bad certificate"), (1, "::1"): Unreachable("refused")}
     world.look_up = lambda lookup: lookup.ips.extend(errors)
-    world.dial = lambda link: link.close(errors[link.ip])
+    world.dial = lambda session: session.close(errors[session.ip])
     assert "bad certificate" in str(world.acquire().task.error)
 
 

@@ -9,8 +9,8 @@ from test_core import World
 from test_env import reconnect
 
 import holdfast
-from holdfast._core.link import Link, Lookup, NotFound, Unreachable
 from holdfast._core.scheduler import Task
+from holdfast._core.session import Lookup, NotFound, Session, Unreachable
 
 SERVFAIL = holdfast.Unavailable("temporary failure")
 NXDOMAIN = NotFound("no such host")
@@ -43,12 +43,12 @@ class Named(World):
         self.answer = SILENCE
         self.advance()
 
-    def dial(self, link: Link) -> None:
-        if link.ip[1] in self.clusters:
-            self.cluster_id = self.clusters[link.ip[1]]
-            super().dial(link)
+    def dial(self, session: Session) -> None:
+        if session.ip[1] in self.clusters:
+            self.cluster_id = self.clusters[session.ip[1]]
+            super().dial(session)
         else:
-            link.close(Unreachable("refused"))
+            session.close(Unreachable("refused"))
 
     def reach(self, within: float = 5.1) -> str:
         """Reset all connections and ping. Return the address that answers, or the error."""

@@ -6,6 +6,7 @@ import pytest
 from test_core import World
 
 import holdfast
+from holdfast._core import wire
 from holdfast._core.acquire import Acquire
 from holdfast._core.options import Spec
 from holdfast._core.scheduler import Task
@@ -25,7 +26,7 @@ def serve(world: World, seconds: float) -> None:
     """Confirm every renewal."""
     for _ in range(round(seconds * 10)):
         world.advance(0.1)
-        while world.link.pending and list(world.link.pending.values())[-1].op == ord("K"):
+        while world.session.pending and list(world.session.pending.values())[-1].op == wire.OP_KEEP:
             world.reply("K")
 
 
@@ -85,7 +86,7 @@ def test_failed_extension_frees_the_key_at_once(world: World, answer: str, error
     call = world.acquire(at_least=60)
     world.reply("A", 7, 0)
     if answer == "E":
-        world.link.received(b"E\1" + world.requests[-1][1][1].to_bytes(8) + b"too long\n")
+        world.session.received(b"E\1" + world.requests[-1][1][1].to_bytes(8) + b"too long\n")
     elif answer:
         world.reply(answer)
     else:
@@ -107,7 +108,7 @@ def test_unanswered_extension_goes_on_after_delivery(world: World) -> None:
 def test_minimum_of_several_keys_starts_with_the_last(world: World) -> None:
     call = two_keys(world, at_least=5, lease=6)
     serve(world, 0.1)
-    assert keeps(world) == [(1, 6)] and [lease.taken_until for lease in call.leases] == pytest.approx([15, 15])
+    assert keeps(world) == [(1, 6)] and [lease.hold_until for lease in call.leases] == pytest.approx([15, 15])
 
 
 def test_several_keys_without_renewal_all_start_with_a_whole_lease(world: World) -> None:

@@ -9,8 +9,8 @@ import holdfast
 from holdfast._core import wire
 from holdfast._core.acquire import Acquire
 from holdfast._core.engine import CLOSE_TIMEOUT
-from holdfast._core.link import Link
 from holdfast._core.scheduler import Task
+from holdfast._core.session import Session
 
 
 class Leader(World):
@@ -21,18 +21,18 @@ class Leader(World):
         self.grants: dict[int, int] = {}  # the token of each owner
         self.down = False
 
-    def dial(self, link: Link) -> None:
+    def dial(self, session: Session) -> None:
         if self.down:
-            self.events.append(lambda: link.close(holdfast.Unavailable("refused")))
+            self.events.append(lambda: session.close(holdfast.Unavailable("refused")))
         else:
-            super().dial(link)
+            super().dial(session)
 
     @property
     def owners(self) -> list[int]:
         return [header[4] for op, header in self.requests if op == "X"]
 
     def answer(self, owner: int, op: str, *fields: int) -> None:
-        self.link.received(op.encode() + wire._REPLIES[ord(op)][0].pack(owner, *fields) + b"\n")
+        self.session.received(op.encode() + wire._REPLIES[ord(op)].header.pack(owner, *fields) + b"\n")
 
     def grant(self, token: int) -> None:
         self.grants[self.owners[-1]] = token
@@ -42,7 +42,7 @@ class Leader(World):
         end = self.time + seconds
         while self.time < end:
             self.advance(0.01)
-            for op, (owner, subject) in [r for r in self.requests if r[0] in "FR" and r[1][0] in self.link.pending]:
+            for op, (owner, subject) in [r for r in self.requests if r[0] in "FR" and r[1][0] in self.session.pending]:
                 if op == "F":
                     token = self.grants.get(subject, 0)
                     self.answer(owner, "S", token, subject if token else 0, 0, 0)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 from test_orphans import Leader
 
-from holdfast._core import backlog
+from holdfast._core import background_releases
 from holdfast._core.acquire import Acquire
 from holdfast._core.lease import Lease
 from holdfast._core.options import Spec
@@ -18,7 +18,7 @@ def enter_block(keys: int, renew: bool = True, at_most: float = 0) -> tuple[Lead
     leader = Leader()
     spec = Spec(limit=2, lease=3, renew=renew, at_most=at_most)
     call = Acquire(leader.engine, [b"%d" % n for n in range(keys)], spec)
-    call.runner = "a block"
+    call.group.job = "a block"
     leader.engine.start(call.task)
     for token in range(1, keys + 1):
         leader.advance()
@@ -42,7 +42,7 @@ def renewed(leader: Leader, broken: int = 0) -> set[int]:
     for _ in range(150):
         leader.advance(0.01)
         for _, owner, token in [header for op, header in leader.requests if op == "K"]:
-            if owner in leader.link.pending:
+            if owner in leader.session.pending:
                 tokens.add(token)
                 leader.answer(owner, "N" if token == broken else "K")
     return tokens
@@ -108,9 +108,9 @@ def test_a_block_that_stopped_in_the_grace_period_is_reported(caplog: pytest.Log
     assert not leases[0].failure() and "still renewed" in caplog.text
 
 
-def test_the_backlog_is_bounded_and_outlasts_a_discarded_client(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backlog, "MAX_WORKERS", 2)
-    monkeypatch.setattr(backlog, "MAX_RELEASES", 4)
+def test_background_releases_are_bounded_and_outlast_a_discarded_client(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(background_releases, "MAX_WORKERS", 2)
+    monkeypatch.setattr(background_releases, "MAX_RELEASES", 4)
     leader, leases = lose_in_outage(5)
     for lease in leases:
         lease.discard(used=True)
@@ -121,7 +121,7 @@ def test_the_backlog_is_bounded_and_outlasts_a_discarded_client(monkeypatch: pyt
     assert len(leader.grants) == 1 and leader.engine.closed
 
 
-def test_the_backlog_does_not_delay_close() -> None:
+def test_background_releases_do_not_delay_close() -> None:
     leader, leases = lose_in_outage(1)
     leases[0].discard(used=True)
     leader.advance(6)

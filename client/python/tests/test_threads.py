@@ -18,8 +18,8 @@ import holdfast
 from holdfast import Client
 from holdfast._connection import Connection
 from holdfast._core.discovery import Target
-from holdfast._core.link import Link
 from holdfast._core.scheduler import Task
+from holdfast._core.session import Session
 
 
 def test_threads_exclude_each_other(client: Client, key: str) -> None:
@@ -204,17 +204,17 @@ def test_backpressure_loses_and_reorders_nothing() -> None:
     client, received = Client("unused"), bytearray()
     network = client._network()
     network.engine.task = Task(network.engine.sleep(0))
-    link, (ours, theirs) = Link(network.engine, network, Target("peer"), (0, "")), socket.socketpair()
+    session, (ours, theirs) = Session(network.engine, network, Target("peer"), (0, "")), socket.socketpair()
     frames, written = [bytes([n]) * 50_000 for n in range(40)], queue.Queue[list[bool]]()
     theirs.settimeout(30)
-    network.post(lambda: network.attach(link, Connection(ours)))
-    network.post(lambda: written.put([network.write(link, frame, frame is frames[-2]) for frame in frames]))
+    network.post(lambda: network.attach(session, Connection(ours)))
+    network.post(lambda: written.put([network.write(session, frame, frame is frames[-2]) for frame in frames]))
     assert written.get() == [True] * 38 + [False, True]
     del frames[-2]
     with ours, theirs:
         while len(received) < 39 * 50_000:
             received += theirs.recv(1 << 16)
-        until(lambda: not link.congested)
+        until(lambda: not session.congested)
         client.close()
     assert received == b"".join(frames)
 

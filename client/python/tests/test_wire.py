@@ -27,7 +27,7 @@ def test_requests_match_the_golden_frames(name: str) -> None:
                       if data.strip()]
     is_text = re.compile(r'(key|value|label|secret) "').match
     header = [int.from_bytes(data) for data, note in fields if not is_text(note)]
-    assert wire.encode(op[0], *header, text=b"".join(data for data, note in fields if is_text(note))) == GOLDEN[name]
+    assert wire._encode(op[0], *header, text=b"".join(data for data, note in fields if is_text(note))) == GOLDEN[name]
 
 
 def test_replies_decode_however_the_stream_is_split() -> None:
@@ -40,10 +40,11 @@ def test_replies_decode_however_the_stream_is_split() -> None:
 
 
 def test_reply_fields() -> None:
-    assert decode(GOLDEN["reply_granted"])[0].fields[1:] == (2570, 9)
-    assert decode(GOLDEN["reply_view"])[0].fields == (2570, 72623859790382856, 1290, 2, 0)
-    assert decode(GOLDEN["reply_moved"])[0].text == "n2.example:7430"
-    assert decode(GOLDEN["reply_refused_session"]) == [wire.Reply("E", 0, (5,))]
+    granted, view = decode(GOLDEN["reply_granted"] + GOLDEN["reply_view"])
+    assert (granted.waited_ms, granted.slot) == (2570, 9)
+    assert (view.epoch, view.node, view.spread_ms, view.oldest, view.role) == (2570, 72623859790382856, 1290, 2, 0)
+    assert decode(GOLDEN["reply_moved"])[0].address == "n2.example:7430"
+    assert decode(GOLDEN["reply_refused_session"]) == [wire.Refused(code=5, owner=0, reason="")]
     assert decode(GOLDEN["reply_holders"])[0].holders == (
         holdfast.Holder(2826896153644816, 72623859790382856, 9, 10, 10.0, True, "web1", "db1:5432"),)
 

@@ -56,8 +56,9 @@ class HoldfastLock(locking.Lock):
     def __enter__(self, *args: Any, **kwargs: Any) -> Self:
         super().__enter__(*args, **kwargs)
         with self._mutex:
-            for newest in self._threads_grants()[-1:]:
-                self._driver._unscoped.pop(newest, None)
+            grants = self._threads_grants()
+            if grants:  # this with statement will release the newest
+                self._driver._unscoped.pop(grants[-1], None)
         return self
 
     def acquire(self, blocking: bool | float = True, shared: bool = False, timeout: float | None = None) -> bool:
@@ -67,12 +68,14 @@ class HoldfastLock(locking.Lock):
         """
         if blocking is True and timeout is not None:
             blocking = float(timeout)
+
         deadline = math.inf if blocking is True else time.monotonic() + float(blocking)
         with tooz_errors():
             if blocking:
                 self._driver.client.ping()  # a long wait would hide that the cluster is down
             while (remaining := deadline - time.monotonic()) > LONGEST_WAIT:
-                if self._acquire_within(LONGEST_WAIT, shared):
+                acquired = self._acquire_within(LONGEST_WAIT, shared)
+                if acquired:
                     return True
             return self._acquire_within(max(remaining, 0), shared)
 
@@ -85,6 +88,7 @@ class HoldfastLock(locking.Lock):
             lock = block.enter_context(scope)
         except holdfast.Timeout:
             return False
+
         grant = Grant(lock, block, threading.get_ident())
         with self._mutex:
             self._grants.append(grant)
@@ -102,6 +106,7 @@ class HoldfastLock(locking.Lock):
                 return False
             self._grants.remove(grant)
             self._driver._unscoped.pop(grant, None)
+
         with tooz_errors():
             try:
                 grant.block.close()
@@ -141,6 +146,7 @@ class HoldfastDriver(coordination.CoordinationDriver):
             self.lease = float(settings.get("lease", 15))
         except ValueError:
             raise tooz.ToozError(f"lease is {settings['lease']!r}: give a number of seconds, as in lease=30") from None
+
         self._endpoints = parsed_url.netloc
         self._client: holdfast.Client | None = None
         self._unscoped: dict[Grant, HoldfastLock] = {}  # the grants that no with statement will release
@@ -175,4 +181,5 @@ class HoldfastDriver(coordination.CoordinationDriver):
     def watch_join_group(self, group_id: bytes, callback: object) -> None:
         raise tooz.NotImplemented("this driver has only locks")  # the base class would accept it, and never call back
 
-    watch_leave_group = watch_elected_as_leader = watch_join_group
+    watch_leave_group = watch_join_group
+    watch_elected_as_leader = watch_join_group

@@ -73,7 +73,8 @@ class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
                 result = function(*args, **kwargs)
                 if inspect.isawaitable(result):
                     result = await result
-                if (successor := await _hand_over(lock, result)) is not None:
+                successor = await _hand_over(lock, result)
+                if successor is not None:
                     return successor
                 lazy.refuse(result, "the locked function", "await it in the function", awaitable=Coroutine)
                 lazy.warn_if_deferred(lock, result)
@@ -104,7 +105,9 @@ def _generator_function(acquire: Callable[[], Awaitable[ScopedLock]], function: 
                         pause: bool = False) -> Callable[..., AsyncGenerator[Any, Any]]:
     """Wrap an async generator function, which has no `yield from`. With pause, first yield None under the lock."""
     async def generate(*args: Any, **kwargs: Any) -> AsyncGenerator[Any, Any]:
-        lock, raised = await acquire(), None
+        lock = await acquire()
+        raised = None
+
         try:
             inner = function(*args, **kwargs)
             if not lazy.is_async_generator(inner):
@@ -114,20 +117,23 @@ def _generator_function(acquire: Callable[[], Awaitable[ScopedLock]], function: 
             try:
                 if pause:
                     yield None
-                step, argument = inner.asend, None
+                step = inner.asend
+                argument = None
                 while True:
-                    if step == inner.asend:
+                    if step == inner.asend:  # an exception is passed on even after a loss
                         lock.check()
                     try:
                         item = await _unhooked(step, argument)
                     except StopAsyncIteration:
                         return
                     try:
-                        step, argument = inner.asend, (yield item)
+                        argument = yield item
+                        step = inner.asend
                     except GeneratorExit:
                         raise
                     except BaseException as thrown:
-                        step, argument = inner.athrow, thrown
+                        step = inner.athrow
+                        argument = thrown
             finally:
                 await inner.aclose()
         except GeneratorExit:  # unlike a coroutine, an async generator can wait while it is closed

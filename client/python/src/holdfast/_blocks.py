@@ -33,9 +33,11 @@ class Caller:
     def __init__(self, frame: FrameType) -> None:
         in_contextlib = frame.f_globals.get("__name__") == "contextlib"
         self.identity: object = frame.f_locals.get("self", frame) if in_contextlib else frame
-        code, at = frame.f_code.co_code, frame.f_lasti
-        self.statement = (opcode.opname[code[at]] in ("BEFORE_WITH", "BEFORE_ASYNC_WITH")
-                          or opcode.opname[code[at - 2]] == "LOAD_SPECIAL")  # since Python 3.14
+
+        code = frame.f_code.co_code
+        at_with = opcode.opname[code[frame.f_lasti]] in ("BEFORE_WITH", "BEFORE_ASYNC_WITH")
+        # Since Python 3.14, a `with` statement loads the method with one instruction and calls it with the next.
+        self.is_with_statement = at_with or opcode.opname[code[frame.f_lasti - 2]] == "LOAD_SPECIAL"
 
 
 @dataclass(eq=False)
@@ -57,7 +59,7 @@ class Blocks(Generic[T]):
             self._open.append(block)
         # A `with` statement keeps its manager alive, so discarding the manager means that the block was
         # interrupted. After an explicit __enter__, it does not mean that the work has ended.
-        if not caller.statement:
+        if not caller.is_with_statement:
             _pinned.add(block)  # type: ignore[arg-type]
 
     def exit(self, caller: Caller) -> tuple[list[T], list[T]]:
@@ -66,15 +68,18 @@ class Blocks(Generic[T]):
         If the block cannot be identified, all candidates stay held until each of them has certainly ended.
         """
         with _mutex:
-            own = [block for block in self._open[:] if block.caller.identity is caller.identity][-1:]
-            explicit = [block for block in self._open[:] if not block.caller.statement and block not in own]
+            # The list is copied, because the garbage collector can end another block during the loop.
+            of_caller = [block for block in self._open.copy() if block.caller.identity is caller.identity]
+            own = of_caller[-1:]  # one caller's blocks are nested, so the innermost ends first
+            explicit = [block for block in self._open.copy() if not block.caller.is_with_statement and block not in own]
             if not own:
                 if not explicit:
                     raise RuntimeError("the lock's block was left without having been entered")
                 self._unpaired += 1
-            ended = own[:]
-            if self._unpaired >= len(explicit):
-                ended, self._unpaired = own + explicit, 0
+            ended = own.copy()
+            if self._unpaired >= len(explicit):  # each of them has had an exit
+                ended = own + explicit
+                self._unpaired = 0
             for block in ended:
                 self._open.remove(block)
                 _pinned.discard(block)  # type: ignore[arg-type]

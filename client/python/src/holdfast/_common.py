@@ -1,17 +1,20 @@
 """The parts of the API that do not wait, which both drivers share."""
 
+import math
 import os
 import ssl
 import sys
 import weakref
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any, NoReturn, Self, TypedDict, Unpack
 
 from ._core import options
 from ._core.acquire import Acquire
 from ._core.engine import TRANSPORT_TIMEOUT, Engine
-from ._core.lease import release, release_all, renew
+from ._core.grant import Grant
+from ._core.lease import release_all
 from ._core.options import Duration
 from ._core.scheduler import Steps, log
 from ._hooks import Hooks, Observed, ObservedAcquire
@@ -50,7 +53,7 @@ class CancelToken:
 
     def cancel(self) -> None:
         self.cancelled = True
-        for listener in self._listeners[:]:
+        for listener in self._listeners.copy():
             listener()
 
 
@@ -107,26 +110,22 @@ class BaseClient:
 class Call(Acquire):
     """An acquire with its driver's state."""
 
-    def __init__(self, network: Network, keys: list[bytes], given: LockOptions, runner: object = None,
-                 leading: bool = False) -> None:
+    def __init__(self, network: Network, keys: list[bytes], given: LockOptions, job: object = None,
+                 campaigning: bool = False) -> None:
         self.network = network
         self.given_up = False  # by the holder itself, which is told of a loss once
         self.resign = CancelToken()  # tells a leader to stop, while its lock stays held
         given = given.copy()  # a scope passes the same options to every call
         self.on_lost = given.pop("on_lost", None)
-        if given and not given.keys() <= LockOptions.__optional_keys__:
-            raise TypeError(f"unknown option {min(given.keys() - LockOptions.__optional_keys__)!r}, "
-                            f"use {', '.join(LockOptions.__annotations__)}")
+        if not LockOptions.__optional_keys__.issuperset(given):
+            unknown = min(given.keys() - LockOptions.__optional_keys__)
+            raise TypeError(f"unknown option {unknown!r}, use {', '.join(LockOptions.__annotations__)}")
         if self.on_lost is not None and not callable(self.on_lost):
             raise TypeError("on_lost must be a function that takes the error")
-        super().__init__(network.engine, keys, options.Spec(**given))  # type: ignore[misc]
-        self.runner, self.leading = runner, leading
 
-    def failure(self) -> LockLost | None:
-        for lease in self.leases:
-            if error := lease.failure():
-                return error
-        return None
+        super().__init__(network.engine, keys, options.Spec(**given))  # type: ignore[misc]
+        self.group.job = job
+        self.group.campaigning = campaigning
 
     def observe(self, op: str) -> Observed:
         return Observed(self.network.hooks, op, self.keys)
@@ -135,52 +134,62 @@ class Call(Acquire):
         return ObservedAcquire(self.network.hooks, self.keys, lambda: self.current_key)
 
     def attach_hooks(self, lock: "BaseLock") -> None:
-        network, hooks, reported = self.network, self.network.hooks, False
-        original, kind, client = weakref.ref(lock), type(lock), lock._client
-        if self.spec.renew and not self.runner:
-            self.leases[0].handle = original
+        """Start the reports about a delivered lock: its jeopardy, its loss, and whether it was leaked."""
+        hooks = self.network.hooks
+        original = weakref.ref(lock)  # a strong reference would hide that the program has dropped the lock
+        kind = type(lock)
+        client = lock._client
 
-        def subject() -> BaseLock:  # a strong reference would hide that the program has dropped the lock
+        def subject() -> BaseLock:
             return original() or kind(client, self)
 
-        def changed() -> None:  # several keys are in jeopardy from the first that is, until the last is safe
-            nonlocal reported
-            why = next((lease.jeopardy for lease in self.leases if lease.jeopardy), None)
-            if why and not reported:
-                network.notify(hooks.jeopardy, subject(), why)
-            elif reported and not why:
-                network.notify(hooks.safe, subject())
-            reported = why is not None
-
-        def listen() -> None:
-            for lease in self.leases:
-                lease.on_jeopardy = changed
-            changed()
-
+        if self.spec.renew and not self.group.job:
+            self.group.handle = original
         if hooks.jeopardy or hooks.safe:
-            network.post(listen)
+            self.network.post(partial(self._report_jeopardy, subject))
         if hooks.lost:
-            self.notify_loss(lambda error: network.notify(hooks.lost, subject(), error), at_release=True)
+            self.notify_loss(lambda error: self.network.notify(hooks.lost, subject(), error), at_release=True)
+
+    def _report_jeopardy(self, subject: Callable[[], "BaseLock"]) -> None:
+        """Call the hooks from now on. Several keys are in jeopardy from the first that is, until the last is safe."""
+        network = self.network
+        in_jeopardy = False
+
+        def changed() -> None:
+            nonlocal in_jeopardy
+            causes = [lease.jeopardy.cause for lease in self.leases if lease.jeopardy.cause]
+            if causes and not in_jeopardy:
+                network.notify(network.hooks.jeopardy, subject(), causes[0])
+            elif in_jeopardy and not causes:
+                network.notify(network.hooks.safe, subject())
+            in_jeopardy = bool(causes)
+
+        for lease in self.leases:
+            lease.jeopardy.on_change = changed
+        changed()  # a renewal may be overdue already
 
     def expiring(self) -> bool:
         return any(lease.expiring() for lease in self.leases)
 
     def notify_loss(self, notify: Callable[[LockLost], object], at_release: bool = False) -> None:
         """Call notify in the core, once, when the lock is lost. at_release includes a loss that the release finds."""
+        pending = [notify]  # emptied by the first report
+
         def report(error: LockLost) -> None:
-            if once := pending.pop("notify", None):
-                once(error)
+            if pending:
+                callback = pending.pop()
+                callback(error)
 
         def ended() -> None:
-            if error := self.failure():
+            error = self.failure()
+            if error:
                 report(error)
 
-        pending = {"notify": notify}
         for lease in self.leases:  # at once, so that no loss is missed if the core fails before it gets to the post
             lease.listeners.append(ended)
             if at_release:
                 lease.on_lost_at_release = report
-        self.network.post(ended)
+        self.network.post(ended)  # the lock may be lost already
 
 
 class BaseSignal:
@@ -188,7 +197,7 @@ class BaseSignal:
 
     def __init__(self, call: Call, early: bool) -> None:
         self._call = call
-        self._early = early
+        self._early = early  # it is `expiring`, as opposed to `lost`
 
     def is_set(self) -> bool:
         if self._early:
@@ -198,13 +207,20 @@ class BaseSignal:
     def __bool__(self) -> bool:
         return self.is_set()
 
+    def _deadline(self, timeout: Duration | None) -> float:
+        if timeout is None:
+            return math.inf
+        return self._call.engine.now() + options.seconds("timeout", timeout, 0, math.inf)
+
     def _pause(self, until: float) -> float | None:
         """Return how long a waiter may sleep, or None if its wait is over."""
         call = self._call
         now = call.engine.now()
         if self.is_set() or call.leases[0].released or now >= until:
             return None
-        due = min(lease.valid_until for lease in call.leases) - (call.spec.grace if self._early else 0)
+        due = min(lease.valid_until for lease in call.leases)
+        if self._early:
+            due -= call.spec.grace
         return max(min(POLL, until - now, due - now), 0)
 
 
@@ -234,7 +250,8 @@ class BaseLock:
 
         def steps() -> Steps[None]:
             for each in self._call.leases:
-                yield from each.renew(length or each.length, each.engine.now() + TRANSPORT_TIMEOUT)
+                until = each.engine.now() + TRANSPORT_TIMEOUT
+                yield from each.renewer.renew(length or each.renewer.length, until)
 
         return steps()
 
@@ -245,14 +262,18 @@ class BaseLock:
     def _release(self, delay: Duration) -> Steps[None] | None:
         """Give the lock up. Return the steps of its release, or None if there is nothing to wait for."""
         call = self._call
-        not_before = call.engine.now() + options.seconds("delay", delay)
+        hold_until = call.engine.now() + options.seconds("delay", delay)
         if call.engine.forked or call.given_up:
             return None
+
         for lease in call.leases:
-            lease.give_up(not_before)
+            lease.give_up(hold_until)
+
         call.given_up = True
-        if error := call.failure():
-            if any(lease in call.engine.awaited for lease in call.leases) and not call.engine.closed:
+        error = call.failure()
+        if error:
+            lost_by_closing = any(lease in call.engine.awaited for lease in call.leases)
+            if lost_by_closing and not call.engine.closed:
                 return self._release_before_exit(error)
             call.network.post(call.abandon)
             raise error
@@ -284,19 +305,19 @@ class BaseLock:
                         "with which any client can renew or release it")
 
     def __repr__(self) -> str:
-        grants = ", ".join(f"{lease.key.decode()!r} token={lease.token}" for lease in self._call.leases)
+        grants = ", ".join(f"{lease.grant.key.decode()!r} token={lease.grant.token}" for lease in self._call.leases)
         return f"<{type(self).__name__} {grants}>"
 
 
 class OneKey(BaseLock):
     @property
     def key(self) -> str:
-        return self._call.leases[0].key.decode()
+        return self._call.leases[0].grant.key.decode()
 
     @property
     def token(self) -> int:
         """The fencing token. Tokens increase with every grant."""
-        return self._call.leases[0].token
+        return self._call.leases[0].grant.token
 
     @property
     def slot(self) -> int:
@@ -308,17 +329,17 @@ class SeveralKeys(BaseLock):
     @property
     def tokens(self) -> dict[str, int]:
         """The fencing token of each key."""
-        return {lease.key.decode(): lease.token for lease in self._call.leases}
+        return {lease.grant.key.decode(): lease.grant.token for lease in self._call.leases}
 
     @property
     def slots(self) -> dict[str, int]:
-        return {lease.key.decode(): lease.slot for lease in self._call.leases}
+        return {lease.grant.key.decode(): lease.slot for lease in self._call.leases}
 
 
 class BaseScope:
     """The result of lock or lock_all, which holds nothing until it is used."""
 
-    _used = True  # until it is complete
+    _used = True  # so that __del__ is silent if __init__ has not finished
 
     _exiting = staticmethod(sys.is_finalizing)  # kept here, because the globals of any module may be None by then
 
@@ -328,13 +349,15 @@ class BaseScope:
 
     def __del__(self) -> None:
         if not self._used and not self._exiting():
+            keys = ", ".join(repr(key.decode()) for key in self._keys)
             log.warning("the lock on %s was never taken: lock() and lock_all() work only in a `with` statement "
-                        "or as a decorator; use acquire() elsewhere", ", ".join(repr(k.decode()) for k in self._keys))
+                        "or as a decorator; use acquire() elsewhere", keys)
 
     @staticmethod
     def _report_loss(locks: Iterable[BaseLock]) -> None:
         for lock in locks:
-            if error := lock._call.failure():
+            error = lock._call.failure()
+            if error:
                 raise error
 
 
@@ -343,30 +366,40 @@ class Campaign:
 
     def __init__(self, key: str) -> None:
         self._key = key
-        self._warned = ""
+        self._last_error = ""
 
     def outlasts(self, error: Exception, lock: BaseLock | None) -> bool:
-        if not (lock._deposed() if lock else isinstance(error, TRANSIENT)):
+        """Report whether to campaign again. lock is None if the error came before the election."""
+        if lock:
+            goes_on = lock._deposed()
+            warn = not lock._call.engine.closing
+        else:
+            goes_on = isinstance(error, TRANSIENT)
+            # A wrong address or certificate would otherwise keep the leader's work from running, in silence.
+            warn = isinstance(error, Unavailable) and str(error) != self._last_error
+        if not goes_on:
             return False
-        # A wrong address or certificate would otherwise keep the leader's work from running, in silence.
-        warn = not lock._call.engine.closing if lock else isinstance(error, Unavailable) and str(error) != self._warned
-        self._warned = str(error)
-        (log.warning if warn else log.info)("campaigning for %r again after: %r", self._key, error)
+
+        self._last_error = str(error)
+        report = log.warning if warn else log.info
+        report("campaigning for %r again after: %r", self._key, error)
         return True
 
 
 def release_token(engine: Engine, key: str, token: int | str, delay: Duration) -> Steps[None]:
-    taken_until = engine.now() + options.seconds("delay", delay)
-    name, number, generation = options.key(key), options.token(token), engine.generation
+    """Validate the arguments in the caller's thread, and return the steps for the core."""
+    hold_until = engine.now() + options.seconds("delay", delay)
+    grant = Grant(engine, options.key(key), options.token(token), engine.generation)
 
     def steps() -> Steps[None]:
-        for lease in [each for each in engine.leases if each.token == number and each.key == name]:
+        held_here = [each for each in engine.leases if each.grant.token == grant.token and each.grant.key == grant.key]
+        for lease in held_here:
             lease.lose("it was released by its token")  # or its holder would keep working
-        yield from release(engine, name, number, generation, taken_until)
+        yield from grant.release(hold_until)
 
     return steps()
 
 
 def renew_token(engine: Engine, key: str, token: int | str, lease: Duration) -> Steps[float]:
-    return renew(engine, options.key(key), options.token(token), options.lease_seconds(lease),
-                 engine.now() + TRANSPORT_TIMEOUT, engine.generation)
+    grant = Grant(engine, options.key(key), options.token(token), engine.generation)
+    return grant.keep(options.lease_seconds(lease), engine.now() + TRANSPORT_TIMEOUT)

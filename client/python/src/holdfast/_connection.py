@@ -22,15 +22,17 @@ from ._runtime import patched_by
 # Keepalive holds an idle session open through a NAT, and finds a dead one. TCP_KEEPALIVE is TCP_KEEPIDLE on macOS.
 _KEEPALIVE = {"TCP_KEEPIDLE": 5, "TCP_KEEPALIVE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
 _CHUNK = 65536
-_LINGER_0 = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
+_LINGER_0 = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)  # makes close send a reset
 
 
 def resolve(host: str, port: int) -> list[IP]:
     """Look up a host, which blocks unless it is an IP address."""
-    if is_ip(host) and "%" not in host:
+    if is_ip(host) and "%" not in host:  # only getaddrinfo converts an IPv6 zone
         return [(socket.AF_INET6 if ":" in host else socket.AF_INET, (host, port))]
-    module: Any = _socket if patched_by() else socket
-    return [(found[0], found[4]) for found in module.getaddrinfo(host, port, 0, socket.SOCK_STREAM)]
+
+    module: Any = _socket if patched_by() else socket  # a patched lookup needs a hub
+    found = module.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
+    return [(family, address) for family, _, _, _, address in found]
 
 
 class Connection:
@@ -40,7 +42,8 @@ class Connection:
         self.fd = sock.fileno()
         self.tls: ssl.SSLObject | None = None
         self.kept_files = ""  # as in TLS
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
 
     def connect(self, address: Any) -> None:
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -52,9 +55,10 @@ class Connection:
             self.sock.connect(address)
 
     def connected(self) -> bool:
-        if code := self.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+        code = self.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        if code:
             raise OSError(code, os.strerror(code))
-        with suppress(OSError):
+        with suppress(OSError):  # there is no peer until the connection is established
             return bool(self.sock.getpeername())
         return False
 
@@ -66,6 +70,7 @@ class Connection:
         assert self.tls
         with suppress(BlockingIOError):
             self._fill()
+
         try:
             self.tls.do_handshake()
             return True
@@ -84,7 +89,8 @@ class Connection:
         return data
 
     def _fill(self) -> None:
-        if data := self._recv():
+        data = self._recv()
+        if data:
             self._incoming.write(data)
         else:
             self._incoming.write_eof()

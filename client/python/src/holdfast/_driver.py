@@ -37,9 +37,15 @@ def warn_if_blocking_loop() -> None:
     """Warn once of a wait on an event loop. Unlike warnings.warn, a log record cannot fail the call under -W error."""
     if _loop_warning.locked() or not runtime.blocks_event_loop():
         return
-    if _loop_warning.acquire(blocking=False):
+    is_first = _loop_warning.acquire(blocking=False)
+    if is_first:
         log.warning("holdfast.Client was called on a running event loop, and stops all of its tasks while it waits, "
                     "even one that holds the key; use holdfast.aio.Client in `async def`, or call from a thread")
+
+
+def _poll(task: Task[T], done: runtime.Gate) -> bool:
+    """Wait a moment for task, and report whether it is done."""
+    return done.wait(POLL) or task.done
 
 
 class ThreadNetwork(Network):
@@ -50,18 +56,21 @@ class ThreadNetwork(Network):
         if runtime.uwsgi_stops_threads():
             warnings.warn(f"holdfast: {UWSGI}", RuntimeWarning)
             self.engine.expiry_hint = f" ({UWSGI})"
+
         self.events = Events()
         self.engine.on_closed_late = self._stop
         self._pause = runtime.real_lock()  # never released: waiting for it is a sleep that needs no memory
         self._pause.acquire()
+
         try:
             self.events.start()
             self.loop.start(self._fail)
         except RuntimeError as error:
             self._stop()
-            remedy = ("this version of Python starts none after the main thread has returned; create the client before "
-                      "then, or use Python 3.12.3 or later" if runtime.REFUSES_LATE_THREADS else
-                      "check the limit on threads, and use the client before the interpreter exits")
+            remedy = "check the limit on threads, and use the client before the interpreter exits"
+            if runtime.REFUSES_LATE_THREADS:
+                remedy = ("this version of Python starts none after the main thread has returned; create the client "
+                          "before then, or use Python 3.12.3 or later")
             raise RuntimeError(f"holdfast cannot start its thread ({error}): {remedy}") from None
         _running.add(self)
 
@@ -74,7 +83,8 @@ class ThreadNetwork(Network):
         while True:
             try:
                 self.engine.abort(f"the client's thread failed with {error!r}", error)
-                return self._stop()
+                self._stop()
+                return
             except MemoryError:
                 self._pause.acquire(True, POLL)
             except BaseException:
@@ -107,7 +117,7 @@ class ThreadNetwork(Network):
                 if cancel.cancelled:
                     raise Cancelled("cancelled")
             self.post(partial(self.engine.start, task))
-            if cancel and cancel.cancelled:
+            if cancel and cancel.cancelled:  # a cancellation may have overtaken the start
                 stop()
             self._await_task(task, done, cancel)
         except BaseException:
@@ -116,22 +126,30 @@ class ThreadNetwork(Network):
         finally:
             if cancel and stop in cancel._listeners:
                 cancel._listeners.remove(stop)
+
         if task.error:
             raise task.error
         return task.result
 
     def _await_task(self, task: Task[T], done: runtime.Gate, cancel: CancelToken | None) -> None:
         """Return when task is done, or raise if the core will not finish it."""
-        engine, give_up_at, steps, silent = self.engine, math.inf, self.steps, 0
-        while not done.wait(POLL) and not task.done:
-            if (engine.closed or engine.forked) and not done.wait(POLL) and not task.done:
-                raise engine.interruption()
+        give_up_at = math.inf
+        steps_seen = self.steps
+        silent_polls = 0
+        while not _poll(task, done):
+            if self.engine.closed or self.engine.forked:
+                finished = _poll(task, done)  # a core that has just closed still ends its tasks
+                if not finished:
+                    raise self.engine.interruption()
+
             if task.cancelled and cancel:
-                give_up_at = min(give_up_at, now() + CANCEL_TIMEOUT - POLL)
+                give_up_at = min(give_up_at, now() + CANCEL_TIMEOUT - POLL)  # up to one poll has passed already
                 if now() >= give_up_at:
                     raise Indeterminate("cancelled, but the server has not confirmed that")
-            steps, silent = self.steps, silent + 1 if steps == self.steps else 0
-            if silent >= MAX_SILENT_POLLS:
+
+            silent_polls = silent_polls + 1 if steps_seen == self.steps else 0
+            steps_seen = self.steps
+            if silent_polls >= MAX_SILENT_POLLS:
                 raise Indeterminate(f"the client's thread has not run for {TRANSPORT_TIMEOUT:g} s")
 
     def wait_briefly(self, task: Task[None]) -> None:
@@ -145,7 +163,8 @@ class ThreadNetwork(Network):
     def shut_down(self, release: bool) -> None:
         if self not in _running or self.engine.forked:
             return
-        done, flushed = self.events.gate(), self.events.gate()
+        done = self.events.gate()
+        flushed = self.events.gate()
 
         def closed() -> None:
             self.events.post(flushed.open, droppable=False)
@@ -162,7 +181,8 @@ class ThreadNetwork(Network):
 
     def shut_down_when_idle(self) -> None:
         """Close a discarded client, but not while the program may be working under one of its locks."""
-        self.post(partial(self.engine.start, Task(self.engine.close_when_idle(), self._stop_if_closed)))
+        task = Task(self.engine.close_when_idle(), on_done=self._stop_if_closed)
+        self.post(partial(self.engine.start, task))
 
 
 @atexit.register

@@ -37,20 +37,26 @@ class Events:
         if droppable and len(self._queue) >= MAX_EVENTS:
             return
         self._queue.append(event)
-        if hub := self._hub:
+        hub = self._hub
+        if hub:
             hub.call_soon(partial(hub.spawn, self._consume))
         else:
             self._wake.open()
 
-    def spawn(self, name: str, job: Action) -> None:
-        """Run job on a thread or greenlet of its own, or in the queue if no thread can be started."""
-        if hub := self._hub:
-            hub.call_soon(partial(hub.spawn, lambda: runtime.process() == self._owner and job()))  # not after a fork
+    def spawn(self, name: str, callback: Action) -> None:
+        """Run callback on a thread or greenlet of its own, or in the queue if no thread can be started."""
+        def run_unless_forked() -> None:
+            if runtime.process() == self._owner:
+                callback()
+
+        hub = self._hub
+        if hub:
+            hub.call_soon(partial(hub.spawn, run_unless_forked))
             return
         try:
-            runtime.start_thread(name, job)
+            runtime.start_thread(name, callback)
         except RuntimeError:
-            self.post(job, droppable=False)
+            self.post(callback, droppable=False)
 
     def stop(self) -> None:
         """End the thread once the queue is empty."""
@@ -62,7 +68,7 @@ class Events:
         while not stopped:
             try:
                 self._wake.wait(3600)
-                stopped = self._stopped
+                stopped = self._stopped  # read first, so that every event from before the stop is consumed
                 if not self._hub:
                     self._consume(BaseException)
             except MemoryError:  # the next event tries again
@@ -70,10 +76,14 @@ class Events:
 
     def _consume(self, survived: type[BaseException] = Exception) -> None:
         """Empty the queue. In a greenlet, KeyboardInterrupt and the like are meant for the program."""
-        while self._queue and runtime.process() == self._owner and self._consuming.acquire(blocking=False):
+        while self._queue and runtime.process() == self._owner:
+            is_consumer = self._consuming.acquire(blocking=False)
+            if not is_consumer:  # the other one checks the queue again after its event
+                return
             try:
                 if self._queue:
-                    self._queue.popleft()()
+                    event = self._queue.popleft()
+                    event()
             except survived:
                 with suppress(Exception):
                     log.exception("a hook or a log handler failed")

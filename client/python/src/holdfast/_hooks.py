@@ -37,7 +37,8 @@ class Hooks:
     def __post_init__(self) -> None:
         lazy = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
         for name, hook in vars(self).items():
-            if hook is not None and (not callable(hook) or any(test(hook) for test in lazy)):
+            is_plain = callable(hook) and not any(test(hook) for test in lazy)
+            if hook is not None and not is_plain:
                 raise TypeError(f"the hook {name} must be a plain function, not {hook!r}")
 
 
@@ -68,8 +69,9 @@ class Observed:
             self._report(key.decode(), ended - self._began, error)
 
     def _report(self, key: str, seconds: float, error: BaseException | None) -> None:
-        log.debug("%s took %.1f ms: %s", f"{self._op} {key!r}" if key else self._op, seconds * 1000,
-                  "ok" if error is None else repr(error))
+        call = f"{self._op} {key!r}" if key else self._op
+        outcome = "ok" if error is None else repr(error)
+        log.debug("%s took %.1f ms: %s", call, seconds * 1000, outcome)
         if self._done:
             call_hook(self._done, self._op, key, seconds, error)
 

@@ -40,6 +40,7 @@ def kind(function: object, *, wrapped: bool = False) -> Kind:
     if not callable(function):
         raise TypeError(f"expected a function, not {type(function).__name__}; "
                         "put decorators such as @classmethod and @property above the lock")
+
     for candidate in function, type(function).__call__:
         if inspect.iscoroutinefunction(candidate):
             return "coroutine"
@@ -47,6 +48,7 @@ def kind(function: object, *, wrapped: bool = False) -> Kind:
             return "generator"
         if inspect.isasyncgenfunction(candidate):
             return "async generator"
+
     if isinstance(function, partial):
         return kind(function.func, wrapped=wrapped)
     inner = getattr(function, "__wrapped__", None)
@@ -56,12 +58,13 @@ def kind(function: object, *, wrapped: bool = False) -> Kind:
 def is_iterator(result: object) -> bool:
     """Report whether consuming result runs the caller's code: a generator or map, also inside a zip, chain or such."""
     def reaches(item: object, depth: int) -> bool:
-        if isinstance(item, _CALLING_ITERATORS) or type(item).__name__ in ("IMapIterator", "IMapUnorderedIterator"):
+        from_process_pool = type(item).__name__ in ("IMapIterator", "IMapUnorderedIterator")
+        if from_process_pool or isinstance(item, _CALLING_ITERATORS):
             return True
         adapter = isinstance(item, (Iterator, tuple)) and type(item).__module__ in ("builtins", "itertools")
         return adapter and depth > 0 and any(reaches(each, depth - 1) for each in gc.get_referents(item))
 
-    return isinstance(result, Iterator) and reaches(result, 8)
+    return isinstance(result, Iterator) and reaches(result, depth=8)
 
 
 def _batch(result: Any, matches: Callable[[Any], bool]) -> list[Any]:
@@ -71,7 +74,11 @@ def _batch(result: Any, matches: Callable[[Any], bool]) -> list[Any]:
         groups = [result]
     elif type(result) is dict:
         groups = [result.keys(), result.values()]
-    return next((list(group) for group in groups if all(map(matches, group))), [])
+
+    for group in groups:
+        if all(matches(item) for item in group):
+            return list(group)
+    return []
 
 
 def pending(result: object) -> list[Future]:
@@ -119,6 +126,7 @@ def warn_if_deferred(lock: BaseLock, result: object) -> None:
         what = "a collection of coroutines"
     else:
         return
+
     network = lock._call.network
     if not network.warned_of_deferred_work:
         network.warned_of_deferred_work = True
@@ -130,45 +138,54 @@ def warn_if_deferred(lock: BaseLock, result: object) -> None:
 def delegate(lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:
     """Like `yield from source`, but raise LockLost instead of resuming it without the lock."""
     inner = source if isinstance(source, Generator) else (item for item in source)
-    step: Callable[[Any], Any]
-    step, argument = inner.send, None
+    step: Callable[[Any], Any] = inner.send
+    argument = None
+
     try:
         while True:
-            if step == inner.send:
+            if step == inner.send:  # an exception is passed on even after a loss
                 lock.check()
             try:
                 item = step(argument)
             except StopIteration as stop:
                 return stop.value
             try:
-                step, argument = inner.send, (yield item)
+                argument = yield item
+                step = inner.send
             except GeneratorExit:
                 raise
             except BaseException as thrown:
-                step, argument = inner.throw, thrown
+                step = inner.throw
+                argument = thrown
     finally:
         inner.close()
 
 
 def hand_over(held: ExitStack, lock: BaseLock, result: Any) -> object:
     """If result has work left to do, take over held until that is done, and return what replaces result."""
-    if futures := pending(result):
+    futures = pending(result)
+    if futures:
         _hold_for_futures(held.pop_all(), futures)
         return result
     if is_iterator(result):
         return _hold_for_iterator(held.pop_all(), lock, result)
+
     response = result[0] if type(result) is tuple and result else result  # a Flask view may add a status and headers
-    return result if _hold_for_response(held, lock, response) else None
+    taken_over = _hold_for_response(held, lock, response)
+    return result if taken_over else None
 
 
 def _hold_for_response(held: ExitStack, lock: BaseLock, response: Any) -> bool:
     """Take over held if response streams a lazy body, and report whether it does."""
     bases = ((base.__module__, base.__name__) for base in type(response).__mro__)
-    attributes = next(filter(None, map(_RESPONSE_BODIES.get, bases)), None)
+    attributes = next((_RESPONSE_BODIES[base] for base in bases if base in _RESPONSE_BODIES), None)
     if not attributes:
         return False
-    if getattr(response, "headers", {}).get("content-type", "").startswith("text/event-stream"):
+
+    content_type = getattr(response, "headers", {}).get("content-type", "")
+    if content_type.startswith("text/event-stream"):
         return False  # it lasts for as long as the browser is connected
+
     read, replace = attributes
     body: Any = getattr(response, read, None)
     if is_iterator(body):

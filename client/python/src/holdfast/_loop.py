@@ -17,7 +17,9 @@ from ._clock import now
 if sys.platform == "win32":
     _select = runtime.original("select", "select")
 else:
-    _new_poller, _IN, _OUT = (runtime.original("select", name) for name in ("poll", "POLLIN", "POLLOUT"))
+    _new_poller = runtime.original("select", "poll")
+    _IN = runtime.original("select", "POLLIN")
+    _OUT = runtime.original("select", "POLLOUT")
 
 Callback = tuple[Callable[[Any], object], Any]
 
@@ -41,8 +43,8 @@ class ThreadLoop:
         self._timer: Timer | None = None
         self._sleeping = False
         self._poller: Any = None  # discarded when the descriptors change
-        self._wakeup = wakeup = runtime.Wakeup()
-        self.add_reader(wakeup.fd, runtime.Wakeup.clear, wakeup)
+        self._wakeup = runtime.Wakeup()
+        self.add_reader(self._wakeup.fd, runtime.Wakeup.clear, self._wakeup)
 
     def start(self, on_failure: Callable[[BaseException], object]) -> None:
         """Start the thread. Any exception in it ends the loop, because it leaves the core in an unknown state."""
@@ -85,13 +87,18 @@ class ThreadLoop:
         if sys.platform == "win32":
             readable, writable, failed = _select(self._readers, self._writers, self._writers, timeout)
             return [self._readers[fd] for fd in readable] + [self._writers[fd] for fd in writable + failed]
-        readers, writers = self._readers, self._writers
+
+        readers = self._readers
+        writers = self._writers
         if self._poller is None:  # select cannot take descriptors above 1023
             self._poller = _new_poller()
             for fd in readers | writers:
                 self._poller.register(fd, (_IN if fd in readers else 0) | (_OUT if fd in writers else 0))
+
         ready = []
-        for fd, event in self._poller.poll(None if timeout is None else timeout * 1000):
+        timeout_ms = None if timeout is None else timeout * 1000
+        for fd, event in self._poller.poll(timeout_ms):
+            # An error or a hang-up concerns both the reader and the writer.
             if event != _OUT and fd in readers:
                 ready.append(readers[fd])
             if event != _IN and fd in writers:
@@ -108,12 +115,17 @@ class ThreadLoop:
 
     def _turn(self) -> None:
         timeout = max(self._timer.at - now(), 0) if self._timer else None
+        # The flag is set before the queue is checked, so a concurrent post is either seen here or sends a wake-up.
         self._sleeping = True
         ready = self._poll(0 if self._posted else timeout)
         self._sleeping = False
+
         if self._posted:
-            ready[:0] = [self._posted.popleft() for _ in range(len(self._posted))]
-        if (timer := self._timer) and timer.at <= now():
+            posted = [self._posted.popleft() for _ in range(len(self._posted))]
+            ready = posted + ready
+
+        timer = self._timer
+        if timer and timer.at <= now():
             self._timer = None
             if timer.callback:
                 ready.append(timer.callback)

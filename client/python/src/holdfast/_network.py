@@ -16,8 +16,8 @@ from ._clock import now
 from ._connection import Connection, resolve
 from ._core import options
 from ._core.engine import Engine
-from ._core.link import Link, Lookup, NotFound, Rejected, Unreachable
 from ._core.scheduler import Steps, Task
+from ._core.session import Lookup, NotFound, Rejected, Session, Unreachable
 from ._hooks import call_hook
 from ._loop import ThreadLoop
 from ._runtime import Action, start_thread
@@ -52,7 +52,7 @@ def _failure(error: Exception, connection: Connection | None = None) -> Unavaila
     if isinstance(error, ssl.SSLError) and connection and connection.kept_files:
         message += f" ({connection.kept_files})"
     rejected = isinstance(error, ssl.SSLCertVerificationError) or "CERTIFICATE" in str(getattr(error, "reason", ""))
-    return (Rejected if rejected else Unavailable)(message)
+    return Rejected(message) if rejected else Unavailable(message)
 
 
 class Timer(Protocol):
@@ -66,18 +66,21 @@ class Network:
     def __init__(self, settings: Settings, loop: "asyncio.AbstractEventLoop | ThreadLoop") -> None:
         self.loop = loop
         self.settings = settings
-        self.hooks = hooks = settings.hooks
+        self.hooks = settings.hooks
         self.warned_of_deferred_work = False
         self.steps = 0  # shows other threads that the core is running
-        self.engine = engine = Engine(settings.config(), self, now)
+
+        engine = Engine(settings.config(), self, now)
+        self.engine = engine
         pid = os.getpid()
         engine.inherited = lambda: os.getpid() != pid  # a fork in C, as in uWSGI, runs no handler
         engine.defer = self.defer
-        engine.sessions.on_connected = partial(self.notify, hooks.connected)
-        engine.sessions.on_disconnected = partial(self.notify, hooks.disconnected)
+        engine.sessions.on_connected = partial(self.notify, self.hooks.connected)
+        engine.sessions.on_disconnected = partial(self.notify, self.hooks.disconnected)
+
         self._posted: deque[Action] = deque()
-        self._connections: dict[Link, Connection] = {}
-        self._backlog: dict[Link, bytes] = {}
+        self._connections: dict[Session, Connection] = {}
+        self._unsent: dict[Session, bytes] = {}  # of congested sessions
         self._watched: dict[tuple[int, bool], Action] = {}  # by descriptor, and whether it waits to write
         self._timer: Timer | None = None
         self._timer_at = math.inf
@@ -101,8 +104,9 @@ class Network:
                 pass
 
     def _run_posted(self) -> None:
-        for _ in range(len(self._posted)):
-            self._posted.popleft()()
+        for _ in range(len(self._posted)):  # later posts get a turn of their own
+            action = self._posted.popleft()
+            action()
             self.engine.run()
 
     def step(self, action: Action) -> None:
@@ -110,27 +114,38 @@ class Network:
         engine = self.engine
         if engine.forked:
             return
+
         self.steps += 1
         action()
         engine.run()
-        if engine.due < self._timer_at or self._timer is None and engine.tasks:
-            start = now()
-            delay = min(max(engine.due - start, MIN_TICK), MAX_TICK)
-            if start + delay < self._timer_at:
-                if self._timer:
-                    self._timer.cancel()
-                self._timer, self._timer_at = self._tick_after(delay), start + delay
+
+        lacks_timer = self._timer is None and engine.tasks
+        if lacks_timer or engine.due < self._timer_at:
+            self._advance_timer()
+
+    def _advance_timer(self) -> None:
+        """Set the timer for the next task that is due, unless it fires by then anyway."""
+        start = now()
+        delay = min(max(self.engine.due - start, MIN_TICK), MAX_TICK)
+        if start + delay >= self._timer_at:
+            return
+
+        if self._timer:
+            self._timer.cancel()
+        self._timer = self._tick_after(delay)
+        self._timer_at = start + delay
 
     def _tick_after(self, delay: float) -> Timer:
         return self.loop.call_later(delay, self.step, self._tick)
 
     def _tick(self) -> None:
-        self._timer, self._timer_at = None, math.inf
+        self._timer = None
+        self._timer_at = math.inf
         self.engine.tick(self._read_all)
 
     def _read_all(self) -> None:
-        for link in list(self._connections):
-            self._read(link)
+        for session in list(self._connections):
+            self._read(session)
 
     def move_to(self, loop: "asyncio.AbstractEventLoop") -> None:
         """Continue on another loop, after the previous one was closed."""
@@ -144,18 +159,26 @@ class Network:
         """In a child process, close the inherited descriptors without affecting the parent's sessions."""
         self.engine.inherited = lambda: True
         while self._connections:
-            self._connections.popitem()[1].close()
+            _, connection = self._connections.popitem()
+            connection.close()
 
     def _watch(self, fd: int, writing: bool, action: Action) -> None:
         self._watched[fd, writing] = action
-        (self.loop.add_writer if writing else self.loop.add_reader)(fd, self.step, action)
+        if writing:
+            self.loop.add_writer(fd, self.step, action)
+        else:
+            self.loop.add_reader(fd, self.step, action)
 
     def _unwatch(self, fd: int) -> None:
-        for writing in False, True:
-            if self._watched.pop((fd, writing), None):
-                (self.loop.remove_writer if writing else self.loop.remove_reader)(fd)
+        reader = self._watched.pop((fd, False), None)
+        if reader:
+            self.loop.remove_reader(fd)
 
-    def _run_aside(self, action: Action, may_block: bool) -> None:
+        writer = self._watched.pop((fd, True), None)
+        if writer:
+            self.loop.remove_writer(fd)
+
+    def _run_outside_core(self, action: Action, may_block: bool) -> None:
         """Only lookups and file reads prefer a thread, so that a failover works without one."""
         if not may_block:
             action()
@@ -175,109 +198,128 @@ class Network:
                 lookup.error = _failure(error)
             self.post(partial(self.engine.wake, lookup.task))
 
-        self._run_aside(run, may_block=not options.is_ip(host))
+        self._run_outside_core(run, may_block=not options.is_ip(host))
 
-    def dial(self, link: Link) -> None:
+    def dial(self, session: Session) -> None:
         def warn(message: str) -> None:
             self.post(partial(self.engine.log, WARNING, "%s", message))
 
         def prepare() -> None:
             try:
                 self.engine.config.secret, tls = self.settings.credentials(warn)
-                self.post(partial(self.engine.start, Task(self._connect(link, tls), daemon=True)))
+                task = Task(self._connect(session, tls), daemon=True)
+                self.post(partial(self.engine.start, task))
             except Exception as error:
-                self.post(partial(link.close, _failure(error)))
+                self.post(partial(session.close, _failure(error)))
 
-        self._run_aside(prepare, may_block=bool(self.settings.files))
+        self._run_outside_core(prepare, may_block=self.settings.reads_files)
 
-    def _connect(self, link: Link, tls: TLS | None) -> Steps[None]:
-        if link.error:
+    def _connect(self, session: Session, tls: TLS | None) -> Steps[None]:
+        if session.error:
             return
-        family, address = link.ip
-        timeout, reached = self.engine.config.connect_timeout, False
+
+        family, address = session.ip
+        timeout = self.engine.config.connect_timeout
+        reached = False
+
         try:
-            connection = self._connections[link] = Connection(_socket.socket(family, _socket.SOCK_STREAM))
+            connection = Connection(_socket.socket(family, _socket.SOCK_STREAM))
+            self._connections[session] = connection
             connection.connect(address)
-            yield from self._await(link, connection.connected, True, now() + timeout)
+            yield from self._await(session, connection.connected, writing=True, until=now() + timeout)
             reached = True
             if tls:
                 connection.kept_files = tls.kept_files
-                connection.start_tls(tls.context, options.split_address(link.address)[0])
-                yield from self._await(link, connection.shake_hands, False, now() + timeout)
+                host, _ = options.split_address(session.address)
+                connection.start_tls(tls.context, host)
+                yield from self._await(session, connection.shake_hands, writing=False, until=now() + timeout)
         except (OSError, ValueError) as error:
-            link.close(_failure(error, connection) if reached else Unreachable(str(error)))
+            session.close(_failure(error, connection) if reached else Unreachable(str(error)))
         else:
-            self.attach(link, connection)
+            self.attach(session, connection)
 
-    def _await(self, link: Link, done: Callable[[], bool], writing: bool, until: float) -> Steps[None]:
-        """Wait for a step of connecting, and raise OSError if it fails or the link is closed."""
-        fd = self._connections[link].fd
+    def _await(self, session: Session, done: Callable[[], bool], writing: bool, until: float) -> Steps[None]:
+        """Wait for a step of connecting, and raise OSError if it fails or the session is closed."""
+        fd = self._connections[session].fd
         self._watch(fd, writing, partial(self.engine.wake, self.engine.task))
         while not done():
             if now() >= until:
                 raise TimeoutError("timed out" if writing else "the TLS handshake timed out")
             yield until
-            if link.error:
+            if session.error:
                 raise ConnectionAbortedError
         self._unwatch(fd)
 
-    def attach(self, link: Link, connection: Connection) -> None:
-        self._connections[link] = connection
-        self._watch(connection.fd, False, partial(self._read, link))
-        link.opened()
+    def attach(self, session: Session, connection: Connection) -> None:
+        self._connections[session] = connection
+        self._watch(connection.fd, writing=False, action=partial(self._read, session))
+        session.opened()
 
-    def _read(self, link: Link) -> None:
-        if link.connected and (connection := self._connections.get(link)):
-            try:
-                for data in connection.receive():
-                    if data:
-                        link.received(data)
-                    else:
-                        link.close(Unavailable("the node closed the connection"))
-                    if link.error:
-                        return
-            except OSError as error:
-                link.close(_failure(error, connection))
+    def _read(self, session: Session) -> None:
+        connection = self._connections.get(session)
+        if not connection or not session.connected:  # until then, the bytes belong to the TLS handshake
+            return
 
-    def write(self, link: Link, data: bytes, droppable: bool) -> bool:
-        connection = self._connections.get(link)
-        if connection is None or link.congested and droppable:
+        try:
+            for data in connection.receive():
+                if data:
+                    session.received(data)
+                else:
+                    session.close(Unavailable("the node closed the connection"))
+                if session.error:
+                    return
+        except OSError as error:
+            session.close(_failure(error, connection))
+
+    def write(self, session: Session, data: bytes, droppable: bool) -> bool:
+        connection = self._connections.get(session)
+        if connection is None:
             return False
+        if session.congested and droppable:
+            return False
+
         try:
             data = connection.seal(data)
         except OSError as error:
-            link.close(_failure(error, connection))
+            session.close(_failure(error, connection))
             return False
-        if link.congested:
-            self._backlog[link] += data
+
+        if session.congested:
+            self._unsent[session] += data
             return True
-        return self._send(link, connection, data, droppable)
+        return self._send(session, connection, data, droppable)
 
-    def _send(self, link: Link, connection: Connection, data: bytes, droppable: bool) -> bool:
-        accepted = connection.tls is not None  # bytes passed to TLS count as sent
+    def _send(self, session: Session, connection: Connection, data: bytes, droppable: bool) -> bool:
+        """Send what fits, and buffer or drop the rest. Return False only if none of it will ever be sent."""
+        possibly_sent = connection.tls is not None  # a TLS record cannot be left out of the stream
         try:
-            data, accepted = data[connection.sock.send(data):], True
+            count = connection.sock.send(data)
+            data = data[count:]
+            possibly_sent = True
         except BlockingIOError:
-            accepted = accepted or not droppable
+            possibly_sent = possibly_sent or not droppable
         except OSError as error:
-            self._read(link)  # the replies, or the TLS alert, that came before the failure
-            link.close(_failure(error, connection))
-            return accepted
-        if data:
-            link.congested, self._backlog[link] = True, data if accepted else b""
-            self._watch(connection.fd, True, partial(self._flush, link))
-        return accepted
+            self._read(session)  # the replies, or the TLS alert, that came before the failure
+            session.close(_failure(error, connection))
+            return possibly_sent
 
-    def _flush(self, link: Link) -> None:
-        if link in self._backlog:
-            connection = self._connections[link]
+        if data:
+            session.congested = True
+            self._unsent[session] = data if possibly_sent else b""
+            self._watch(connection.fd, writing=True, action=partial(self._flush, session))
+        return possibly_sent
+
+    def _flush(self, session: Session) -> None:
+        if session in self._unsent:
+            connection = self._connections[session]
             del self._watched[connection.fd, True]
             self.loop.remove_writer(connection.fd)
-            link.drained()
-            self._send(link, connection, self._backlog.pop(link), False)
+            session.flushed()
+            self._send(session, connection, self._unsent.pop(session), droppable=False)
 
-    def close(self, link: Link, reset: bool) -> None:
-        if connection := self._connections.pop(link, None):
-            self._backlog.pop(link, None)
+    def close(self, session: Session, reset: bool) -> None:
+        connection = self._connections.pop(session, None)
+        if connection:
+            self._unsent.pop(session, None)
             self._unwatch(connection.fd)
             connection.close(reset)

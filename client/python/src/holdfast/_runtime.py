@@ -51,7 +51,8 @@ _forks = 0
 
 def _after_fork() -> None:
     global _forks, _main_thread
-    _forks, _main_thread = _forks + 1, thread_id()
+    _forks = _forks + 1
+    _main_thread = thread_id()
 
 
 if hasattr(os, "register_at_fork"):
@@ -98,13 +99,17 @@ class Wakeup:
 
     def set(self) -> None:
         with suppress(BlockingIOError):  # full of earlier wake-ups
-            if ends := self._ends:
-                ends[1].send(b"\0")
+            ends = self._ends
+            if ends:
+                _, writer = ends
+                writer.send(b"\0")
 
     def clear(self) -> None:
         with suppress(BlockingIOError):
-            if ends := self._ends:
-                ends[0].recv(4096)
+            ends = self._ends
+            if ends:
+                reader, _ = ends
+                reader.recv(4096)
 
     def close(self) -> None:
         """Drop the sockets. A thread that is in set keeps both open, so it cannot write to a reused descriptor."""
@@ -151,7 +156,8 @@ class _EventletHub(Hub):
         while process() == owner:  # a forked child's copy must not consume the parent's wake-ups
             self._wakeup.clear()
             while self._posted:
-                self._posted.popleft()()
+                action = self._posted.popleft()
+                action()
             # A child can remove the descriptor from the epoll instance that it shares. The timeout adds it again.
             with suppress(TimeoutError):
                 sys.modules["eventlet.hubs"].trampoline(self._wakeup.fd, read=True, timeout=1, timeout_exc=TimeoutError)
@@ -165,16 +171,20 @@ def current_hub() -> Hub | None:
     library = patched_by()
     if library is None:
         return None
+
     caller = sys.modules["greenlet"].getcurrent()
     if caller.parent is None and not on_main_thread():  # as in the library's own thread pool
         return None
     hub = sys.modules["gevent" if library == "gevent" else "eventlet.hubs"].get_hub()
     if caller is getattr(hub, "greenlet", hub):  # a finalizer or a signal handler, which cannot yield there
         return None
-    wanted, known = (hub, process()), _hubs.get(thread_id())
-    if known is None or known[0] != wanted:
-        known = _hubs[thread_id()] = wanted, (_GeventHub if library == "gevent" else _EventletHub)(hub)
-    return known[1]
+
+    wanted = (hub, process())  # a thread ID can be reused, and a forked child needs its own
+    made_for, adapter = _hubs.get(thread_id(), (None, None))
+    if adapter is None or made_for != wanted:
+        adapter = _GeventHub(hub) if library == "gevent" else _EventletHub(hub)
+        _hubs[thread_id()] = (wanted, adapter)
+    return adapter
 
 
 def blocks_event_loop() -> bool:
@@ -182,6 +192,7 @@ def blocks_event_loop() -> bool:
     get_running_loop = getattr(sys.modules.get("asyncio"), "get_running_loop", None)
     if get_running_loop is None:
         return False
+
     try:
         get_running_loop()
     except RuntimeError:

@@ -26,7 +26,8 @@ class Scope(BaseScope, AbstractContextManager[L], Generic[L]):
 
     def __enter__(self) -> L:
         self._used = True
-        caller, held = Caller(sys._getframe(1)), self._hold()
+        caller = Caller(sys._getframe(1))
+        held = self._hold()
         lock = held.__enter__()
         self._blocks.enter(caller, (held, lock))
         return lock
@@ -35,9 +36,11 @@ class Scope(BaseScope, AbstractContextManager[L], Generic[L]):
                  traceback: TracebackType | None) -> None:
         if self._exiting():
             return
+
         ended, candidates = self._blocks.exit(Caller(sys._getframe(1)))
         if len(ended) == 1:  # an ExitStack would keep an interrupted release in a reference cycle
-            ended[0][0].__exit__(kind, raised, traceback)
+            held, _ = ended[0]
+            held.__exit__(kind, raised, traceback)
         elif ended:
             with ExitStack() as stack:
                 for held, _ in ended:
@@ -60,7 +63,8 @@ class Scope(BaseScope, AbstractContextManager[L], Generic[L]):
             with ExitStack() as stack:
                 lock = stack.enter_context(self._hold())
                 result = function(*args, **kwargs)
-                if (successor := lazy.hand_over(stack, lock, result)) is not None:
+                successor = lazy.hand_over(stack, lock, result)
+                if successor is not None:
                     return successor
                 lazy.refuse(result, "the locked function", USE_AIO)
                 lazy.warn_if_deferred(lock, result)

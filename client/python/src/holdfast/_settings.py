@@ -17,8 +17,12 @@ from ._textfile import blame, plain_text, read_file
 from ._tls import TLS, TLSFiles
 
 _UNITS = {name: seconds for names, seconds in [
-    ("ns", 1e-9), ("us µs μs", 1e-6), ("ms msec msecs millisecond milliseconds", 1e-3),
-    ("s sec secs second seconds", 1), ("m min mins minute minutes", 60), ("h hr hrs hour hours", 3600),
+    ("ns", 1e-9),
+    ("us µs μs", 1e-6),
+    ("ms msec msecs millisecond milliseconds", 1e-3),
+    ("s sec secs second seconds", 1),
+    ("m min mins minute minutes", 60),
+    ("h hr hrs hour hours", 3600),
     ("d day days", 86400),
 ] for name in names.split()}
 _NUMBER = r"\d+\.?\d*|\.\d+"
@@ -47,6 +51,7 @@ class Settings:
             raise ValueError("tls does not verify host names; use ssl.create_default_context(cafile=...)")
         if hooks is not None and not isinstance(hooks, Hooks):
             raise TypeError(f"hooks must be a holdfast.Hooks, not {type(hooks).__name__}")
+
         self.tls = TLSFiles("system") if tls is True else tls or None
         self.endpoints = options.endpoints(endpoints)
         if isinstance(secret, str):
@@ -68,11 +73,12 @@ class Settings:
         if label is None:
             program = os.path.basename(sys.argv[0] if sys.argv else "") or "python"
             text = f"{socket.gethostname()}/{program}/{os.getpid()}".replace("\n", " ")
-            label = text.encode(errors="replace")[-255:].decode(errors="ignore").encode()
+            tail = text.encode(errors="replace")[-255:]
+            label = tail.decode(errors="ignore").encode()  # the cut may have split a character
         return options.Config(self.endpoints, label, b"", self.cluster_name, self.connect_timeout)
 
     @property
-    def files(self) -> bool:
+    def reads_files(self) -> bool:
         """Whether credentials reads files."""
         return isinstance(self.secret, SecretFile) or isinstance(self.tls, TLSFiles)
 
@@ -109,9 +115,12 @@ def duration(text: str) -> float:
     compact = text.strip().removeprefix("+")
     if re.fullmatch(_NUMBER, compact):
         return float(compact)
+
     term = rf"({_NUMBER})\s*([^\W\d]+)\s*"
     terms = re.findall(term, compact)
-    if not re.fullmatch(f"({term})+", compact) or any(unit == "M" or unit.lower() not in _UNITS for _, unit in terms):
+    well_formed = re.fullmatch(f"({term})+", compact)
+    known_units = all(unit != "M" and unit.lower() in _UNITS for _, unit in terms)  # M could mean months
+    if not well_formed or not known_units:
         raise ValueError(f"{text!r} is not a duration; use a form such as 3s or 500ms")
     return sum(float(number) * _UNITS[unit.lower()] for number, unit in terms)
 
@@ -139,6 +148,9 @@ def read_environment(environ: Mapping[str, str],
     if "connect_timeout" not in given and text("CONNECT_TIMEOUT"):
         with blame("HOLDFAST_CONNECT_TIMEOUT"):
             found["connect_timeout"] = options.seconds("the duration", duration(text("CONNECT_TIMEOUT")), 0.001)
-    tls, secret = [path("TLS_CA"), path("TLS_CERT"), path("TLS_KEY")], path("SECRET_FILE")
-    return (found, TLSFiles(*tls) if any(tls) and "tls" not in given else None,
-            SecretFile(secret) if secret and "secret" not in given else None)
+
+    tls_paths = [path("TLS_CA"), path("TLS_CERT"), path("TLS_KEY")]
+    secret_path = path("SECRET_FILE")
+    tls = TLSFiles(*tls_paths) if any(tls_paths) and "tls" not in given else None
+    secret = SecretFile(secret_path) if secret_path and "secret" not in given else None
+    return found, tls, secret

@@ -45,4 +45,4 @@ def drop_body_when_sent(response: Any) -> None:
 
 async def _empty() -> AsyncIterator[bytes]:
     return
-    yield
+    yield  # makes this a generator

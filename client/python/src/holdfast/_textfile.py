@@ -26,8 +26,11 @@ def read_file(path: str) -> bytes:
 
 def plain_text(data: bytes) -> bytes:
     """Undo what editors on Windows do to a text file: UTF-16, byte-order marks and CRLF."""
+    # Without a byte-order mark, UTF-16 shows in the zero bytes of its first two ASCII characters.
     if re.match(rb"\xff\xfe|([\x01-\x7f]\0){2}", data):
         data = data.decode("utf-16-le").encode()
     elif re.match(rb"\xfe\xff|(\0[\x01-\x7f]){2}", data):
         data = data.decode("utf-16-be").encode()
-    return re.sub(rb"(?m)^\xef\xbb\xbf", b"", re.sub(rb"\r\n?", b"\n", data))
+
+    data = re.sub(rb"\r\n?", b"\n", data)
+    return re.sub(rb"(?m)^\xef\xbb\xbf", b"", data)  # on any line, because files may have been concatenated

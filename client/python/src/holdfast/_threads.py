@@ -1,6 +1,5 @@
 """The client for threads. The core runs on a background thread, and callers only post to it and wait."""
 
-import math
 import sys
 import threading
 import time
@@ -35,11 +34,14 @@ class Signal(common.BaseSignal):
 
     def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until the signal is set, the lock is released or the timeout ends. Return is_set()."""
-        call, ended = self._call, self._call.network.events.gate()
-        until = math.inf if timeout is None else call.engine.now() + valid.seconds("timeout", timeout, 0, math.inf)
-        sources, wake = (call.leases[0].listeners, call.resign._listeners), ended.open
+        call = self._call
+        ended = self._call.network.events.gate()
+        until = self._deadline(timeout)
+        sources = (call.leases[0].listeners, call.resign._listeners)
+        wake = ended.open
         if timeout != 0:
             warn_if_blocking_loop()
+
         try:
             for listeners in sources:
                 listeners.append(wake)
@@ -74,7 +76,8 @@ class _Lock(common.BaseLock):
         """Release the lock, and keep the key taken for the delay. Raise LockLost if it was lost before."""
         try:
             with self._observe_release():
-                if steps := self._release(delay):
+                steps = self._release(delay)
+                if steps:
                     self._call.network.wait(Task(steps))
         except BaseException:
             if self._call.leases[0].released:  # possibly interrupted before the release was posted
@@ -90,7 +93,8 @@ class _Lock(common.BaseLock):
     def _leave_generator(self) -> None:
         """Release for a generator that is being closed, possibly by the garbage collector."""
         with suppress(Error), self._observe_release():
-            if steps := self._release(0):
+            steps = self._release(0)
+            if steps:
                 self._call.network.wait_briefly(Task(steps))
 
 
@@ -105,7 +109,8 @@ class MultiLock(_Lock, common.SeveralKeys):
 def _report_loss(network: ThreadNetwork, callback: Callable[[LockLost], object], error: LockLost) -> None:
     def run() -> None:
         try:
-            if not lazy.pending(result := callback(error)):
+            result = callback(error)
+            if not lazy.pending(result):
                 lazy.refuse(result, "on_lost", "pass a plain function")
         except Exception:
             log.exception("on_lost failed")
@@ -127,15 +132,22 @@ class Client(common.BaseClient):
     def _network(self) -> ThreadNetwork:
         if self._closed:
             raise Closed("the client is closed")
-        here, failures = runtime.process(), 0
-        while (network := self._networks.get((here, failures))) and network.engine.fault:
+
+        here = runtime.process()
+        failures = 0
+        network = self._networks.get((here, failures))
+        while network and network.engine.fault:
             failures += 1
+            network = self._networks.get((here, failures))
+
         if network is None:
             created = ThreadNetwork(self._settings)
-            weakref.finalize(self, created.shut_down_when_idle).atexit = False
+            finalizer = weakref.finalize(self, created.shut_down_when_idle)
+            finalizer.atexit = False  # the driver closes every client then
             network = self._networks.setdefault((here, failures), created)
-            if network is not created:
+            if network is not created:  # another thread was faster
                 created.shut_down_when_idle()
+
         if network.engine.closing:
             raise network.engine.interruption()
         return network
@@ -183,16 +195,19 @@ class Client(common.BaseClient):
 
     def acquire(self, key: str, *, cancel: CancelToken | None = None, **options: Unpack[LockOptions]) -> Lock:
         """Return the lock on key, which the caller has to release."""
-        return self._acquire(Lock, Call(self._network(), [valid.key(key)], options), cancel)
+        call = Call(self._network(), [valid.key(key)], options)
+        return self._acquire(Lock, call, cancel)
 
     def acquire_all(self, keys: Iterable[str], *, cancel: CancelToken | None = None,
                     **options: Unpack[LockOptions]) -> MultiLock:
         """Like acquire, for several keys."""
-        return self._acquire(MultiLock, Call(self._network(), valid.keys(keys), options), cancel)
+        call = Call(self._network(), valid.keys(keys), options)
+        return self._acquire(MultiLock, call, cancel)
 
     def _acquire(self, kind: type[L], call: Call, cancel: CancelToken | None) -> L:
         if call.on_lost and lazy.kind(call.on_lost) != "plain":
             raise TypeError(f"on_lost must be a plain function, or its body would never run; {USE_AIO}")
+
         lock = kind(self, call)
         try:
             with call.observe_acquire():
@@ -205,17 +220,18 @@ class Client(common.BaseClient):
             call.attach_hooks(lock)
             return lock
         except BaseException:
-            call.delivered = False
+            call.delivered = False  # the caller never got the lock, so no minimum hold delays its release
             call.network.post(call.abandon)
             raise
 
     @contextmanager
     def _hold(self, kind: type[L], keys: list[bytes], options: LockOptions, cancel: CancelToken | None,
-              leading: bool = False) -> Iterator[L]:
+              campaigning: bool = False) -> Iterator[L]:
         # If an interrupt keeps __exit__ from running, the generator is closed when it is discarded.
-        call = Call(self._network(), keys, options, threading.get_ident(), leading)
+        call = Call(self._network(), keys, options, threading.get_ident(), campaigning)
         # Once the interpreter exits, the core's thread no longer runs, and the globals of any module may be None.
         exiting = sys.is_finalizing
+
         try:
             lock = self._acquire(kind, call, cancel)
             try:
@@ -243,17 +259,19 @@ class Client(common.BaseClient):
         """
         if lazy.kind(lead) != "plain":
             raise TypeError(f"lead must be a plain function, or its body would run after the release; {USE_AIO}")
+
         campaign = common.Campaign(key)
-        options["wait"], options["retry"] = common.CAMPAIGN_WAIT, True
+        options["wait"] = common.CAMPAIGN_WAIT
+        options["retry"] = True
         while True:
             lock = None
             try:
-                with self._hold(Lock, [valid.key(key)], options, cancel, leading=True) as lock:
+                with self._hold(Lock, [valid.key(key)], options, cancel, campaigning=True) as lock:
                     lock._call.resign = cancel or lock._call.resign
                     result = lead(lock)
                     lazy.refuse(result, "lead", f"finish the work in lead, or {USE_AIO}")
                     lazy.warn_if_deferred(lock, result)
-                    deposed = lock._deposed()
+                    deposed = lock._deposed()  # before the release, which ends the checks of the clock
                 if not deposed:
                     return result
             except Exception as error:
@@ -281,7 +299,8 @@ class Client(common.BaseClient):
 
     def watch(self, key: str, *, cancel: CancelToken | None = None) -> Iterator[Holders]:
         """Yield the holders of key, and again after each change. A slow consumer skips states."""
-        name, known = valid.key(key), 0
+        name = valid.key(key)
+        known = 0
         while True:
             network = self._network()
             holders = network.wait(Task(next_change(network.engine, name, known)), cancel)

@@ -5,7 +5,6 @@ The core runs on the caller's event loop. A blocked loop renews nothing, and fin
 
 import asyncio
 import inspect
-import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from functools import partial
 from typing import Self, TypeVar, Unpack
@@ -55,16 +54,26 @@ class _Network(Network):
     def claim(self) -> bool:
         """Report whether the running loop may use this network, and take it over from a loop that was closed."""
         loop = asyncio.get_running_loop()
-        if self.loop is not loop and not self.engine.forked and self._moving.acquire(blocking=False):
-            try:
-                if self.loop.is_closed():
-                    self.move_to(loop)
-            finally:
-                self._moving.release()
-        return self.loop is loop and not self.engine.forked
+        if self.engine.forked:
+            return False
+        if self.loop is not loop:
+            self._take_over(loop)
+        return self.loop is loop
+
+    def _take_over(self, loop: asyncio.AbstractEventLoop) -> None:
+        is_first = self._moving.acquire(blocking=False)  # the loops of several threads may try at once
+        if not is_first:
+            return
+
+        try:
+            if self.loop.is_closed():
+                self.move_to(loop)
+        finally:
+            self._moving.release()
 
     def require(self) -> None:
-        if not self.claim() and not self.engine.forked:
+        claimed = self.claim()
+        if not claimed and not self.engine.forked:
             raise RuntimeError("the lock belongs to another event loop, which is still open; use it there")
 
 
@@ -78,13 +87,20 @@ async def _wait(network: _Network, task: Task[T]) -> T:
         raise network.engine.interruption()
     loop = asyncio.get_running_loop()
     done: asyncio.Future[None] = loop.create_future()
-    task.on_done = lambda: None if done.done() or loop.is_closed() else done.set_result(None)
+
+    def wake_caller() -> None:
+        caller_left = done.done() or loop.is_closed()
+        if not caller_left:
+            done.set_result(None)
+
+    task.on_done = wake_caller
     network.step(partial(network.engine.start, task))
     try:
         await done
     except BaseException:
         network.post(partial(network.engine.interrupt, task))
         raise
+
     if task.error:
         raise task.error
     return task.result
@@ -95,8 +111,9 @@ class Signal(common.BaseSignal):
 
     async def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until the signal is set, the lock is released or the timeout ends. Return is_set()."""
-        call, ended = self._call, asyncio.Event()
-        until = math.inf if timeout is None else call.engine.now() + valid.seconds("timeout", timeout, 0, math.inf)
+        call = self._call
+        ended = asyncio.Event()
+        until = self._deadline(timeout)
         call.network.require()
         call.leases[0].listeners.append(ended.set)
         try:
@@ -130,7 +147,8 @@ class _Lock(ScopedLock):
         """Release the lock, and keep the key taken for the delay. Raise LockLost if it was lost before."""
         self._call.network.require()
         with self._observe_release():
-            if steps := self._release(delay):
+            steps = self._release(delay)
+            if steps:
                 await _wait(self._call.network, Task(steps))
 
     async def _leave(self, raised: BaseException | None) -> None:
@@ -157,7 +175,8 @@ _callbacks: set[asyncio.Task[None]] = set()  # the loop holds tasks only weakly
 def _report_loss(callback: Callable[[LockLost], object], error: LockLost) -> None:
     async def run() -> None:
         try:
-            if inspect.isawaitable(result := callback(error)):
+            result = callback(error)
+            if inspect.isawaitable(result):
                 await result
             elif not lazy.pending(result):
                 lazy.refuse(result, "on_lost", "pass a plain or an async function")
@@ -180,10 +199,14 @@ class Client(common.BaseClient):
         if self._closed:
             raise Closed("the client is closed")
         loop = asyncio.get_running_loop()
-        for network in sorted(self._networks, key=lambda each: each.loop is not loop):
-            if not network.engine.fault and network.claim():
+        own_first = sorted(self._networks, key=lambda each: each.loop is not loop)
+        for network in own_first:
+            claimed = not network.engine.fault and network.claim()
+            if claimed:
                 return network
-        self._networks.append(network := _Network(self._settings))
+
+        network = _Network(self._settings)
+        self._networks.append(network)
         return network
 
     async def __aenter__(self) -> Self:
@@ -204,15 +227,23 @@ class Client(common.BaseClient):
         their leases, since their work may still be running. With release, all keys but those of campaigns are released
         at once.
         """
-        if not self._closed:
-            self._closed, closing = True, []
-            for network in self._networks:
-                task = Task(network.engine.close(release, id(asyncio.current_task())))
-                if not network.engine.fault and network.claim():
-                    closing.append(_wait(network, task))
-                else:
-                    network.post(partial(network.engine.start, task))
-            await (closing[0] if len(closing) == 1 else asyncio.gather(*closing))
+        if self._closed:
+            return
+        self._closed = True
+
+        closing = []
+        for network in self._networks:
+            task = Task(network.engine.close(release, caller=id(asyncio.current_task())))
+            claimed = not network.engine.fault and network.claim()
+            if claimed:
+                closing.append(_wait(network, task))
+            else:
+                network.post(partial(network.engine.start, task))
+
+        if len(closing) == 1:  # gather would begin only in the loop's next iteration
+            await closing[0]
+        else:
+            await asyncio.gather(*closing)
 
     async def ping(self) -> None:
         """Wait up to 5 s for the leader to answer."""
@@ -242,10 +273,12 @@ class Client(common.BaseClient):
         return await self._acquire(MultiLock, valid.keys(keys), options)
 
     async def _acquire(self, kind: type[L], keys: list[bytes], options: LockOptions, scoped: bool = False,
-                       leading: bool = False) -> L:
-        call = Call(self._network(), keys, options, id(asyncio.current_task()) if scoped else None, leading)
+                       campaigning: bool = False) -> L:
+        job = id(asyncio.current_task()) if scoped else None
+        call = Call(self._network(), keys, options, job, campaigning)
         if call.on_lost and "generator" in lazy.kind(call.on_lost):
             raise TypeError("on_lost must not be a generator function, whose body would never run")
+
         try:
             with call.observe_acquire():
                 await _wait(call.network, call.task)
@@ -253,6 +286,7 @@ class Client(common.BaseClient):
         except BaseException:
             call.network.post(call.abandon)
             raise
+
         if call.on_lost:
             call.notify_loss(partial(_report_loss, call.on_lost))
         lock = kind(self, call)
@@ -266,10 +300,12 @@ class Client(common.BaseClient):
         """
         if "generator" in lazy.kind(lead):
             raise TypeError("lead must be an async function without yield, or its body would run after the release")
+
         campaign = common.Campaign(key)
-        options["wait"], options["retry"] = common.CAMPAIGN_WAIT, True
+        options["wait"] = common.CAMPAIGN_WAIT
+        options["retry"] = True
         keys = [valid.key(key)]
-        term = AsyncScope(keys, lambda: self._acquire(Lock, keys, options, scoped=True, leading=True))
+        term = AsyncScope(keys, lambda: self._acquire(Lock, keys, options, scoped=True, campaigning=True))
         while True:
             lock = None
             try:
@@ -277,7 +313,7 @@ class Client(common.BaseClient):
                     result = await _lead(lock, lead)
                     lazy.refuse(result, "lead", "finish the work in lead", awaitable=Coroutine)
                     lazy.warn_if_deferred(lock, result)
-                    deposed = lock._deposed()
+                    deposed = lock._deposed()  # before the release, which ends the checks of the clock
                 if not deposed:
                     return result
             except Exception as error:
@@ -305,7 +341,8 @@ class Client(common.BaseClient):
 
     async def watch(self, key: str) -> AsyncIterator[Holders]:
         """Yield the holders of key, and again after each change. A slow consumer skips states."""
-        name, known = valid.key(key), 0
+        name = valid.key(key)
+        known = 0
         while True:
             network = self._network()
             holders = await _wait(network, Task(next_change(network.engine, name, known)))
@@ -316,8 +353,9 @@ class Client(common.BaseClient):
 async def _lead(lock: Lock, lead: Callable[[Lock], Awaitable[T]]) -> T:
     """Await lead, and interrupt it with TimeoutError when the lock is expiring."""
     async def interrupt() -> None:
-        if await lock.expiring.wait():
-            term.reschedule(0)
+        expiring = await lock.expiring.wait()
+        if expiring:
+            term.reschedule(0)  # a time in the past
 
     async with asyncio.timeout(None) as term:
         watcher = asyncio.create_task(interrupt())

@@ -3,22 +3,30 @@
 An operation is a generator. It yields the time at which it wants to run again, may be woken sooner, and
 therefore checks its condition in a loop. The scheduler runs each generator as a Task.
 
-    wire       frames
-    options    validation of arguments
-    scheduler  tasks and their timers
-    link       one connection and its unanswered requests
-    sessions   the session in use, standby sessions and health checks
-    discovery  when to dial, probe and resolve
-    resolver   lookups, and the last known addresses
-    records    what each address has presented
-    handshake  protocol version, identity and secret
-    connector  carrying out the plans of discovery, and accepting the leader's cluster
-    backlog    releases that are repeated in the background
-    engine     retries and closing
-    lease      validity, renewal and release of a grant
-    acquire    the acquire, its new attempts and its orphans
-    holders    listing and watching
+A job is the block or function that runs under a lock. Concepts and rules have the names that the Go client uses.
 
-The core has no mutex: one thread calls it, and it reaches the network only through a link.Network. Other
+    wire                 frames
+    options              validation of arguments
+    scheduler            tasks and their timers
+    session              one connection and its unanswered requests
+    sessions             the session in use, standby sessions and health checks
+    discovery            when to dial, probe and resolve
+    resolver             lookups, and the last known addresses
+    address_table        what each address has presented
+    handshake            protocol version, identity and secret
+    connector            carrying out the plans of discovery, and accepting the leader's cluster
+    background_releases  releases that got no reply in time
+    engine               retries and closing
+    grant                the requests that renew and release a token
+    lease                whether a lock is held, and how it ends
+    renewer              its renewals, and its minimum hold
+    maximum              its maximum hold
+    jeopardy             reports of overdue renewals
+    still_renewed        warnings about a job that does not stop
+    acquire              the acquire and its new attempts
+    orphans              the search for grants to indeterminate attempts
+    holders              listing and watching
+
+The core has no mutex: one thread calls it, and it reaches the network only through a session.Network. Other
 threads may only use Lease.failure, Lease.expiring and Lease.give_up.
 """

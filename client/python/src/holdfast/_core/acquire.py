@@ -1,19 +1,24 @@
-"""The acquire, its new attempts and its orphans (PROTOCOL.md, section 15)."""
+"""The acquire and its new attempts (PROTOCOL.md, section 15)."""
 
 import math
 import random
+from functools import partial
 from logging import DEBUG
 
 from ..errors import Busy, Error, Indeterminate, LockLost, Timeout, Unavailable, Unsupported
 from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
-from .lease import Lease, release_eventually, renew
-from .link import Link, Request, Term, new_owner, refusal
+from .grant import Grant
+from .lease import Group, Lease
+from .maximum import MaximumHold
 from .options import Spec
+from .orphans import Orphans
 from .scheduler import Steps, Task
+from .session import Request, Session, new_owner, refusal
 from .sessions import RECENT_CALL
 
-CONFIRM_DELAY = 0.1  # for a request to be committed before its effect is queried
+FIRST_RETRY_PAUSE = 0.04  # the limit of the random pause before a new attempt, which doubles
+MAX_RETRY_PAUSE = 0.5
 NEGLIGIBLE = 0.02  # a shorter delay before sending is no reason for a frame in milliseconds
 SHORT_WAIT = 0.1  # the ping of an idle session could use up such a wait, and could not become overdue within it
 STALE_AFTER = 0.1  # a key that waited this long for the others starts a new lease, unless renewal is automatic
@@ -32,67 +37,96 @@ class Acquire:
         self.spec = spec
         self.began = engine.now()
         self.deadline = self.began + spec.wait + TRANSPORT_TIMEOUT
-        self.send_by = self.began + spec.wait if spec.wait else self.deadline
-        self.leases: list[Lease] = []
+        # An immediate attempt has no wait to spend on finding the leader, so it may use the time for the transport.
+        self.send_until = self.began + spec.wait if spec.wait else self.deadline
+
+        self.group = Group()
+        self.leases = self.group.leases
         self.current_key = keys[0]  # the latest that the call has asked for
         self.task = Task(self._run())
         self.delivered = False
-        self.runner: object = None  # these two are passed on to the leases
-        self.leading = False
 
     def _run(self) -> Steps[None]:
-        engine, task = self.engine, self.task
-        outages = engine.start(Task(engine.log_outages(self.keys[0].decode()), daemon=True)) if self.leading else None
+        engine = self.engine
+        outage_log = None
+        if self.group.campaigning:
+            outage_log = engine.start(Task(engine.log_outages(self.keys[0].decode()), daemon=True))
+
         try:
             for key in self.keys:
                 if self.leases:
                     self.began = engine.now()  # time spent on other keys earns no place in this queue
                 self.current_key = key
                 lease = yield from self._acquire(key)
-                lease.group, lease.runner, lease.leading = self.leases, self.runner, self.leading
+
                 self.leases.append(lease)
-                lease.listeners.append(lambda: engine.cancel(task))
+                lease.listeners.append(partial(engine.cancel, self.task))  # its loss ends the wait for the other keys
                 lease.hold()
-            yield from self._start_holding()
+
+            self._start_holding()
+            if any(lease.renewer.minimum_waiter for lease in self.leases):
+                yield from self._await_minimum()
         except Error as error:
-            lost = next(filter(None, map(Lease.failure, self.leases)), None)
+            lost = self.failure()
             self.abandon()
             if lost and not engine.closing and not isinstance(error, Indeterminate):
                 raise LostEarly(f"{self._name(key)}: {lost}, before the call could return it") from None
             raise
         finally:
-            if outages:
-                engine.cancel(outages)
+            if outage_log:
+                engine.cancel(outage_log)
 
-    def _start_holding(self) -> Steps[None]:
-        """Start the minimum and maximum hold of all keys, and give the cluster a moment to record the minimum."""
-        engine, spec, last = self.engine, self.spec, self.leases[-1]
-        now = engine.now()
+    def _start_holding(self) -> None:
+        """Start the minimum and maximum hold of all keys, which count from the last grant."""
+        spec = self.spec
+        last = self.leases[-1]
+        now = self.engine.now()
         for lease in self.leases:
-            lease.automatic, lease.taken_until = spec.renew, now + spec.at_least
+            lease.renewer.renews = spec.renew
+            lease.hold_until = now + spec.at_least
             if spec.at_most:
-                lease.limit_hold(now + spec.at_most)
-            stale = not spec.renew and lease.renewed_at < last.renewed_at - STALE_AFTER
-            if spec.at_least > spec.lease or lease is not last and (spec.at_least or stale):
-                lease.extend()
-        # An outage is no reason to skip the work, so the extensions then go on in the background.
+                lease.maximum = MaximumHold(lease, now + spec.at_most)
+
+            # An earlier key has used a part of its lease, so the rest may not cover even a short minimum.
+            covered = spec.lease if lease is last else 0
+            stale = not spec.renew and lease.renewer.renewed_at < last.renewer.renewed_at - STALE_AFTER
+            if spec.at_least > covered or stale:
+                lease.renewer.request_minimum()
+
+    def _await_minimum(self) -> Steps[None]:
+        """Give the cluster a moment to record the minimum hold.
+
+        An outage is no reason to skip the work, so those renewals then go on in the background.
+        """
+        engine = self.engine
+        now = engine.now()
         deliver_by = min(self.deadline, *(lease.valid_until for lease in self.leases))
         until = now + min((deliver_by - now) / 2, TRANSPORT_TIMEOUT)
-        while any(lease.extending for lease in self.leases) and engine.now() < until:
+
+        while any(lease.renewer.minimum_waiter for lease in self.leases) and engine.now() < until:
             yield until
             if self.task.cancelled:
                 raise engine.interruption()
             for lease in self.leases:
-                if lease.refusal:
-                    lease.refusal.args = (f"{self._name(lease.key)}: at_least: {lease.refusal}",)
-                    raise lease.refusal
+                refused = lease.renewer.minimum_refusal
+                if refused:
+                    refused.args = (f"{self._name(lease.grant.key)}: at_least: {refused}",)
+                    raise refused
+
+    def failure(self) -> LockLost | None:
+        """Return why one of the keys was lost, if any was."""
+        for lease in self.leases:
+            lost = lease.failure()
+            if lost:
+                return lost
+        return None
 
     def deliver(self) -> None:
         """The final validity check, made by the caller's thread as it returns the lock."""
-        lost = next(filter(None, map(Lease.failure, self.leases)), None)
+        lost = self.failure()
         if lost or self.engine.now() >= self.deadline:
-            raise Indeterminate(f"{self._name(self.keys[-1])}: the grant was delivered too late and is being released"
-                                + (f": {lost}" if lost else ""))
+            message = f"{self._name(self.keys[-1])}: the grant was delivered too late and is being released"
+            raise Indeterminate(f"{message}: {lost}" if lost else message)
         self.delivered = True
 
     def abandon(self) -> None:
@@ -106,211 +140,169 @@ class Acquire:
         return f"acquire {key.decode()!r}"
 
     def _acquire(self, key: bytes) -> Steps[Lease]:
-        engine, task = self.engine, self.engine.task
-        orphans = Orphans(engine, key, self.spec)
-        attempts = 0
+        """Acquire one key, with a new attempt after each that is indeterminate."""
+        orphans = Orphans(self.engine, key, self.spec)
+        retries = 0
+
         try:
             while True:
                 try:
-                    return (yield from self._attempt(key, orphans, attempts > 0))
+                    return (yield from self._attempt(key, orphans, again=retries > 0))
                 except Indeterminate as error:
-                    backoff = min(0.04 * 2 ** min(attempts, 4), 0.5)
-                    attempts += 1
-                    if not self.spec.retry or not self.spec.wait or task.cancelled or engine.now() >= self.send_by:
+                    if not self._may_retry():
                         raise
-                    engine.log(DEBUG, "%s: starting another attempt, because %s", self._name(key), error)
-                    yield from engine.sleep(min(engine.now() + random.uniform(backoff / 2, backoff), self.send_by))
+                    self.engine.log(DEBUG, "%s: starting another attempt, because %s", self._name(key), error)
+                    yield from self._back_off(retries)
+                    retries += 1
         except Error as error:
             if orphans.owners and not isinstance(error, Indeterminate):
-                expired = isinstance(error, (Timeout, Unavailable)) and engine.now() >= self.send_by
-                if not (isinstance(error, Timeout) or expired) or not (yield from orphans.confirm(self.deadline)):
-                    error = Indeterminate(f"an earlier attempt may hold the key, and then: {error}")
-                elif expired:
-                    error = Timeout(f"not granted within {self.spec.wait:g} s")
+                error = yield from self._account_for_orphans(error, orphans)
             error.args = (f"{self._name(key)}: {error}",)
             raise error from None
         finally:
-            orphans.finish()
+            orphans.detach()
 
-    def _attempt(self, key: bytes, orphans: "Orphans", again: bool) -> Steps[Lease]:
+    def _may_retry(self) -> bool:
+        still_waiting = self.spec.wait > 0 and self.engine.now() < self.send_until
+        return self.spec.retry and still_waiting and not self.task.cancelled
+
+    def _back_off(self, retries: int) -> Steps[None]:
+        limit = min(FIRST_RETRY_PAUSE * 2 ** min(retries, 4), MAX_RETRY_PAUSE)
+        retry_at = self.engine.now() + random.uniform(limit / 2, limit)
+        yield from self.engine.sleep(min(retry_at, self.send_until))
+
+    def _account_for_orphans(self, error: Error, orphans: Orphans) -> Steps[Error]:
+        """Return the call's error. A definite failure of the last attempt says nothing about the earlier ones."""
+        wait_ended = isinstance(error, (Timeout, Unavailable)) and self.engine.now() >= self.send_until
+        if wait_ended or isinstance(error, Timeout):
+            confirmed = yield from orphans.confirm_timeout(self.deadline)
+            if confirmed:
+                return self._timeout() if wait_ended else error
+        return Indeterminate(f"an earlier attempt may hold the key, and then: {error}")
+
+    def _timeout(self) -> Timeout:
+        return Timeout(f"not granted within {self.spec.wait:g} s" if self.spec.wait else "the key is taken")
+
+    def _attempt(self, key: bytes, orphans: Orphans, again: bool) -> Steps[Lease]:
         """Send one owner until a node may have executed it, and never after that."""
-        engine, spec, owner = self.engine, self.spec, 0
-        if engine.now() >= self.send_by:
-            if not spec.wait:  # callers take the timeout of an immediate attempt to mean that the key is held
+        engine = self.engine
+        if engine.now() >= self.send_until:
+            if not self.spec.wait:  # callers take the timeout of an immediate attempt to mean that the key is held
                 raise Unavailable("no leader took the request in time")
-            raise Timeout(f"not granted within {spec.wait:g} s")
+            raise self._timeout()
+
+        owner = 0
         while True:
-            prompt = engine.now() - self.began < RECENT_CALL
-            link = yield from engine.session(self.send_by, fresh=self.send_by - engine.now() > SHORT_WAIT,
-                                             prompt_at=-math.inf if prompt else math.inf)
+            now = engine.now()
+            urgent = now - self.began < RECENT_CALL
+            urgent_at = -math.inf if urgent else math.inf
+            ping_first = self.send_until - now > SHORT_WAIT
+            session = yield from engine.await_session(self.send_until, urgent_at=urgent_at, ping_first=ping_first)
+
             owner = owner or new_owner()  # only now, or a memory image of a waiting call would repeat it
-            frame, wait = self._frame(link, key, owner, again)
-            if (request := link.send(owner, frame, droppable=True, patient=not prompt)) is None:
+            frame, wait_sent = self._encode(session, key, owner, again)
+            request = session.send(owner, frame, droppable=True, tolerates_delay=not urgent)
+            if request is None:  # definitely unsent
                 continue
-            generation = engine.generation
-            yield from self._await(request)
-            if (reply := request.reply) is None:
-                orphans.add(owner, link.term, request.sent_at + wait)
-                raise Indeterminate(f"the request was sent but not answered: {link.error}")
-            if reply.op in "AG":
+
+            generation = engine.generation  # the cluster may be replaced during the wait
+            yield from self._await_reply(request)
+            reply = request.reply
+            if reply is None:
+                orphans.add(owner, session.term, request.sent_at + wait_sent)
+                raise Indeterminate(f"the request was sent but not answered: {session.error}")
+
+            if isinstance(reply, wire.Acquired):
+                grant = Grant(engine, key, reply.token, generation)
                 try:
-                    return (yield from self._accept(key, request, reply, generation))
-                except Indeterminate:
-                    orphans.add(owner, link.term, engine.now())
+                    return (yield from self._accept(grant, reply, request.sent_at))
+                except Indeterminate:  # its release is on the way, and the search has to confirm that
+                    orphans.add(owner, session.term, engine.now())
                     raise
-            if reply.op == "T":
-                if engine.task.cancelled:
-                    raise engine.interruption()
-                raise Timeout(f"not granted within {spec.wait:g} s" if spec.wait else "the key is taken")
-            if reply.op == "B":
-                raise Busy(reply.text or "the key's queue or the server is full, try again later")
-            if reply.op == "E":
-                raise refusal(reply)
+
+            if not isinstance(reply, wire.Moved):
+                raise self._not_granted(reply)
             again = True
 
-    def _frame(self, link: Link, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
+    def _not_granted(self, reply: wire.Reply) -> Error:
+        if isinstance(reply, wire.Busy):
+            return Busy(reply.cause or "the key's queue or the server is full, try again later")
+        if isinstance(reply, wire.Refused):
+            return refusal(reply)
+        if self.task.cancelled:  # the server confirms a cancellation with a timeout
+            return self.engine.interruption()
+        return self._timeout()
+
+    def _encode(self, session: Session, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
         """Return the frame to write now, and the wait in it."""
-        spec, now = self.spec, self.engine.now()
-        left = min(max(self.send_by - now, 0.001), spec.wait)
+        spec = self.spec
         extended = spec.limit != 1 or spec.value or max(spec.wait, spec.lease) > wire.MAX_SECONDS_V1
         if extended:
-            require_version2(link, "a limit, a shared lock, a value, or a wait or lease over 255 s")
-        if spec.at_least and link.peer.oldest < 2:
-            raise Unsupported("at_least needs protocol version 2 on every node; upgrade the cluster", wire.UNSUPPORTED)
-        late = spec.wait and (again or now - self.began >= NEGLIGIBLE)
-        # A whole number of seconds leaves a fraction too, once earlier keys have used a part of it.
-        fractional = spec.wait % 1 or math.ceil(left) - left >= NEGLIGIBLE
-        # Milliseconds need version 2 only on the leader. Without it, the wait is rounded up instead of refused.
-        precise = link.peer.oldest and (late or fractional)
-        if not extended and not precise:
-            return wire.encode(b"A", math.ceil(left), spec.lease, owner, text=key), math.ceil(left)
-        queued = int((now - self.began) * 1000) if late else 0
-        return wire.encode(b"X", math.ceil(left * 1000), spec.lease * 1000, spec.limit, queued, owner, len(key),
-                           text=key + spec.value), left
+            require_version2(session, "a limit, a shared lock, a value, or a wait or lease over 255 s")
+        if spec.at_least and session.peer.oldest < 2:
+            raise Unsupported("at_least needs protocol version 2 on every node; upgrade the cluster",
+                              wire.CODE_UNSUPPORTED)
 
-    def _await(self, request: Request) -> Steps[None]:
-        engine, link = self.engine, request.link
-        cancel_at = self.send_by if self.spec.wait > wire.MAX_SECONDS_V1 else math.inf
+        # Only what is left of the wait is sent. It is 0 only if the caller has asked for an immediate attempt.
+        now = self.engine.now()
+        left = min(max(self.send_until - now, 0.001), spec.wait)
+        whole_seconds = math.ceil(left)
+
+        # A late request says how long its call has waited, to keep its place in the queue.
+        late = spec.wait > 0 and (again or now - self.began >= NEGLIGIBLE)
+        # A whole number of seconds leaves a fraction too, once earlier keys have used a part of it.
+        fractional = spec.wait % 1 != 0 or whole_seconds - left >= NEGLIGIBLE
+        # Milliseconds need version 2 only on the leader. Without it, the wait is rounded up instead of refused.
+        precise = (late or fractional) and session.peer.version2
+        if not extended and not precise:
+            return wire.encode_acquire(owner, key, wait=whole_seconds, lease=spec.lease), whole_seconds
+
+        queued_ms = int((now - self.began) * 1000) if late else 0
+        frame = wire.encode_acquire_ext(owner, key, spec.value, wait_ms=math.ceil(left * 1000),
+                                        lease_ms=spec.lease * 1000, limit=spec.limit, queued_ms=queued_ms)
+        return frame, left
+
+    def _await_reply(self, request: Request) -> Steps[None]:
+        """Wait for the reply or the end of the session, even after a cancellation: a grant may be on its way."""
+        engine = self.engine
+        session = request.session
+        # During a long wait the server's clock may fall behind, so the client ends the wait itself.
+        cancel_at = self.send_until if self.spec.wait > wire.MAX_SECONDS_V1 else math.inf
         cancel_sent = False
+
         while request.waiting:
+            gave_up = self.task.cancelled or engine.now() >= cancel_at
             if engine.polled_at >= self.deadline:
-                link.close(Unavailable(f"{link.address} did not answer an acquire by its deadline"))
-            elif not cancel_sent and (engine.task.cancelled or engine.now() >= cancel_at):
-                cancel_sent, cancel_at = True, math.inf
-                link.cancel(request)
+                session.close(Unavailable(f"{session.address} did not answer an acquire by its deadline"))
+            elif gave_up and not cancel_sent:
+                cancel_sent = True
+                cancel_at = math.inf
+                session.cancel(request)
             else:
                 yield min(self.deadline, cancel_at)
 
-    def _accept(self, key: bytes, request: Request, reply: wire.Reply, generation: int) -> Steps[Lease]:
-        engine, now = self.engine, self.engine.now()
-        token, waited_ms, *slot = reply.fields
-        began = min(request.sent_at + waited_ms / 1000, now)
-        if max(now - request.sent_at, waited_ms / 1000) > wire.MAX_SECONDS_V1:  # the clocks may have drifted apart
+    def _accept(self, grant: Grant, reply: wire.Acquired, sent_at: float) -> Steps[Lease]:
+        """Return the lease of a grant, or release the grant and raise if the caller cannot use it."""
+        engine = self.engine
+        now = engine.now()
+        waited = reply.waited_ms / 1000
+        lease_start = min(sent_at + waited, now)
+
+        # During a long wait the clocks may have drifted apart, so only a renewal gives a safe start.
+        long_wait = max(now - sent_at, waited) > wire.MAX_SECONDS_V1
+        if long_wait:
             try:
-                began = yield from renew(engine, key, token, self.spec.lease, self.deadline, generation)
+                lease_start = yield from grant.keep(self.spec.lease, self.deadline)
             except Error:
-                began = -math.inf
-        lease = Lease(engine, key, token, slot[0] if slot else 0, self.spec, began)
-        lease.generation = generation
-        if engine.task.cancelled or engine.closing:
+                lease_start = -math.inf  # the lease counts as lost
+
+        lease = Lease(grant, reply.slot, self.spec, self.group, lease_start)
+        if self.task.cancelled or engine.closing:
             lease.discard()
             raise engine.interruption()
-        if engine.now() >= self.deadline or lease.failure() or generation != engine.generation:
+
+        cluster_replaced = grant.generation != engine.generation
+        if engine.now() >= self.deadline or lease.failure() or cluster_replaced:
             lease.discard()
             raise Indeterminate("the grant arrived too late and is being released")
         return lease
-
-
-class Orphans:
-    """The indeterminate attempts of one acquire. Any grant to them is released in the background."""
-
-    def __init__(self, engine: Engine, key: bytes, spec: Spec) -> None:
-        self.engine = engine
-        self.key = key
-        self.spec = spec
-        self.owners: list[int] = []
-        self._queued: dict[int, Term] = {}  # those that may still be granted, and the leaders that received them
-        self.calling = True  # the acquire is still in progress
-        self._wait_end = -math.inf  # none of them is queued after this time
-        self._clear_at = -math.inf  # none of them held the key at this time
-        self._confirming: Task[object] | None = None
-        self._task: Task[None] | None = None
-
-    def add(self, owner: int, leader: Term, wait_end: float) -> None:
-        self._queued[owner] = leader
-        self.owners.append(owner)
-        self._wait_end = max(self._wait_end, wait_end + CONFIRM_DELAY)
-        if self._task is None or self._task.done:
-            self._task = self.engine.start(Task(self._hunt()))
-            self._task.finishes = True
-        else:
-            self.engine.wake(self._task)
-
-    def finish(self) -> None:
-        """Report that the caller no longer waits. A few more queries follow."""
-        self.calling = False
-        if self._task:
-            self.engine.wake(self._task)
-
-    def confirm(self, until: float) -> Steps[bool]:
-        """Report whether the leader shows, after every wait has ended, that none of them holds the key."""
-        engine = self.engine
-        self._confirming, self._wait_end = engine.task, max(self._wait_end, engine.now())
-        if self._task:
-            engine.wake(self._task)
-        while self._clear_at < self._wait_end and engine.now() < until and not engine.task.cancelled:
-            yield until
-        return self._clear_at >= self._wait_end
-
-    def _hunt(self) -> Steps[None]:
-        engine, pauses = self.engine, [3, 1, 0.2, 0.05]
-        long = max(self.spec.wait, self.spec.lease) > wire.MAX_SECONDS_V1
-        while True:
-            closing, calling = engine.closing, self.calling  # a round misses the grants made after it began
-            try:
-                yield from self._query()
-            except Error as error:
-                engine.log(DEBUG, "failed to look for an orphaned grant of %r: %s", self.key.decode(), error)
-            now = engine.now()
-            if closing and not calling or self._clear_at >= self._wait_end and self._confirming:
-                return
-            if calling:
-                until = now + (CONFIRM_DELAY if self._confirming else 1)
-                while self.calling and engine.closing == closing and not (self._queued or self._confirming):
-                    until = now
-                    yield math.inf
-                while self.calling and engine.now() < until and engine.closing == closing:
-                    yield until
-                    if self._confirming:
-                        until = min(until, max(self._wait_end, now + CONFIRM_DELAY))
-            elif pauses or long and now < self._wait_end + 60:
-                until = now + (pauses.pop() if pauses else 15)
-                while engine.now() < until and not engine.closing:
-                    yield until
-            else:
-                return
-
-    def _query(self) -> Steps[None]:
-        engine, began, found = self.engine, self.engine.now(), False
-        for holder in self.owners[:]:
-            asked: list[Term] = []
-
-            def build(link: Link, owner: int) -> bytes:
-                asked.append(link.term)
-                if link.peer.oldest:
-                    return wire.encode(b"F", owner, holder, text=self.key)
-                return wire.encode(b"Q", owner, text=self.key)
-
-            until = engine.now() + max(TRANSPORT_TIMEOUT, self.spec.lease)
-            reply, _, _ = yield from engine.call(build, until, patience=math.inf)
-            token, owner = reply.fields[:2]
-            if token and owner in self.owners:
-                found = True
-                engine.log(DEBUG, "releasing the orphaned grant of %r with token %d", self.key.decode(), token)
-                yield from release_eventually(engine, self.key, token, engine.generation)
-            elif holder in self._queued and all(term.supersedes(self._queued[holder]) for term in asked):
-                del self._queued[holder]  # its queue has ended with its leader
-        if not found:
-            self._clear_at = began
-            if self._confirming:
-                engine.wake(self._confirming)

@@ -7,16 +7,17 @@ from contextlib import suppress
 from logging import DEBUG, WARNING
 
 from ..errors import Error, Unavailable, WrongCluster
-from . import options, wire
-from .discovery import INTERVAL, Finder, Session, Status, Target
+from . import discovery, options, wire
+from .address_table import Record, AddressTable
+from .discovery import INTERVAL, Finder, Status, Target
 from .handshake import Handshake
-from .link import Identity, Link, Network
-from .records import Record, Records
 from .resolver import Resolver
 from .scheduler import Scheduler, Steps, Task
+from .session import Identity, Network, Session
 from .sessions import Sessions
 
 AGREEMENT_TIMEOUT = 0.2  # for the other endpoints to present their ID before the first one is accepted
+AGREEMENT_POLL = 0.002
 
 
 class Connector:
@@ -26,72 +27,81 @@ class Connector:
         self.scheduler = scheduler
         self.finder = Finder(config.endpoints, random.random)
         self.sessions = Sessions(scheduler, network, self)
-        self._records = Records(self.finder)
+        self._addresses = AddressTable(self.finder)
         self._resolver = Resolver(self.sessions, self.finder, self._lookup_ended)
         self._on_renamed = on_renamed
         self._searches = 0
-        self._urgent, self._deadline = False, math.inf  # over all calls that have waited for this search
+        self._urgent = False  # some call that has waited for this search is in a hurry
+        self._deadline = math.inf  # otherwise, the earliest deadline of those calls
         self._task = scheduler.start(Task(self._run(), daemon=True))
 
     def search(self, urgent: bool, deadline: float = math.inf) -> None:
         """Look for a leader while one is needed."""
         if not self.finder.searching:
             self.finder.begin_search(self.scheduler.now())
-            self._records.begin_search()
+            self._addresses.begin_search()
             self._searches += 1
-        elif self._urgent or (not urgent and deadline >= self._deadline):
-            return
-        self._urgent, self._deadline = urgent, deadline
+        else:
+            more_pressing = urgent or deadline < self._deadline
+            if self._urgent or not more_pressing:
+                return
+
+        self._urgent = urgent
+        self._deadline = deadline
         self.replan()
 
-    def failure(self) -> Error:
-        """Explain why there is no leader."""
-        return self._records.failure(self.sessions.latest is not None)
+    def why_no_leader(self) -> Error:
+        return self._addresses.why_no_leader(reached_leader=self.sessions.latest is not None)
 
     def replan(self) -> None:
         self.scheduler.wake(self._task)
 
-    def promoted(self, leader: Link) -> None:
+    def promoted(self, leader: Session) -> None:
         self.finder.end_search(self.scheduler.now())
-        for record in self._records:
-            record.referral.allow_v1 &= leader.peer.oldest < 2  # any upgrade is over
+        for record in self._addresses:
+            if leader.peer.oldest >= 2:  # any upgrade is over
+                record.referral.allow_v1 = False
             if record.target == leader.target:
                 record.error = None
         self.replan()
 
-    def viewed(self, link: Link, reply: wire.Reply) -> None:
-        if link.moved is not None:
-            if reply.op == "M":
-                self.finder.failed(link.target, self.scheduler.now())
+    def viewed(self, session: Session, reply: wire.View | wire.Moved) -> None:
+        if not session.leads:
+            now = self.scheduler.now()
+            if isinstance(reply, wire.Moved):
+                self.finder.failed(session.target, now)
             else:
-                self.finder.follower_view(link.term.node, reply.owner == wire.STANDBY_OWNER, self.scheduler.now())
-            if record := self._records.by_target.get(link.target):
-                record.note(link.peer, _not_leader(link))
-            self._follow(link)
+                announced = reply.owner == wire.STANDBY_OWNER  # otherwise the view answers a probe
+                self.finder.follower_view(session.term.node, announced, now)
+
+            record = self._addresses.by_target.get(session.target)
+            if record:
+                record.note(session.peer, _not_leader(session))
+            self._record_redirect(session)
         self.replan()
 
-    def record_members(self, link: Link) -> None:
+    def record_members(self, session: Session) -> None:
         """Note the voters that the node of a session has listed, and trust each as if it had redirected there."""
-        accepted = link.peer.id != 0 and link.peer.id == self.sessions.cluster.id
-        if link.members is None or not accepted:
+        accepted = session.peer.id != 0 and session.peer.id == self.sessions.cluster.id
+        if session.members is None or not accepted:
             return
         names: list[str] = []
-        for name in link.members.split():
+        for name in session.members.split():
             with suppress(ValueError):
                 names.append(options.endpoint(name))
 
         self.finder.members(names)
-        self._records.sync()
-        for record in self._records:
+        self._addresses.sync()
+        for record in self._addresses:
             if record.member and not record.target.former:
-                record.referral.cluster = link.peer
-                record.referral.allow_v1 = link.peer.oldest == 1
+                record.referral.cluster = session.peer
+                record.referral.allow_v1 = session.peer.oldest == 1
         self.replan()
 
-    def ended(self, link: Link) -> None:
+    def ended(self, session: Session) -> None:
         self.finder.session_ended(self.scheduler.now())
-        if link.broken:
-            self.finder.failed(link.target, self.scheduler.now())
+        if session.broken:
+            self.finder.failed(session.target, self.scheduler.now())
         self.replan()
 
     def _run(self) -> Steps[None]:
@@ -99,171 +109,218 @@ class Connector:
             now = self.scheduler.now()
             if not self.sessions.needs_leader():
                 self.finder.end_search(now)
-            links = [link for link in self.sessions.open if not link.retired]
-            plan = self.finder.plan(Status(list(map(_describe, links)), self._urgent, self._deadline), now)
+
+            kept = [session for session in self.sessions.open if not session.draining]
+            status = Status([_describe(session) for session in kept], self._urgent, self._deadline)
+            plan = self.finder.plan(status, now)
+
             for target in plan.dial:
-                self.scheduler.start(Task(self._dial(self._records.by_target[target]), daemon=True))
+                record = self._addresses.by_target[target]
+                self.scheduler.start(Task(self._dial(record), daemon=True))
             for name in plan.resolve:
                 self._resolver.start_lookup(name)
             for index in plan.probe:
-                links[index].ping()
+                kept[index].ping()
             yield plan.wake_at
 
     def _lookup_ended(self) -> None:
-        self._records.sync()
+        self._addresses.sync()
         self.replan()
 
     def _dial(self, record: Record) -> Steps[None]:
         """Perform one handshake of a plan. A search may begin or end meanwhile."""
-        target, link = record.target, None
+        target = record.target
+        session = None
+
         try:
             ip = yield from self._resolver.resolve(target)
             if ip:
-                link = yield from Handshake(self.config, self.sessions, record, ip).run()
-                self._leave_members(link)
-                record.note(link.peer, record.error)
-                yield from self._use(record, link)
+                session = yield from Handshake(self.config, self.sessions, record, ip).run()
+                self._leave_members(session)
+                record.note(session.peer, record.error)
+                yield from self._use(record, session)
         except Error as error:
-            if str(error) != str(record.error):
+            if str(error) != str(record.error):  # a search repeats the same failure many times
                 self.scheduler.log(DEBUG, "no leader at %s: %s", target.name, str(error))
-            record.note(link.peer if link else Identity(), error)
-            self._fail_if_hopeless()
+            record.note(session.peer if session else Identity(), error)
+            self._fail_if_misconfigured()
         finally:
-            if link is None:
+            if session is None:
                 self.finder.set_moved(target, False)
-            self.finder.dial_ended(target, link.term.node if link else 0)
-            if self.finder.searching:
+            self.finder.dial_ended(target, session.term.node if session else 0)
+            if self.finder.searching:  # a leader would have ended the search
                 self.finder.failed(target, self.scheduler.now())
             self.replan()
 
-    def _fail_if_hopeless(self) -> None:
-        if self.finder.searching and self._records.hopeless(self.sessions.latest is not None):
+    def _fail_if_misconfigured(self) -> None:
+        if self.finder.searching and self._addresses.misconfigured(reached_leader=self.sessions.latest is not None):
             for task in self.sessions.waiters:
-                self.sessions.waiters[task] = self.failure()
+                self.sessions.waiters[task] = self.why_no_leader()
                 self.scheduler.wake(task)
 
-    def _leave_members(self, link: Link) -> None:
+    def _leave_members(self, session: Session) -> None:
         """Give up the sessions at member addresses if an endpoint leads to the same leader, or to another cluster.
 
         A client that stayed there after a load balancer was moved would take keys from one cluster while new processes
         take them from the other.
         """
-        if not self.finder.is_endpoint(link.target):
+        if not self.finder.is_endpoint(session.target):
             return
         at_members = [each for each in self.sessions.open if self.finder.is_member(each.target)]
         at_endpoint = any(self.finder.is_endpoint(each.target) for each in self.sessions.open)
 
-        moved = self.sessions.cluster.id != 0 and self._is_new(link.peer) and not at_endpoint
-        self.finder.set_moved(link.target, moved)
+        moved = self._replaces(session.peer) and not at_endpoint
+        self.finder.set_moved(session.target, moved)
         if moved:
-            for each in at_members:  # retiring would leave the acquires in the queues of the previous cluster
-                each.close(Unavailable(f"the endpoint {link.address} belongs to {link.peer}"))
+            for each in at_members:  # draining would leave the acquires in the queues of the previous cluster
+                each.close(Unavailable(f"the endpoint {session.address} belongs to {session.peer}"))
             return
 
         for each in at_members:
-            if link.moved is None and each.term.node == link.term.node:
-                each.retire()
+            if session.leads and each.term.node == session.term.node:
+                each.drain()
 
-    def _use(self, record: Record, link: Link) -> Steps[None]:
-        """Make a session of a connection that has completed the handshake. Raise unless the node leads."""
-        search = self._searches  # the next search forgets the endpoints' IDs
-        if link.moved is None:
-            yield from self._await_endpoints(link.peer)
-        if link.moved is not None:
-            if record.member:
-                link.close(Unavailable("a member gets no standby session"))
-            else:
-                self.sessions.keep(link)
-            if link in self.sessions.open:  # otherwise probe: only that tells a follower of stranded clients
-                self.finder.follower_view(link.term.node, False, self.scheduler.now())
-            record.named = link.moved
-            self._follow(link)
-            raise _not_leader(link)
-        if not self.finder.searching or search != self._searches:
-            self.sessions.keep(link)
+    def _use(self, record: Record, session: Session) -> Steps[None]:
+        """Keep or close a session that has completed the handshake. Raise unless the node leads."""
+        search = self._searches
+        if session.leads:
+            yield from self._await_endpoints(session.peer)
+        if not session.leads:  # it may have stepped down meanwhile
+            self._use_follower(record, session)
+            raise _not_leader(session)
+
+        # Admission needs the endpoints' IDs, which the next search forgets.
+        same_search = self.finder.searching and search == self._searches
+        if not same_search:
+            self.sessions.keep_as_standby(session)
             return
+
         try:
-            self._admit(link)
+            self._admit(session)
         except Error as error:
-            link.close(error)
+            session.close(error)
             raise
-        self.sessions.adopt(link)
+        self.sessions.adopt(session)
 
-    def _follow(self, link: Link) -> None:
-        """Learn the leader's address from a redirect on link, and record what to expect there."""
-        if not link.moved:
-            return
-        try:
-            name = options.endpoint(link.moved)
-        except ValueError as error:
-            self.scheduler.log(WARNING, "%s redirected to an invalid address: %s", link.address, error)
-            return
-        if self.finder.is_member(link.target) and self.finder.is_member(Target(name)):
-            return  # the leader's address remains a member address, for _leave_members
-        source = self._records.by_target.get(link.target)  # first, because the new name may evict it
-        self.finder.leader_named(name, self.scheduler.now())
-        self._records.sync()
-        named = self._records.by_target.get(Target(name))
-        if not named or name == link.address:
-            return
-        if link.peer.oldest:
-            named.referral.cluster, named.referral.allow_v1 = link.peer, link.peer.oldest == 1
+    def _use_follower(self, record: Record, session: Session) -> None:
+        if record.member:
+            session.close(Unavailable("a member gets no standby session"))
         else:
+            self.sessions.keep_as_standby(session)
+
+        # A session that was closed must not put off the node's next probe, because only probes tell a follower that
+        # its clients cannot reach the leader.
+        if session in self.sessions.open:
+            self.finder.follower_view(session.term.node, announced=False, now=self.scheduler.now())
+
+        record.named = session.leader_address
+        self._record_redirect(session)
+
+    def _record_redirect(self, session: Session) -> None:
+        """Learn the leader's address from a redirect on session, and record what to expect there."""
+        if not session.leader_address:
+            return
+
+        try:
+            name = options.endpoint(session.leader_address)
+        except ValueError as error:
+            self.scheduler.log(WARNING, "%s redirected to an invalid address: %s", session.address, error)
+            return
+
+        if self.finder.is_member(session.target) and self.finder.is_member(Target(name)):
+            return  # the leader's address remains a member address, for _leave_members
+
+        source = self._addresses.by_target.get(session.target)  # first, because the new name may evict it
+        self.finder.leader_named(name, self.scheduler.now())
+        self._addresses.sync()
+        named = self._addresses.by_target.get(Target(name))
+        if not named or name == session.address:
+            return
+        if session.peer.version2:
+            named.referral.cluster = session.peer
+            named.referral.allow_v1 = session.peer.oldest == 1
+        else:  # the node has no identity, so it passes on what was expected of itself
             named.referral.cluster = source.referral.cluster if source and not source.endpoint else Identity()
             named.referral.allow_v1 = not self.config.cluster_name
 
     def _is_new(self, peer: Identity) -> bool:
         return peer.id not in (0, self.sessions.cluster.id)
 
+    def _replaces(self, peer: Identity) -> bool:
+        return self.sessions.cluster.id != 0 and self._is_new(peer)
+
     def _is_downgrade(self, peer: Identity) -> bool:
-        return not peer.oldest and self.sessions.latest is not None and self.sessions.latest.peer.oldest > 1
+        return not peer.version2 and self.sessions.latest is not None and self.sessions.latest.peer.oldest > 1
 
     def _await_endpoints(self, peer: Identity) -> Steps[None]:
-        if self._is_new(peer) or self._is_downgrade(peer):
-            now, replaces = self.scheduler.now, self._is_new(peer) and self.sessions.cluster.id
-            until = now() + (INTERVAL + self.config.connect_timeout if replaces else AGREEMENT_TIMEOUT)
-            while self.finder.searching and now() < until and any(r.endpoint and not r.tried for r in self._records):
-                yield now() + 0.002
+        """Give the other endpoints time to contradict a leader whose identity has not been accepted yet."""
+        if not self._is_new(peer) and not self._is_downgrade(peer):
+            return
 
-    def _admit(self, link: Link) -> None:
+        agreement_time = AGREEMENT_TIMEOUT
+        if self._replaces(peer):  # locks are at stake, so each endpoint gets its backoff and a full attempt
+            agreement_time = INTERVAL + self.config.connect_timeout
+
+        until = self.scheduler.now() + agreement_time
+        while self.finder.searching and self.scheduler.now() < until:
+            if all(record.tried for record in self._addresses if record.endpoint):
+                return
+            yield self.scheduler.now() + AGREEMENT_POLL
+
+    def _admit(self, session: Session) -> None:
         """Raise unless the endpoints agree with the identity of this leader."""
-        peer, known = link.peer, self.sessions.cluster
-        if link.error:
-            raise link.error
-        seen = [record for record in self._records if record.seen.id]
-        if self._is_downgrade(peer) and seen and all(record.seen.oldest > 1 for record in seen):
-            raise WrongCluster(f"the node has only protocol version 1, but {seen[0].seen} has no such member")
-        if self._is_new(peer):
-            for standby in self.sessions.standbys():
-                if standby.peer.id != peer.id:  # its address may lead to the new cluster by now
-                    standby.retire()
-            for other in seen:
-                if other.seen.id != peer.id:
-                    raise WrongCluster(f"the node belongs to {peer}, but {other.target.name} belongs to {other.seen}; "
-                                       "list the nodes of one cluster only")
-            if known.id:
-                if not seen:
-                    raise WrongCluster(f"the node belongs to {peer}, but the endpoints belonged to {known}")
-                self._replace_cluster(known, link)
-            self.sessions.cluster = peer
+        if session.error:
+            raise session.error
 
-    def _replace_cluster(self, known: Identity, leader: Link) -> None:
+        peer = session.peer
+        identified = [record for record in self._addresses if record.seen.id]
+        all_upgraded = bool(identified) and all(record.seen.oldest > 1 for record in identified)
+        if self._is_downgrade(peer) and all_upgraded:
+            raise WrongCluster(f"the node has only protocol version 1, but {identified[0].seen} has no such member")
+        if not self._is_new(peer):
+            return
+
+        for standby in self.sessions.standbys():
+            if standby.peer.id != peer.id:  # its address may lead to the new cluster by now
+                standby.drain()
+        for other in identified:
+            if other.seen.id != peer.id:
+                raise WrongCluster(f"the node belongs to {peer}, but {other.target.name} belongs to {other.seen}; "
+                                   "list the nodes of one cluster only")
+
+        known = self.sessions.cluster
+        if known.id:
+            if not identified:  # only an endpoint can move the client to another cluster
+                raise WrongCluster(f"the node belongs to {peer}, but the endpoints belonged to {known}")
+            self._replace_cluster(known, session)
+        self.sessions.cluster = peer
+
+    def _replace_cluster(self, known: Identity, leader: Session) -> None:
         reason = f"the endpoints now belong to {leader.peer}, which has replaced {known}"
         self.scheduler.log(WARNING, "%s", reason)
         if leader.peer.name != known.name:  # otherwise it may have been recovered, and the next renewal tells
             self._on_renamed(reason)
+
         self.sessions.close_all(Unavailable(reason), but=leader)
-        for record in self._records:
+        for record in self._addresses:
             learned_from_node = not record.endpoint and not record.target.former
             if learned_from_node and record.referral.cluster.id != leader.peer.id:
                 self.finder.forget(record.target.name)
-        self._records.sync()
+        self._addresses.sync()
 
 
-def _describe(link: Link) -> Session:
-    return Session(link.target, link.term.node, standby=not link.promoted, pinged=link.pinged_at is not None,
-                   silent_since=link.suspect_at() if link.suspect() else None, round_trip=link.round_trip)
+def _describe(session: Session) -> discovery.Session:
+    return discovery.Session(
+        session.target,
+        session.term.node,
+        standby=not session.promoted,
+        pinged=session.pinged_at is not None,
+        silent_since=session.suspected_at() if session.suspected() else None,
+        round_trip=session.round_trip,
+    )
 
 
-def _not_leader(link: Link) -> Unavailable:
-    return Unavailable(f"not the leader, which is {link.moved!r}" if link.moved else "knows no leader")
+def _not_leader(session: Session) -> Unavailable:
+    if session.leader_address:
+        return Unavailable(f"not the leader, which is {session.leader_address!r}")
+    return Unavailable("knows no leader")

@@ -2,31 +2,45 @@
 
 import math
 from collections.abc import Callable
+from dataclasses import dataclass
 from logging import DEBUG, ERROR, WARNING
 from typing import TYPE_CHECKING
 
 from ..errors import Cancelled, Closed, Error, Indeterminate, NotHeld, Unavailable, Unsupported
 from . import wire
-from .backlog import Backlog
+from .background_releases import BackgroundReleases
 from .connector import Connector
-from .link import Link, Network, Request, new_owner, refusal
 from .options import Config
 from .scheduler import Scheduler, Steps, Task
+from .session import Network, Request, Session, new_owner, refusal
 
 if TYPE_CHECKING:
     from .lease import Lease
 
-TRANSPORT_TIMEOUT = 5.0
+TRANSPORT_TIMEOUT = 5.0  # for finding the leader and getting its reply, besides any wait for a key
+MAX_ATTEMPT_TIMEOUT = 1.0  # before a request that the server answers at once is sent again
+# After this much silence, an acquire is held back until a ping is answered, because on a dead connection it would
+# become indeterminate. Other requests can be repeated.
+PING_FIRST_AFTER = 1.0
 CLOSE_TIMEOUT = 2.0
-IDLE_AFTER = 1.0
-OUTAGE_WARNING_AFTER, OUTAGE_WARNING_EVERY = 3.0, 60.0
+OUTAGE_WARNING_AFTER = 3.0
+OUTAGE_WARNING_EVERY = 60.0
 MAX_PENDING = 8192  # per session, well below the number at which the server stops reading
 
 
-def require_version2(link: Link, what: str) -> None:
-    if not link.peer.oldest:
-        raise Unsupported(f"{what} needs protocol version 2, which {link.address} lacks; upgrade the cluster",
-                          wire.UNSUPPORTED)
+def require_version2(session: Session, what: str) -> None:
+    if not session.peer.version2:
+        raise Unsupported(f"{what} needs protocol version 2, which {session.address} lacks; upgrade the cluster",
+                          wire.CODE_UNSUPPORTED)
+
+
+@dataclass(slots=True)
+class Outcome:
+    """The result of Engine.call."""
+
+    reply: wire.Reply  # neither a redirect nor a refusal
+    sent_at: float  # of the attempt that it answers
+    retried: bool  # another attempt may have been executed
 
 
 class Engine(Scheduler):
@@ -36,7 +50,7 @@ class Engine(Scheduler):
         self.connector = Connector(config, self, network, self._renamed)
         self.sessions = self.connector.sessions
         self.leases: set["Lease"] = set()  # held, or lost but still taken for a block
-        self.backlog = Backlog(self)
+        self.background_releases = BackgroundReleases(self)
         self.awaited: list["Lease"] = []  # lost by closing, and to be released when their blocks end
         self.generation = 0  # counts replaced clusters; a token is valid only within its generation
         self.closing = False
@@ -55,6 +69,7 @@ class Engine(Scheduler):
         return self.sessions.closed
 
     def interruption(self) -> Error:
+        """Return the error of a call that ends before it has a result."""
         if self.fault:
             return Indeterminate(self.fault)
         if self.forked:
@@ -66,82 +81,104 @@ class Engine(Scheduler):
         for lease in list(self.leases):
             lease.lose(reason)
 
-    def session(self, until: float, *, prompt_at: float, fresh: bool = False) -> Steps[Link]:
-        """Wait for a session with the leader. A fresh one has had a reply within the last second."""
-        task, sessions = self.task, self.sessions
+    def await_session(self, until: float, *, urgent_at: float, ping_first: bool = False) -> Steps[Session]:
+        """Wait for a usable session with the leader. Before urgent_at, a search may just listen for an announcement."""
+        task = self.task
+        sessions = self.sessions
+
         try:
             while True:
-                link, now = sessions.leader(), self.now()
+                leader = sessions.leader()
+                now = self.now()
                 if task.cancelled or sessions.closed:
                     raise self.interruption()
                 if now >= until:
-                    raise sessions.waiters.get(task) or self.connector.failure()
-                if link and len(link.pending) >= MAX_PENDING:
-                    link.retire()
-                elif link and not link.congested and not link.suspect():
-                    if not fresh or now - link.heard_at < IDLE_AFTER:
-                        return link
-                    link.ping()
-                if error := sessions.waiters.setdefault(task, None):
-                    raise error
+                    raise sessions.waiters.get(task) or self.connector.why_no_leader()
+
+                if leader and len(leader.pending) >= MAX_PENDING:
+                    leader.drain()  # the search opens another session
+                elif leader and not leader.congested and not leader.suspected():
+                    needs_pong = ping_first and now - leader.last_read >= PING_FIRST_AFTER
+                    if not needs_pong:
+                        return leader
+                    leader.ping()
+
+                # Join the waiters. The connector leaves an error there if no attempt can succeed.
+                misconfiguration = sessions.waiters.setdefault(task, None)
+                if misconfiguration:
+                    raise misconfiguration
                 if sessions.needs_leader():
-                    self.connector.search(now >= prompt_at, until)
-                yield prompt_at if now < prompt_at < until else until
+                    self.connector.search(urgent=now >= urgent_at, deadline=until)
+                yield urgent_at if now < urgent_at < until else until
         finally:
             sessions.waiters.pop(task, None)
             if not sessions.waiters and self.connector.finder.searching:
-                self.connector.replan()
+                self.connector.replan()  # the search ends with its last call
 
-    def call(self, build: Callable[[Link, int], bytes], until: float, *, timeout: float = 1.0,
-             generation: int | None = None, patience: float = 0) -> Steps[tuple[wire.Reply, float, bool]]:
-        """Repeat a request after each timeout until it is answered.
+    def call(self, build: Callable[[Session, int], bytes], until: float, *,
+             attempt_timeout: float = MAX_ATTEMPT_TIMEOUT, generation: int | None = None,
+             tolerated_delay: float = 0) -> Steps[Outcome]:
+        """Repeat a request after each timeout until any attempt is answered.
 
-        No caller expects a reply within `patience`, which is infinite for a watch or a clean-up.
-        Return the reply, when its request was sent, and whether another attempt may have been executed.
+        build returns the frame for a session and an owner. generation is that of the token in it, if there is one.
+        No caller expects a reply within tolerated_delay, which is infinite for a watch or the search for an orphan.
         """
         sent: list[Request] = []
-        prompt_at = self.now() + patience if patience else -math.inf
+        urgent_at = self.now() + tolerated_delay if tolerated_delay else -math.inf
+
         try:
             while True:
                 try:
-                    link = yield from self.session(until, prompt_at=prompt_at)
+                    session = yield from self.await_session(until, urgent_at=urgent_at)
                 except Error:
-                    while self.polled_at < until <= self.now() and any(request.waiting for request in sent):
-                        yield until
-                    if answer := _answer(sent):
-                        return answer
+                    yield from self._read_after_pause(sent, until)
+                    outcome = _outcome(sent)
+                    if outcome:
+                        return outcome
                     raise
-                if answer := _answer(sent):
-                    return answer
+
+                outcome = _outcome(sent)  # an earlier attempt may have been answered meanwhile
+                if outcome:
+                    return outcome
                 if generation not in (None, self.generation):
                     raise NotHeld("the token belongs to a cluster that has been replaced")
-                owner, patient = new_owner(), self.sessions.spread > 0 and self.now() < prompt_at
-                if (request := link.send(owner, build(link, owner), patient=patient)) is None:
+
+                owner = new_owner()
+                tolerates_delay = self.sessions.spread > 0 and self.now() < urgent_at
+                request = session.send(owner, build(session, owner), tolerates_delay=tolerates_delay)
+                if request is None:
                     continue
                 sent.append(request)
-                retry_at = min(request.sent_at + timeout, until)
-                if retry_at < prompt_at < until:
-                    retry_at = prompt_at
+
+                retry_at = min(request.sent_at + attempt_timeout, until)
+                if retry_at < urgent_at < until:
+                    retry_at = urgent_at
                 while request.waiting and self.polled_at < retry_at and not self.task.cancelled:
                     yield retry_at
-                    if answer := _answer(sent):
-                        return answer
+                    outcome = _outcome(sent)
+                    if outcome:
+                        return outcome
+
                 if request.waiting and not self.task.cancelled:
-                    self.log(DEBUG, "no reply from %s, retrying", link.address)
-                    link.doubt()
+                    self.log(DEBUG, "no reply from %s, retrying", session.address)
+                    session.suspect()
         except Unavailable as error:
-            if any(r.reply is None and r.op in b"RDKL" for r in sent):
+            may_have_changed_grant = any(each.reply is None and each.op in wire.CHANGES_GRANT for each in sent)
+            if may_have_changed_grant:
                 raise Indeterminate(f"the request was sent but not answered: {error}") from None
             raise
         finally:
             for request in sent:
                 if request.waiting:
-                    if request.op == ord("W"):
-                        request.link.cancel(request)
-                    request.link.pending.pop(request.owner, None)
+                    _withdraw(request)
+
+    def _read_after_pause(self, sent: list[Request], until: float) -> Steps[None]:
+        """If the deadline has passed since the last poll, wait for another. This is the rule paused-client."""
+        while self.polled_at < until <= self.now() and any(request.waiting for request in sent):
+            yield until
 
     def ping(self) -> Steps[None]:
-        yield from self.call(lambda _, owner: wire.encode(b"P", owner), self.now() + TRANSPORT_TIMEOUT)
+        yield from self.call(lambda _, owner: wire.encode_ping(owner), self.now() + TRANSPORT_TIMEOUT)
 
     def log_outages(self, key: str) -> Steps[None]:
         """Warn while there is no leader, because a campaign reports that in no other way."""
@@ -150,56 +187,63 @@ class Engine(Scheduler):
             if self.sessions.leader():
                 warn_at = self.now() + OUTAGE_WARNING_AFTER
             elif self.now() >= warn_at:
-                self.log(WARNING, "still campaigning for %r: %s", key, self.connector.failure())
+                self.log(WARNING, "still campaigning for %r: %s", key, self.connector.why_no_leader())
                 warn_at = self.now() + OUTAGE_WARNING_EVERY
             yield self.now() + 1
 
     def close_when_idle(self) -> Steps[None]:
         """Close once every lock has ended and every clean-up has finished."""
         self.task.daemon = True
-        while not self.closing and (self.backlog or self._busy()):
+        while not self.closing and (self.background_releases or self._has_work()):
             yield self.now() + 0.25
-        yield from self.close(False)
+        yield from self.close(release=False)
 
     def close(self, release: bool, caller: object = None) -> Steps[None]:
-        """End all calls and locks, give the clean-up a moment, and close every session once no block needs one."""
-        self.task.daemon = self.closing = True
-        released = {lease for lease in self.leases if release and not lease.leading}
-        self.awaited += [lease for lease in self.leases - released if lease.runner]
-        for lease in list(self.leases):
+        """End all calls and locks, give the clean-up a moment, and close every session once no job needs one."""
+        self.task.daemon = True  # or it would cancel and wait for itself
+        self.closing = True
+
+        released = {lease for lease in self.leases if release and not lease.group.campaigning}
+        self.awaited += [lease for lease in self.leases - released if lease.group.job]
+        for lease in list(self.leases):  # first, so that each holder is told before its key is freed
             lease.client_closed()
         for lease in released:
             lease.discard(used=True)
+
         for task in self.tasks:
             if not task.daemon and not task.finishes:
                 self.cancel(task)
             self.wake(task)
         yield from self._await_cleanup(caller)
-        if self._runners():
-            self.start(Task(self._linger(), self.on_closed_late, daemon=True))
+
+        if self._running_jobs():
+            self.start(Task(self._close_after_jobs(), self.on_closed_late, daemon=True))
         else:
             yield from self._disconnect()
 
-    def _busy(self) -> bool:
-        """Report whether a call, lock or clean-up is in progress. In an outage, the backlog does not count."""
+    def _has_work(self) -> bool:
+        """Report whether a call, lock or clean-up is in progress. In an outage, background releases do not count."""
         leader = self.sessions.leader()
-        if self.backlog and leader and not leader.suspect():
+        if self.background_releases and leader and not leader.suspected():
             return True
         return not all(task.daemon for task in self.tasks)
 
-    def _runners(self) -> set[object]:
+    def _running_jobs(self) -> set[object]:
         """Return the threads or tasks that have yet to release a key that may still be taken."""
         unreleased = (lease for lease in self.awaited if not lease.release_sent)
         self.awaited = [lease for lease in unreleased if lease in self.leases or self.now() < lease.valid_until]
-        return {lease.runner for lease in self.awaited}
+        return {lease.group.job for lease in self.awaited}
 
     def _await_cleanup(self, caller: object) -> Steps[None]:
         until = self.now() + CLOSE_TIMEOUT
-        while self.now() < until and (self._runners() - {caller} or self._busy()):
+        while self.now() < until:
+            other_jobs = self._running_jobs() - {caller}  # the caller's own job cannot end while it waits here
+            if not other_jobs and not self._has_work():
+                return
             yield self.now() + 0.005
 
-    def _linger(self) -> Steps[None]:
-        while self._runners():
+    def _close_after_jobs(self) -> Steps[None]:
+        while self._running_jobs():
             yield self.now() + 0.05
         yield from self._await_cleanup(None)
         yield from self._disconnect()
@@ -213,23 +257,38 @@ class Engine(Scheduler):
 
     def abort(self, fault: str, cause: BaseException) -> None:
         """Lose every lock and fail every call, because the core will never run again."""
-        self.fault, self.closing, self.sessions.closed = fault, True, True
+        self.fault = fault
+        self.closing = True
+        self.sessions.closed = True
         self.log(ERROR, "%s; its calls fail and its locks are lost", fault, error=cause)
         for lease in list(self.leases):
             lease.lose(fault)
+
         for task in list(self.tasks):
-            task.error, task.done = self.interruption(), True
+            task.error = self.interruption()
+            task.done = True
             if task.on_done:
                 task.on_done()
         self.sessions.close_all(self.interruption())
 
 
-def _answer(sent: list[Request]) -> tuple[wire.Reply, float, bool] | None:
+def _outcome(sent: list[Request]) -> Outcome | None:
+    """Return the outcome of the first attempt that a leader has answered, or raise its refusal."""
     for request in sent:
         reply = request.reply
-        if reply and reply.op != "M":
-            if reply.op == "E":
-                raise refusal(reply)
-            repeated = len(sent) > 1 and any(r is not request and (not r.reply or r.reply.op != "M") for r in sent)
-            return reply, request.sent_at, repeated
+        if reply is None or isinstance(reply, wire.Moved):
+            continue
+        if isinstance(reply, wire.Refused):
+            raise refusal(reply)
+
+        # Only a redirect proves that an attempt was not executed.
+        retried = len(sent) > 1 and sum(not isinstance(each.reply, wire.Moved) for each in sent) > 1
+        return Outcome(reply, request.sent_at, retried)
     return None
+
+
+def _withdraw(request: Request) -> None:
+    """Stop waiting for a reply."""
+    if request.op == wire.OP_HOLDERS:  # or the watch would keep its place on the server
+        request.session.cancel(request)
+    request.session.pending.pop(request.owner, None)

@@ -4,14 +4,14 @@ import math
 
 from ..errors import Error, Refused, Unavailable, Unsupported, WrongCluster
 from . import wire
+from .address_table import Record
 from .discovery import IP
-from .link import Identity, Link, Request, new_owner, refusal
 from .options import Config
-from .records import Record
 from .scheduler import Steps
+from .session import Identity, Request, Session, new_owner, refusal
 from .sessions import Sessions
 
-FALLBACK_MEMORY = 30.0
+FALLBACK_MEMORY = 30.0  # for which a node that has only version 1 is polled without asking for version 2
 
 
 class _OnlyVersion1(Unavailable):
@@ -26,100 +26,139 @@ class Handshake:
         self.record = record
         self.ip = ip
 
-    def _expected(self) -> Identity:
-        referrer, cluster = self.record.referral.cluster, self.sessions.cluster
-        if self.record.endpoint:
+    def _expectation(self) -> Identity:
+        """Return what the node must present. An empty identity allows any."""
+        if self.record.endpoint:  # the connector compares its ID with those of the other endpoints
             return Identity()
-        return cluster if cluster.id and not referrer.id else referrer
+
+        referrer = self.record.referral.cluster
+        accepted = self.sessions.cluster
+        if accepted.id and not referrer.id:
+            return accepted
+        return referrer
 
     def _check(self, peer: Identity) -> None:
-        """Raise unless the node may present this identity."""
-        referral, name, expected = self.record.referral, self.config.cluster_name, self._expected()
-        if not peer.oldest:
-            if name and not referral.allow_v1:
-                raise Unsupported(f"the node has only protocol version 1, so it cannot confirm that it belongs to "
-                                  f"cluster {name!r}; upgrade it, or connect without a cluster name", wire.UNSUPPORTED)
-            if expected.oldest and not referral.allow_v1:
-                raise WrongCluster(f"the node has only protocol version 1, so it is not a member of {expected}")
-        elif expected.id and not peer.id and peer.name == expected.name:
+        """Raise unless a node with version 2 may present this identity."""
+        expected = self._expectation()
+        if expected.id and not peer.id and peer.name == expected.name:
             raise Unavailable("the node has not joined a cluster yet")
-        elif peer.id != expected.id if expected.id else expected.oldest and peer.name != expected.name:
+
+        # A node that redirects before it has joined a cluster has no ID, so its target is compared by name.
+        other_id = expected.id != 0 and peer.id != expected.id
+        other_name = expected.version2 and expected.id == 0 and peer.name != expected.name
+        if other_id or other_name:
             raise WrongCluster(f"the node belongs to {peer}, but a node of {expected} redirected there; "
                                "check --advertise-client-addr on each node")
-        elif name and peer.name != name:
+
+        name = self.config.cluster_name
+        if name and peer.name != name:
             raise WrongCluster(f"the node belongs to {peer}, not to cluster {name!r}; check the endpoints")
 
-    def run(self) -> Steps[Link]:
-        """Return a link whose ping was answered, in the highest version that the node has."""
+    def _check_version1(self) -> None:
+        """Raise unless the node may present no identity at all."""
+        if self.record.referral.allow_v1:
+            return
+
+        name = self.config.cluster_name
+        if name:
+            raise Unsupported(f"the node has only protocol version 1, so it cannot confirm that it belongs to "
+                              f"cluster {name!r}; upgrade it, or connect without a cluster name", wire.CODE_UNSUPPORTED)
+
+        expected = self._expectation()
+        if expected.version2:
+            raise WrongCluster(f"the node has only protocol version 1, so it is not a member of {expected}")
+
+    def run(self) -> Steps[Session]:
+        """Return a session whose ping was answered, in the highest version that the node has."""
         record = self.record
         if self.scheduler.now() < record.v1_until:
             # A remembered fallback is only for polling: any news is confirmed by asking for version 2 again.
-            until, record.v1_until = record.v1_until, -math.inf
-            link = yield from self._greet(1)
-            if link.moved in ("", record.named):
+            until = record.v1_until
+            record.v1_until = -math.inf  # a failure ends the memory too
+            session = yield from self._attempt(version=1)
+            has_news = session.leads or session.leader_address not in ("", record.named)
+            if not has_news:
                 record.v1_until = until
-                return link
-            link.close(Unavailable("asking for version 2 again"))
-        try:
-            return (yield from self._greet(2))
-        except _OnlyVersion1:
-            link = yield from self._greet(1)
-            record.v1_until = self.scheduler.now() + FALLBACK_MEMORY
-            return link
+                return session
+            session.close(Unavailable("asking for version 2 again"))
 
-    def _greet(self, version: int) -> Steps[Link]:
-        if version == 1:
-            self._check(Identity())
-        link = self.sessions.dial(self.record.target, self.ip)
         try:
-            while not link.connected:
-                if link.error:
-                    raise link.error
+            return (yield from self._attempt(version=2))
+        except _OnlyVersion1:
+            session = yield from self._attempt(version=1)
+            record.v1_until = self.scheduler.now() + FALLBACK_MEMORY
+            return session
+
+    def _attempt(self, version: int) -> Steps[Session]:
+        if version == 1:
+            self._check_version1()
+
+        session = self.sessions.dial(self.record.target, self.ip)
+        try:
+            while not session.connected:
+                if session.error:
+                    raise session.error
                 yield math.inf
-            yield from self._handshake(link, version)
-            return link
+            yield from self._handshake(session, version)
+            return session
         except Error as error:
-            link.close(error)
-            if version == 2 and isinstance(error, Refused) and error.code == wire.BAD_VERSION:
+            session.close(error)
+            code = error.code if isinstance(error, Refused) else None
+            if code == wire.CODE_BAD_VERSION and version == 2:
                 raise _OnlyVersion1 from None
-            if isinstance(error, Refused) and error.code == wire.SESSION_LIMIT:
+            if code == wire.CODE_SESSION_LIMIT:  # unlike other refusals, this one may pass
                 raise Unavailable(str(error)) from None
             raise
 
-    def _handshake(self, link: Link, version: int) -> Steps[None]:
-        config = self.config
-        steps = [(b"H", (version,), config.label), (b"U", (), config.secret), (b"P", (), b"")]
-        if not config.secret:
-            batches = [steps[::2]]
-        elif version == 2 and (config.cluster_name or not self.record.endpoint):
-            batches = [steps[:1], steps[1:]]  # the secret is held back until the identity has been checked
-        else:
-            batches = [steps]
-        silent = self.sessions.leader()  # an older follower holds a probe with its epoch until it knows another leader
-        probe = wire.PROBE_OWNER | (silent.term.epoch & 0xFFFF if silent and silent.suspect() else 0)
-        reserved = {b"H": wire.STANDBY_OWNER, b"P": probe} if version == 2 else {}
-        for batch in batches:
-            owners = [reserved.get(op) or new_owner() for op, _, _ in batch]
-            requests = [link.expect(op[0], owner, self.scheduler.now()) for (op, _, _), owner in zip(batch, owners)]
-            frames = [wire.encode(op, *head, r.owner, text=text) for (op, head, text), r in zip(batch, requests)]
-            link.network.write(link, b"".join(frames), False)
-            for request in requests:
-                reply = yield from self._reply(request)
-                if reply.op in "HI" and (reply.op == "I") != (version == 2):
-                    raise Unavailable(f"reply {reply.op} does not answer a hello of version {version}")
-                if reply.op == "I":
-                    link.peer = Identity(reply.text, reply.fields[0] << 64 | reply.fields[1], reply.fields[2])
-                    self._check(link.peer)
-        if link.moved is None and version == 2 and not link.peer.id:
+    def _handshake(self, session: Session, version: int) -> Steps[None]:
+        secret = self.config.secret
+        hello_owner = wire.STANDBY_OWNER if version == 2 else new_owner()
+        ping_owner = self._probe_owner() if version == 2 else new_owner()
+        frames = {hello_owner: wire.encode_hello(hello_owner, self.config.label, version)}
+
+        if secret:
+            identity_matters = bool(self.config.cluster_name) or not self.record.endpoint
+            if version == 2 and identity_matters:  # the rule withhold-secret
+                yield from self._exchange(session, version, frames)
+                frames = {}
+            secret_owner = new_owner()
+            frames[secret_owner] = wire.encode_secret(secret_owner, secret)
+
+        frames[ping_owner] = wire.encode_ping(ping_owner)
+        yield from self._exchange(session, version, frames)
+        if session.leads and version == 2 and not session.peer.id:  # the next connection learns the ID
             raise Unavailable("the node has just joined a cluster")
 
-    def _reply(self, request: Request) -> Steps[wire.Reply]:
+    def _probe_owner(self) -> int:
+        """Name a silent leader's epoch. An older follower holds such a probe until it knows another leader."""
+        leader = self.sessions.leader()
+        silent_epoch = leader.term.epoch if leader and leader.suspected() else 0
+        return wire.probe_owner(silent_epoch)
+
+    def _exchange(self, session: Session, version: int, frames: dict[int, bytes]) -> Steps[None]:
+        """Send the frames, which are given by owner, in one write, and check their replies."""
+        requests = [session.expect(owner, frame) for owner, frame in frames.items()]
+        session.network.write(session, b"".join(frames.values()), False)
+
+        other_version = wire.HelloOK if version == 2 else wire.Welcome
+        for request in requests:
+            reply = yield from self._await_reply(request)
+            if isinstance(reply, other_version):
+                raise Unavailable(f"reply {reply.op} does not answer a hello of version {version}")
+            if isinstance(reply, wire.Welcome):
+                session.peer = Identity(reply.cluster_name, int.from_bytes(reply.cluster_id), reply.oldest)
+                self._check(session.peer)
+
+    def _await_reply(self, request: Request) -> Steps[wire.Reply]:
         timeout = self.config.connect_timeout
         until = self.scheduler.now() + timeout
         while request.reply is None:
-            if request.link.error or self.scheduler.polled_at >= until:
-                raise request.link.error or Unavailable(f"no reply within {timeout:g} s")
+            if request.session.error:
+                raise request.session.error
+            if self.scheduler.polled_at >= until:
+                raise Unavailable(f"no reply within {timeout:g} s")
             yield until
-        if request.reply.op == "E":
+
+        if isinstance(request.reply, wire.Refused):
             raise refusal(request.reply)
         return request.reply

@@ -9,11 +9,11 @@ from logging import DEBUG, WARNING
 from ..errors import Busy, Unavailable, WrongCluster
 from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
-from .link import Link
 from .scheduler import Steps
+from .session import Session
 
-WATCH_WAIT = 30
-MAX_LISTINGS = 3
+WATCH_WAIT = 30  # of one request
+MAX_LISTINGS = 3  # attempts to read all pages without a change between them
 
 
 @dataclass(frozen=True)
@@ -34,39 +34,50 @@ class Holders:
         return self.holders[index]
 
 
-def _page(engine: Engine, key: bytes, known: int, after: int) -> Steps[wire.Reply]:
+def _page(engine: Engine, key: bytes, known: int, after: int) -> Steps[wire.Page]:
     wait = WATCH_WAIT if known else 0
 
-    def build(link: Link, owner: int) -> bytes:
-        require_version2(link, "listing holders")
-        return wire.encode(b"W", wait * 1000, owner, known, after, text=key)
+    def build(session: Session, owner: int) -> bytes:
+        require_version2(session, "listing holders")
+        return wire.encode_holders(owner, key, wait_ms=wait * 1000, holders_version=known, after=after)
 
     until = engine.now() + wait + TRANSPORT_TIMEOUT
-    reply, _, _ = yield from engine.call(build, until, timeout=wait + 2, patience=math.inf if wait else 0)
-    if reply.op == "B":
-        raise Busy(reply.text or "the server has too many watchers, try again later")
-    if reply.op == "T":
-        raise Unavailable("the server cancelled the watch")
-    return reply
+    outcome = yield from engine.call(build, until, attempt_timeout=wait + 2, tolerated_delay=math.inf if wait else 0)
+    if isinstance(outcome.reply, wire.Page):
+        return outcome.reply
+    if isinstance(outcome.reply, wire.Busy):
+        raise Busy(outcome.reply.cause or "the server has too many watchers, try again later")
+    raise Unavailable("the server cancelled the watch")
 
 
 def list_holders(engine: Engine, key: bytes, known: int = 0) -> Steps[Holders]:
     """Read all pages. With a known version, wait a while for it to change first."""
-    for listing in range(1, MAX_LISTINGS + 1):
-        reply = yield from _page(engine, key, known, 0)
-        version, holders, known = reply.fields[0], list(reply.holders), 0
-        while after := reply.fields[3]:
-            reply = yield from _page(engine, key, 0, after)
-            if 0 < reply.fields[3] <= after:
-                raise Unavailable("the server's pages of holders do not advance")
-            holders += reply.holders
-            if reply.fields[0] != version:
-                version = 0
-                if listing < MAX_LISTINGS:
-                    break
-        if version:
-            break
-    return Holders(tuple(holders), reply.fields[2], version)
+    for _ in range(MAX_LISTINGS - 1):
+        holders = yield from _read_pages(engine, key, known, stop_at_change=True)
+        if holders.version:
+            return holders
+        known = 0  # the wait is over
+    return (yield from _read_pages(engine, key, known, stop_at_change=False))
+
+
+def _read_pages(engine: Engine, key: bytes, known: int, stop_at_change: bool) -> Steps[Holders]:
+    """Return the holders, with version 0 if they have changed between two pages."""
+    page = yield from _page(engine, key, known, after=0)
+    version = page.holders_version
+    holders = list(page.holders)
+
+    while page.next:
+        after = page.next
+        page = yield from _page(engine, key, known=0, after=after)
+        if 0 < page.next <= after:
+            raise Unavailable("the server's pages of holders do not advance")
+
+        holders += page.holders
+        if page.holders_version != version:
+            version = 0
+            if stop_at_change:
+                break
+    return Holders(tuple(holders), page.waiters, version)
 
 
 def next_change(engine: Engine, key: bytes, known: int) -> Steps[Holders]:

@@ -1,347 +1,221 @@
-"""Validity, renewal and release of a grant (PROTOCOL.md, section 9 and "Holding a lock")."""
+"""Whether a lock is held, and how it ends (PROTOCOL.md, section 9 and "Holding a lock")."""
 
 import math
 from collections.abc import Callable
-from functools import partial
-from logging import DEBUG, INFO, WARNING
+from logging import DEBUG, WARNING
 
-from ..errors import Error, Indeterminate, LockLost, NotHeld, Refused, Unavailable
-from . import wire
-from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
-from .link import Link
+from ..errors import Error, LockLost, NotHeld, Refused
+from .engine import Engine
+from .grant import Grant
+from .jeopardy import Jeopardy
+from .maximum import MaximumHold
 from .options import Spec
+from .renewer import Renewer, lease_deadline
 from .scheduler import Steps, Task
-
-MAX_WARNING_INTERVAL = 300
-
-
-def usable(lease: int) -> float:
-    """Return how much of a lease the client relies on. The rest allows for clock drift and late timers."""
-    return lease - min(lease / 10, 0.5 + max(lease - wire.MAX_SECONDS_V1, 0) / 1000)
+from .still_renewed import warn_while_renewed
 
 
-def renew(engine: Engine, key: bytes, token: int, lease: int, until: float, generation: int,
-          patience: float = 0) -> Steps[float]:
-    """Renew a grant, and return the time from which the new lease counts."""
-    def build(link: Link, owner: int) -> bytes:
-        if lease <= wire.MAX_SECONDS_V1:
-            return wire.encode(b"K", lease, owner, token, text=key)
-        require_version2(link, "a lease over 255 s")
-        return wire.encode(b"L", lease * 1000, owner, token, text=key)
+class Group:
+    """The leases of one call, and the code that holds them. The loss of one is the loss of all."""
 
-    reply, sent_at, _ = yield from engine.call(build, until, timeout=min(lease / 6, 1), generation=generation,
-                                               patience=patience)
-    if reply.op == "N":
-        raise NotHeld(f"token {token} does not hold {key.decode()!r}")
-    return sent_at
+    def __init__(self) -> None:
+        self.leases: list[Lease] = []
+        self.job: object = None  # the thread or task whose block or function releases them, if there is one
+        self.campaigning = False  # that function is a campaign's
+        self.handle: Callable[[], object] | None = None  # a weak reference to the lock that the caller has to release
 
-
-def release(engine: Engine, key: bytes, token: int, generation: int, taken_until: float = -math.inf) -> Steps[None]:
-    """Release a grant, but keep the key taken until the given time."""
-    def build(link: Link, owner: int) -> bytes:
-        delay = taken_until - engine.now()
-        if delay <= 0:
-            return wire.encode(b"R", owner, token, text=key)
-        require_version2(link, "a delayed release")
-        return wire.encode(b"D", math.ceil(delay * 1000), owner, token, text=key)
-
-    engine.task.finishes = True
-    until = engine.now() + TRANSPORT_TIMEOUT
-    reply, _, repeated = yield from engine.call(build, until, generation=generation)
-    if reply.op == "N" and not repeated:
-        raise NotHeld(f"token {token} does not hold {key.decode()!r}")
-
-
-def release_eventually(engine: Engine, key: bytes, token: int, generation: int,
-                       taken_until: float = -math.inf) -> Steps[None]:
-    """Like release, but go on in the background after raising for lack of a reply."""
-    attempt = partial(release, engine, key, token, generation, taken_until)
-    try:
-        yield from attempt()
-    except (Unavailable, Indeterminate):
-        engine.backlog.add(attempt)
-        raise
-
-
-def _lost_before_release(answer: NotHeld) -> LockLost:
-    return LockLost(f"lost the lock before its release: {answer}")
+    def warn_if_leaked(self) -> None:
+        """Warn once if no code can release the lock. It stays held, because work may depend on it."""
+        first = self.leases[0]
+        dropped = self.handle is not None and self.handle() is None
+        if dropped and not first.released:
+            self.handle = None
+            keys = ", ".join(repr(lease.grant.key.decode()) for lease in self.leases)
+            first.engine.log(WARNING, "the lock on %s was never released, and the program no longer refers to it; it "
+                             "is renewed until the client is closed. Use `with client.lock(...)`, which releases it",
+                             keys)
 
 
 class Lease:
     """The client's view of one grant. Once it has ended, it stays ended."""
 
-    def __init__(self, engine: Engine, key: bytes, token: int, slot: int, spec: Spec, began: float) -> None:
-        self.engine = engine
-        self.key = key
-        self.token = token
+    def __init__(self, grant: Grant, slot: int, spec: Spec, group: Group, began: float) -> None:
+        self.engine = grant.engine
+        self.grant = grant
         self.slot = slot
         self.spec = spec
-        self.length = spec.lease
-        self.generation = engine.generation
-        self.renewed_at = began
-        self.valid_until = began + usable(spec.lease)
-        self.taken_until = -math.inf  # the key stays taken until this time, however soon it is released
-        self.held_until = math.inf  # the end of the maximum hold
-        self.automatic = True  # it is renewed in the background, as all are until the call has its last key
-        self.extending: Task[None] | None = None  # the call that asked for an extension, until that is answered
-        self.refusal: Refused | None = None  # of the extension
-        self.group = [self]  # the loss of one key is the loss of all
-        self.listeners: list[Callable[[], object]] = []  # called in the core when it has ended
-        self.jeopardy: Error | None = None  # why a renewal is overdue
-        self.on_jeopardy: Callable[[], object] = lambda: None  # called in the core when that begins or ends
-        self.on_lost_at_release: Callable[[LockLost], object] = lambda _: None  # called in the core
-        self.runner: object = None  # the thread or task whose block or function releases it
-        self.leading = False  # that function is a campaign's
-        self.handle: Callable[[], object] | None = None  # a weak reference to the lock that the caller has to release
-        self.released = False
-        self.warned = False
-        self._reason: str | None = None
-        self._held = False  # its end has yet to be reported
+        self.group = group
+
+        # The validity, which the holder's thread uses too.
+        self.valid_until = lease_deadline(began, spec.lease)
+        self.lost_reason: str | None = None
+        self.told_to_stop = False
+        self.released = False  # the release was requested
+
+        # The end. The callbacks run in the core.
+        self.hold_until = -math.inf  # the key stays taken until this time, however soon it is released
         self.release_sent = False
-        self._keeper = Task(self._keep())
-        self._overrun_warner: Task[None] | None = None
-        self._hold_limiter: Task[None] | None = None
+        self.listeners: list[Callable[[], object]] = []
+        self.on_lost_at_release: Callable[[LockLost], object] | None = None
+        self._must_report_end = False
+
+        self.renewer = Renewer(self, began)
+        self.jeopardy = Jeopardy(self)
+        self.maximum: MaximumHold | None = None
+        self._still_renewed_warning: Task[None] | None = None
+
+    @property
+    def maximum_at(self) -> float:
+        """The end of the maximum hold."""
+        return self.maximum.ends_at if self.maximum else math.inf
 
     def failure(self) -> LockLost | None:
         """Return why the lease was lost, if it was. This compares the clock, so it needs no timer."""
-        if self._reason is None and not self.released:
-            if self.engine.forked:
-                self._reason = "it belongs to the parent process"
-            elif self.engine.fault:
-                self._reason = self.engine.fault
-            elif self.held_until <= min(self.engine.now(), self.valid_until):
-                self._reason = f"it has reached its maximum hold of {self.spec.at_most:.10g} s"
-            elif self.engine.now() >= self.valid_until:
-                self._reason = "its lease was not renewed in time" + self.engine.expiry_hint
-        return None if self._reason is None else LockLost(f"lost the lock on {self.key.decode()!r}: {self._reason}")
+        if self.lost_reason is None and not self.released:
+            engine = self.engine
+            if engine.forked:
+                self.lost_reason = "it belongs to the parent process"
+            elif engine.fault:
+                self.lost_reason = engine.fault
+            elif self.maximum and self.maximum.has_ended_lock():
+                self.lost_reason = f"it has reached its maximum hold of {self.spec.at_most:.10g} s"
+            elif engine.now() >= self.valid_until:
+                self.lost_reason = "its lease was not renewed in time" + engine.expiry_hint
+
+        if self.lost_reason is None:
+            return None
+        return LockLost(f"lost the lock on {self.grant.key.decode()!r}: {self.lost_reason}")
+
+    def is_held(self) -> bool:
+        return not self.released and not self.failure()
 
     def expiring(self) -> bool:
-        """Report whether the holder has to stop."""
-        if self.failure() or not self.released and self.engine.now() >= self.valid_until - self.spec.grace:
-            self.warned = True
-        return self.warned
+        """Report whether the holder has to stop. A later renewal does not undo that."""
+        lost = self.failure() is not None
+        in_grace_period = not self.released and self.engine.now() >= self.valid_until - self.spec.grace
+        if lost or in_grace_period:
+            self.told_to_stop = True
+        return self.told_to_stop
 
-    def give_up(self, not_before: float = -math.inf) -> None:
+    def give_up(self, hold_until: float = -math.inf) -> None:
         """Stop considering the lock held, because its release was requested."""
-        self.taken_until = max(self.taken_until, not_before)
-        self.failure()
+        self.hold_until = max(self.hold_until, hold_until)
+        self.failure()  # records a loss that came before the release
         self.released = True
 
     def hold(self) -> None:
-        self._held = True
+        """Register the lease, and start its renewals."""
+        self._must_report_end = True
         self.engine.leases.add(self)
-        self.engine.start(self._keeper)
-
-    def extend(self) -> None:
-        """Renew now, for long enough to reach taken_until, so that the key stays taken if this process dies."""
-        self.extending = self.engine.task
-        self.engine.wake(self._keeper)
-
-    def limit_hold(self, until: float) -> None:
-        """Lose the lock at this time, and renew it no more, even under a block that still runs."""
-        self.held_until = until
-        self._hold_limiter = self.engine.start(Task(self._end_at_maximum_hold(), daemon=True))
-
-    def _end_at_maximum_hold(self) -> Steps[None]:
-        engine = self.engine
-        yield from engine.sleep(self.held_until)
-        if engine.task.cancelled:
-            return
-        engine.cancel(self._keeper)
-        if self.failure() and self._reason:
-            self._signal_loss(self._reason)
-        # Stay in engine.leases while the grant may last, so that even a closed client releases it when the block ends.
-        yield from engine.sleep(self.held_until + self.length)
-        self._stop_renewing()
+        self.engine.start(self.renewer.task)
 
     def lose(self, reason: str) -> None:
         """End a grant that cannot be renewed any more."""
-        self._stop_renewing()
-        self._signal_loss(reason)
+        self.forget()
+        self.signal_loss(reason)
 
     def client_closed(self) -> None:
-        """Lose the lock as in an outage: the grant of a block that still runs goes on being renewed."""
-        self._keeper.daemon = True  # closing neither cancels it nor waits for it
-        self._signal_loss("the client was closed")
+        """Lose the lock as in an outage: the grant of a job that still runs goes on being renewed."""
+        self.renewer.task.daemon = True  # closing neither cancels it nor waits for it
+        self.signal_loss("the client was closed")
 
-    def _signal_loss(self, reason: str) -> None:
-        for lease in self.group:
-            if not lease.released and lease._reason is None:
-                lease._reason = reason if lease is self else f"{self.key.decode()!r} was lost: {reason}"
-            if not (lease.runner and lease.automatic):
-                lease._stop_renewing()
+    def signal_loss(self, reason: str) -> None:
+        """Mark all leases of the group as lost, and tell their holder."""
+        for lease in self.group.leases:
+            if not lease.released and lease.lost_reason is None:
+                lease.lost_reason = reason if lease is self else f"{self.grant.key.decode()!r} was lost: {reason}"
+            if not lease._renewed_for_job():
+                lease.forget()
             lease._report_end()
-            lease._watch_overrun()
+            lease.warn_while_renewed()
 
-    def _stop_renewing(self) -> None:
+    def _renewed_for_job(self) -> bool:
+        """Report whether the renewals outlast a loss, because a job may still be running."""
+        return bool(self.group.job) and self.renewer.renews
+
+    def warn_while_renewed(self) -> None:
+        """Start the warnings about a job that was told to stop. Later calls do nothing."""
+        still_renewed = self._renewed_for_job() and self in self.engine.leases
+        if still_renewed and not self._still_renewed_warning:
+            self._still_renewed_warning = self.engine.start(Task(warn_while_renewed(self), daemon=True))
+
+    def forget(self) -> None:
+        """Unregister the lease, and end its renewals and timers."""
         self.engine.leases.discard(self)
-        for task in self._keeper, self._overrun_warner, self._hold_limiter:
-            if task:
-                self.engine.cancel(task)
+        self.engine.cancel(self.renewer.task)
+        if self._still_renewed_warning:
+            self.engine.cancel(self._still_renewed_warning)
+        if self.maximum:
+            self.engine.cancel(self.maximum.task)
 
     def _report_end(self) -> None:
-        if self._held:
-            self._held = False
-            if self._reason:
-                unexpected = self.automatic and not self.engine.closing
-                self.engine.log(WARNING if unexpected else DEBUG, "%s (token %d)", self.failure(), self.token)
-            for listener in self.listeners[:]:
-                listener()
+        if not self._must_report_end:
+            return
+        self._must_report_end = False
 
-    def renew(self, length: int, until: float, once: int = 0, patience: float = 0) -> Steps[None]:
-        """Renew with this length from now on. `once` is a greater length for this renewal only."""
-        asked = max(length, once)
-        until = min(until, self.held_until)
-        if not self.failure() and not self.released:
-            try:
-                sent_at = yield from renew(self.engine, self.key, self.token, asked, until, self.generation, patience)
-            except NotHeld:
-                self.lose("the cluster no longer knows its token; it has expired, or was released or broken")
-            else:
-                if not self.failure():
-                    self.length, self.renewed_at = length, sent_at
-                    self.valid_until = max(self.valid_until, sent_at + usable(asked))
-                    self.engine.wake(self._keeper)
-                    self._renewed()
-        if self.failure() or self.released:
-            raise self.failure() or NotHeld(f"the lock on {self.key.decode()!r} was released")
+        if self.lost_reason:
+            unexpected = self.renewer.renews and not self.engine.closing
+            self.engine.log(WARNING if unexpected else DEBUG, "%s (token %d)", self.failure(), self.grant.token)
+        for listener in self.listeners.copy():  # other threads add and remove listeners
+            listener()
 
-    def _renewed(self) -> None:
-        safe_again, self.jeopardy = self.jeopardy is not None, None
-        level = INFO if safe_again else DEBUG
-        self.engine.log(level, "renewed the lock on %r (token %d)", self.key.decode(), self.token)
-        if safe_again:
-            self.on_jeopardy()
-
-    def _endanger(self, why: Error) -> None:
-        if self.jeopardy is None and not self.released and not self.failure():
-            self.jeopardy = why
-            self.engine.log(WARNING, "the lock on %r (token %d) is in jeopardy, with %.1f s left: %s",
-                            self.key.decode(), self.token, self.valid_until - self.engine.now(), why)
-            self.on_jeopardy()
-
-    def _watch_renewal(self, patience: float) -> Steps[None]:
-        yield from self.engine.sleep(self.engine.now() + patience)
-        if not self.engine.task.cancelled:
-            self._endanger(Unavailable(f"its renewal was not answered within {patience:.2g} s"))
-
-    def _report_leak(self) -> None:
-        """Warn once if no code can release the lock. It stays held, because work may depend on it."""
-        if self.handle and self.handle() is None and not self.released:
-            self.handle = None
-            self.engine.log(WARNING, "the lock on %s was never released, and the program no longer refers to it; it is "
-                            "renewed until the client is closed. Use `with client.lock(...)`, which releases it",
-                            ", ".join(repr(lease.key.decode()) for lease in self.group))
-
-    def _watch_overrun(self) -> None:
-        """Start the warnings about a block that was told to stop, because it keeps the key for as long as it runs."""
-        renewed_for_block = self.runner and self.automatic and self in self.engine.leases
-        if renewed_for_block and not self._overrun_warner:
-            self._overrun_warner = self.engine.start(Task(self._warn_of_overrun(), daemon=True))
-
-    def _warn_of_overrun(self) -> Steps[None]:
-        engine = self.engine
-        key = self.key.decode()
-        event = "was lost" if self._reason else "signaled `expiring`"
-        since = engine.now()
-        interval = self.length
-        while True:
-            yield from engine.sleep(engine.now() + interval)
-            if self._keeper.cancelled or engine.task.cancelled or self.released:
-                return
-            engine.log(WARNING, "the lock on %r %s %.0f s ago, but is still renewed because the code under it has not "
-                       "returned. Make that code return when the lock is lost, stop this process, or run "
-                       "`holdfast break` on the key", key, event, engine.now() - since)
-            interval = min(2 * interval, MAX_WARNING_INTERVAL)
-
-    def _renewal_due(self) -> float:
-        return self.renewed_at + min(self.length / 3, 85)
-
-    def _keep(self) -> Steps[None]:
-        engine = self.engine
-        while not self.released and not self._keeper.cancelled and not self.failure():
-            renew_at = self._renewal_due() if self.automatic else math.inf
-            if engine.now() < renew_at and not self.extending:
-                self._report_leak()
-                if self.warned:  # a renewal within the grace period has saved the lock, but `expiring` stays set
-                    self._watch_overrun()
-                yield min(renew_at, self.valid_until, engine.now() + 1)
-                continue
-            timeout = min(self.length / 6, 1)
-            patience = engine.sessions.renewal_patience(self.valid_until - engine.now())
-            watcher = engine.start(Task(self._watch_renewal(max(timeout, patience)), daemon=True))
-            try:
-                if self.extending:
-                    yield from self._extend(self.extending)
-                else:
-                    yield from self.renew(self.length, self.valid_until, patience=patience)
-            except Error as error:
-                self._endanger(error)
-                yield from engine.sleep(min(engine.now() + timeout, self.valid_until))
-            engine.cancel(watcher)
-        if self._reason:
-            self._signal_loss(self._reason)
-            yield from self._renew_after_loss()
-
-    def _renew_after_loss(self) -> Steps[None]:
-        """Keep others out while the block still runs, after an outage or a close. The lock stays lost."""
-        engine = self.engine
-        while not self.released and not self._keeper.cancelled and engine.now() < self.held_until:
-            if engine.now() < self._renewal_due():
-                yield self._renewal_due()
-                continue
-            until = min(engine.now() + TRANSPORT_TIMEOUT, self.held_until)
-            try:
-                self.renewed_at = yield from renew(engine, self.key, self.token, self.length, until, self.generation)
-            except NotHeld:
-                self._stop_renewing()
-            except Error:
-                yield from engine.sleep(min(engine.now() + self.length / 6, until))
-
-    def _extend(self, caller: Task[None]) -> Steps[None]:
-        rest = min(self.taken_until - self.engine.now(), self.spec.at_least)
-        try:
-            yield from self.renew(self.length, self.valid_until, once=math.ceil(max(rest, 0)))
-        except Refused as error:
-            self.refusal = error
-        self.extending = None
-        self.engine.wake(caller)
-
-    def release(self, taken_until: float) -> Steps[None]:
+    def release(self, hold_until: float) -> Steps[None]:
         self.give_up()
-        self._stop_renewing()
+        self.forget()
         self._report_end()
-        if not self.release_sent:
-            self.release_sent = True
-            try:
-                yield from release_eventually(self.engine, self.key, self.token, self.generation, taken_until)
-            except NotHeld as error:
-                self.warned = True  # a campaign goes on, as if a renewal had found the loss
+        if self.release_sent:
+            return
+
+        self.release_sent = True
+        try:
+            yield from self.grant.release_eventually(hold_until)
+        except NotHeld as error:
+            self.told_to_stop = True  # a campaign goes on, as if a renewal had found the loss
+            if self.on_lost_at_release:
                 self.on_lost_at_release(_lost_before_release(error))
-                raise
+            raise
 
     def discard(self, used: bool = False) -> None:
         """Release in the background. For a grant that no caller used, do so without delay."""
         self.give_up()
-        steps = self.release(self.taken_until if used else -math.inf)
-        self.engine.start(Task(steps)).finishes = True
+        task = Task(self.release(self.hold_until if used else -math.inf))
+        task.finishes = True
+        self.engine.start(task)
 
 
 def release_all(engine: Engine, leases: list[Lease]) -> Steps[None]:
     """Release leases concurrently, and raise the error that matters most to their holder."""
-    me = engine.task
-    me.finishes = True
+    caller = engine.task
+    caller.finishes = True
+
     errors: list[Exception] = []
     if len(leases) == 1:  # the common case needs no further task
         try:
-            yield from leases[0].release(leases[0].taken_until)
+            yield from leases[0].release(leases[0].hold_until)
         except Error as error:
             errors.append(error)
     else:
-        tasks = [engine.start(Task(lease.release(lease.taken_until), lambda: engine.wake(me))) for lease in leases]
+        tasks = [Task(lease.release(lease.hold_until), on_done=lambda: engine.wake(caller)) for lease in leases]
+        for task in tasks:
+            engine.start(task)
         while not all(task.done for task in tasks):
             yield math.inf
         errors = [task.error for task in tasks if task.error]
+
     if errors:
-        worst = max(errors, key=lambda e: (isinstance(e, NotHeld), isinstance(e, Refused)))
-        raise _lost_before_release(worst) if isinstance(worst, NotHeld) else worst
+        raise _most_important(errors)
+
+
+def _most_important(errors: list[Exception]) -> Exception:
+    """A loss puts the work in doubt, and a refusal leaves a key taken. An unanswered release is repeated."""
+    for error in errors:
+        if isinstance(error, NotHeld):
+            return _lost_before_release(error)
+    for error in errors:
+        if isinstance(error, Refused):
+            return error
+    return errors[0]
+
+
+def _lost_before_release(answer: NotHeld) -> LockLost:
+    return LockLost(f"lost the lock before its release: {answer}")

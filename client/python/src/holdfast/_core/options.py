@@ -38,11 +38,14 @@ class Spec:
                  renew: bool = True, retry: bool = True) -> None:
         if not isinstance(limit, int) or not 1 <= limit <= 65535:
             raise ValueError(f"limit {limit!r} is out of range, use a whole number from 1 to 65535")
+
         for name, flag in ("shared", shared), ("renew", renew), ("retry", retry):
             if flag not in (True, False):  # the string "false" is true, and would make a write lock a read lock
                 raise TypeError(f"{name} must be True or False, not {flag!r}")
+
         if shared and limit != 1:
             raise ValueError("a shared lock has no limit, pass either shared or limit")
+
         self.wait = seconds("wait", wait)
         self.lease = lease_seconds(lease)
         self.limit = wire.UNLIMITED if shared else limit
@@ -52,17 +55,19 @@ class Spec:
         if 0 < self.at_most < self.at_least:
             raise ValueError(f"at_most {self.at_most:g} is less than at_least {self.at_least:g}, "
                              "raise the maximum hold or lower the minimum")
+
         self.grace = min(self.lease / 5, 2) if grace is None else seconds("grace", grace, 0, self.lease / 2)
         self.renew = renew
         self.retry = retry
 
 
 def seconds(name: str, value: Duration, low: float = 0, high: float = DAY) -> float:
-    if not isinstance(value, (int, float)) or value is True:
+    if value is True or not isinstance(value, (int, float)):  # wait=True does not mean one second
         if not isinstance(value, timedelta):
             raise TypeError(f"{name} must be a number of seconds or a timedelta, not {value!r}")
         value = value.total_seconds()
-    if not low <= value <= high:
+
+    if not low <= value <= high:  # in this form, it also rejects NaN
         raise ValueError(f"{name} {value} is out of range, use {low:g} to {high:g} seconds")
     return value
 
@@ -74,10 +79,12 @@ def lease_seconds(lease: Duration) -> int:
 def text(name: str, value: str, shortest: int, longest: int) -> bytes:
     if not isinstance(value, str):
         raise TypeError(f"{name} must be a str, not {type(value).__name__}")
+
     try:
         data = value.encode()
     except UnicodeEncodeError:
         raise ValueError(f"{name} is not valid Unicode: it contains a surrogate") from None
+
     if not shortest <= len(data) <= longest:
         raise ValueError(f"{name} has {len(data)} bytes of UTF-8, use {shortest} to {longest}")
     if b"\n" in data:
@@ -108,12 +115,17 @@ def token(value: int | str) -> int:
 
 
 def endpoints(values: str | Iterable[str]) -> list[str]:
-    """Return each address as host:port. A string may list several, separated by commas or white space."""
-    parts = [part for value in ([values] if isinstance(values, str) else values)
-             for part in re.split(r"[,;\s]+", text("endpoint", _one_line(value), 0, 1 << 16).decode()) if part]
+    """Return each address once, as host:port. A string may list several, separated by commas or white space."""
+    if isinstance(values, str):
+        values = [values]
+
+    parts = []
+    for value in values:
+        line = text("endpoint", _one_line(value), 0, 1 << 16).decode()
+        parts += re.findall(r"[^,;\s]+", line)
     if not parts:
         raise ValueError(f"no endpoints, pass the address of at least one node, as in 10.0.0.1:{DEFAULT_PORT}")
-    return list(dict.fromkeys(map(endpoint, parts)))
+    return list(dict.fromkeys(endpoint(part) for part in parts))
 
 
 def _one_line(value: str) -> str:
@@ -130,29 +142,43 @@ def endpoint(value: str) -> str:
 
 
 def split_address(address: str) -> tuple[str, int]:
-    scheme, found, rest = address.partition("://")
-    if found:
+    scheme, has_scheme, rest = address.partition("://")
+    if has_scheme:
         if scheme.lower() != "tcp":
             raise ValueError(f"the scheme {scheme!r} is not supported")
         address = rest
     address = address.rstrip("/")
     if not address:
         raise ValueError("it has no host")
-    host, _, port = address.rpartition(":")
-    if ":" not in address or address.endswith("]"):
-        host, port = address, str(DEFAULT_PORT)
-    elif ":" in host and not host.startswith("["):
-        if not is_ip(address) or is_ip(host) and len(port) >= 4 and port.isdigit():
-            raise ValueError("an IPv6 address needs brackets before a port")
-        host, port = address, str(DEFAULT_PORT)
+
+    host, port = _split_port(address)
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     host = host or "localhost"
-    if not is_ip(host) and (not _HOST.fullmatch(host) or host.replace(".", "").isdigit()):
+
+    # Digits alone are a mistyped IP address, or a port without its host.
+    is_name = _HOST.fullmatch(host) and not host.replace(".", "").isdigit()
+    if not is_name and not is_ip(host):
         raise ValueError(f"{host!r} is neither a host name nor an IP address")
     if not port.isdecimal() or not 0 < int(port) < 65536:
         raise ValueError(f"the port {port!r} is not a number from 1 to 65535")
     return host, int(port)
+
+
+def _split_port(address: str) -> tuple[str, str]:
+    if ":" not in address or address.endswith("]"):
+        return address, str(DEFAULT_PORT)
+
+    host, _, port = address.rpartition(":")
+    bare_ipv6 = ":" in host and not host.startswith("[")
+    if not bare_ipv6:
+        return host, port
+
+    # ::1:7420 is a valid address, but its last group was probably meant as the port.
+    looks_like_port = is_ip(host) and len(port) >= 4 and port.isdigit()
+    if looks_like_port or not is_ip(address):
+        raise ValueError("an IPv6 address needs brackets before a port")
+    return address, str(DEFAULT_PORT)
 
 
 def is_ip(host: str) -> bool:

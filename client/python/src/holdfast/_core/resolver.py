@@ -7,8 +7,8 @@ from typing import Any
 
 from ..errors import Error
 from .discovery import IP, Finder, Target
-from .link import Lookup, NotFound
 from .scheduler import Steps, Task
+from .session import Lookup, NotFound
 from .sessions import Sessions
 
 MAX_ADDRESSES_PER_NAME = 32

@@ -26,7 +26,8 @@ class Task(Generic[T]):
         self.daemon = daemon  # closing the client does not wait for it
         self.finishes = False  # neither its caller's departure nor closing the client cancels it
         self.wake_at = math.inf
-        self.cancelled = self.done = False
+        self.cancelled = False
+        self.done = False
         self.error: Exception | None = None
 
 
@@ -37,7 +38,7 @@ class Scheduler:
         self.now = now
         self.due = math.inf  # no task needs a tick before this time
         self.polled_at = -math.inf  # replies that had arrived by then have been read; they time out by this, not now
-        self.tasks: dict[Task[Any], None] = {}
+        self.tasks: dict[Task[Any], None] = {}  # a set that keeps its order
         self._ready: deque[Task[Any]] = deque()
         self.defer: Callable[[Callable[[], object]], object] = lambda event: event()  # a driver runs it elsewhere
 
@@ -71,7 +72,8 @@ class Scheduler:
         """Read every connection, and wake the tasks whose time had come before that."""
         now = self.now()  # first, because the process may be paused at any point
         read_all()
-        self.polled_at, self.due = now, math.inf
+        self.polled_at = now
+        self.due = math.inf
         for task in self.tasks:
             if task.wake_at <= now:
                 self._ready.append(task)
@@ -81,8 +83,9 @@ class Scheduler:
     def run(self) -> None:
         """Run tasks until all are waiting."""
         while self._ready:
-            task = self.task = self._ready.popleft()
-            if task not in self.tasks:
+            task = self._ready.popleft()
+            self.task = task
+            if task not in self.tasks:  # it has ended, or has not started yet
                 continue
             try:
                 task.wake_at = next(task.steps)

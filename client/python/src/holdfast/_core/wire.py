@@ -1,36 +1,41 @@
-"""Frames of the client protocol (PROTOCOL.md, sections 2 to 5)."""
+"""Frames of the client protocol (PROTOCOL.md, sections 2 to 5). Only this module knows letters and positions."""
 
 import json
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Any, ClassVar, NamedTuple
 
-UNLIMITED = 0xFFFFFFFF
+UNLIMITED = 0xFFFFFFFF  # the limit of a shared lock
 MAX_SECONDS_V1 = 255
+ROLE_LEADER = 1
+
+SESSION_OWNER = 0  # of a refusal that ends the session
 PROBE_OWNER = int.from_bytes(b"leader\0\0")  # of a ping that asks the leader to identify itself
 STANDBY_OWNER = int.from_bytes(b"standby\0")  # of a hello that subscribes, and of the announcements that follow
-MEMBERS_OWNER = int.from_bytes(b"members\0")  # of a V in which the leader lists the voters' client addresses
-WAITING = b"AXW"  # the requests that may wait for a key
-BAD_VERSION, BAD_SECRET, UNSUPPORTED, SESSION_LIMIT = 6, 10, 15, 16
+MEMBERS_OWNER = int.from_bytes(b"members\0")  # of a view in which the leader lists the voters' client addresses
 
-_REQUESTS = {op: struct.Struct(">c" + layout) for op, layout in {
-    b"A": "BBQ", b"R": "QQ", b"K": "BQQ", b"C": "Q", b"Q": "Q", b"P": "Q", b"H": "BQ", b"U": "Q",
-    b"X": "IIIIQH", b"L": "IQQ", b"D": "IQQ", b"W": "IQQQ", b"F": "QQ",
-}.items()}
+CODE_BAD_VERSION = 6
+CODE_UNSUPPORTED = 15
+CODE_SESSION_LIMIT = 16
 
-# The layout of each reply's header, and the longest text that may follow it.
-_REPLIES = {ord(op): (struct.Struct(">" + layout), longest) for op, layout, longest in [
-    ("A", "QQI", 0), ("T", "Q", 0), ("B", "Q", 0), ("R", "Q", 0), ("K", "Q", 0), ("N", "Q", 0),
-    ("S", "QQQII", 0), ("P", "Q", 0), ("H", "BQ", 0), ("U", "Q", 0), ("M", "Q", 512), ("E", "BQ", 512),
-    ("I", "QQQB", 255), ("G", "QQII", 0), ("O", "QQIIQ", 16384), ("L", "QQQ", 0), ("V", "QQQIBB", 512),
-]}
-_NONZERO = {"A": 0, "G": 0, "E": 0, "O": 0, "I": 2, "V": 3}  # the field of a reply that must not be 0
+# The opcodes of requests. They are no enum, because reading a member of one is slow in Python 3.11.
+OP_ACQUIRE = b"A"
+OP_ACQUIRE_EXT = b"X"
+OP_KEEP = b"K"
+OP_KEEP_EXT = b"L"
+OP_RELEASE = b"R"
+OP_RELEASE_AFTER = b"D"
+OP_CANCEL = b"C"
+OP_QUERY = b"Q"
+OP_FIND = b"F"
+OP_HOLDERS = b"W"
+OP_PING = b"P"
+OP_HELLO = b"H"
+OP_SECRET = b"U"
 
-# The replies that are valid for each request.
-ANSWERS = {ord(op): replies for op, replies in {
-    "A": "ATBME", "X": "GTBME", "R": "RNME", "D": "RNME", "K": "KNME", "L": "KNME", "Q": "SME", "F": "SME",
-    "W": "OTBME", "P": "PLVM", "H": "HIE", "U": "UE",
-}.items()}
+MAY_WAIT = {OP_ACQUIRE, OP_ACQUIRE_EXT, OP_HOLDERS}
+CHANGES_GRANT = {OP_KEEP, OP_KEEP_EXT, OP_RELEASE, OP_RELEASE_AFTER}
 
 
 class ProtocolError(Exception):
@@ -55,18 +60,322 @@ class Holder:
     value: str
 
 
-@dataclass(slots=True)
 class Reply:
-    op: str
+    """Each subclass lists its fields in wire order."""
+
+    __slots__ = ()
+    op: ClassVar[str]
     owner: int
-    fields: tuple[int, ...]  # the rest of the header, in wire order
-    text: str = ""
-    holders: tuple[Holder, ...] = ()
+
+    def is_valid(self) -> bool:
+        return True
 
 
-def encode(op: bytes, *header: int, text: bytes = b"") -> bytes:
+@dataclass(slots=True)
+class Acquired(Reply):
+    """The key was granted."""
+
+    op = "A"
+    owner: int
+    token: int
+    waited_ms: int
+    slot: int = 0
+
+    def is_valid(self) -> bool:
+        return self.token != 0
+
+
+@dataclass(slots=True)
+class Granted(Acquired):
+    """The key was granted to an extended acquire, with a slot."""
+
+    op = "G"
+
+
+@dataclass(slots=True)
+class Timeout(Reply):
+    """The wait has ended or was cancelled, and the key will not be granted."""
+
+    op = "T"
+    owner: int
+
+
+@dataclass(slots=True)
+class Busy(Reply):
+    """A queue, the key or the server is full."""
+
+    op = "B"
+    owner: int
+    cause: str = ""  # not in the frame: the session adds it from the latest notice
+
+
+@dataclass(slots=True)
+class Released(Reply):
+    """The grant has ended, or its delay has begun."""
+
+    op = "R"
+    owner: int
+
+
+@dataclass(slots=True)
+class Kept(Reply):
+    """The lease was renewed."""
+
+    op = "K"
+    owner: int
+
+
+@dataclass(slots=True)
+class NotHeld(Reply):
+    """The token is not an active grant of the key."""
+
+    op = "N"
+    owner: int
+
+
+@dataclass(slots=True)
+class State(Reply):
+    """The grant that a query has found."""
+
+    op = "S"
+    owner: int
+    token: int  # 0 if there is none
+    holder: int  # the owner of its acquire
+    remaining_ms: int
+    waiters: int
+
+
+@dataclass(slots=True)
+class Page(Reply):
+    """One page of a key's holders."""
+
+    op = "O"
+    owner: int
+    holders_version: int
+    count: int  # on all pages
+    waiters: int
+    next: int  # the token after which the next page starts, or 0
+    holders: tuple[Holder, ...]
+
+    def is_valid(self) -> bool:
+        return self.holders_version != 0
+
+
+@dataclass(slots=True)
+class Pong(Reply):
+    """The node leads, as far as it knows."""
+
+    op = "P"
+    owner: int
+
+
+@dataclass(slots=True)
+class Leader(Reply):
+    """Like Pong, in answer to a probe."""
+
+    op = "L"
+    owner: int
+    epoch: int
+    node: int
+
+
+@dataclass(slots=True)
+class View(Reply):
+    """Tells a subscribed session which node leads."""
+
+    op = "V"
+    owner: int
+    epoch: int
+    node: int
+    spread_ms: int
+    oldest: int  # as in Welcome
+    role: int
+    address: str  # the leader's, if known; with MEMBERS_OWNER, those of all voters
+
+    def is_valid(self) -> bool:
+        return self.oldest != 0
+
+
+@dataclass(slots=True)
+class HelloOK(Reply):
+    """The session uses version 1."""
+
+    op = "H"
+    version: int
+    owner: int
+
+    def is_valid(self) -> bool:
+        return self.version == 1
+
+
+@dataclass(slots=True)
+class Welcome(Reply):
+    """The session uses version 2."""
+
+    op = "I"
+    owner: int
+    cluster_id: bytes
+    oldest: int  # the lowest protocol version among the members
+    cluster_name: str
+
+    def is_valid(self) -> bool:
+        return self.oldest != 0
+
+
+@dataclass(slots=True)
+class Known(Reply):
+    """The secret was accepted."""
+
+    op = "U"
+    owner: int
+
+
+@dataclass(slots=True)
+class Moved(Reply):
+    """The node does not lead, and will never execute the request."""
+
+    op = "M"
+    owner: int
+    address: str  # the leader's, or empty
+
+
+@dataclass(slots=True)
+class Refused(Reply):
+    """The request is malformed or not allowed, and was not executed."""
+
+    op = "E"
+    code: int
+    owner: int
+    reason: str
+
+    def is_valid(self) -> bool:
+        return self.code != 0
+
+
+class _Layout(NamedTuple):
+    header: struct.Struct
+    kind: type[Reply]
+    max_text: int = 0
+
+
+_REPLIES = {ord(layout.kind.op): layout for layout in [
+    _Layout(struct.Struct(">QQI"), Acquired),
+    _Layout(struct.Struct(">QQII"), Granted),
+    _Layout(struct.Struct(">Q"), Timeout),
+    _Layout(struct.Struct(">Q"), Busy),
+    _Layout(struct.Struct(">Q"), Released),
+    _Layout(struct.Struct(">Q"), Kept),
+    _Layout(struct.Struct(">Q"), NotHeld),
+    _Layout(struct.Struct(">QQQII"), State),
+    _Layout(struct.Struct(">QQIIQ"), Page, max_text=16384),
+    _Layout(struct.Struct(">Q"), Pong),
+    _Layout(struct.Struct(">QQQ"), Leader),
+    _Layout(struct.Struct(">QQQIBB"), View, max_text=512),
+    _Layout(struct.Struct(">BQ"), HelloOK),
+    _Layout(struct.Struct(">Q16sB"), Welcome, max_text=255),
+    _Layout(struct.Struct(">Q"), Known),
+    _Layout(struct.Struct(">Q"), Moved, max_text=512),
+    _Layout(struct.Struct(">BQ"), Refused, max_text=512),
+]}
+
+_REQUESTS = {
+    OP_ACQUIRE: struct.Struct(">cBBQ"),
+    OP_ACQUIRE_EXT: struct.Struct(">cIIIIQH"),
+    OP_KEEP: struct.Struct(">cBQQ"),
+    OP_KEEP_EXT: struct.Struct(">cIQQ"),
+    OP_RELEASE: struct.Struct(">cQQ"),
+    OP_RELEASE_AFTER: struct.Struct(">cIQQ"),
+    OP_CANCEL: struct.Struct(">cQ"),
+    OP_QUERY: struct.Struct(">cQ"),
+    OP_FIND: struct.Struct(">cQQ"),
+    OP_HOLDERS: struct.Struct(">cIQQQ"),
+    OP_PING: struct.Struct(">cQ"),
+    OP_HELLO: struct.Struct(">cBQ"),
+    OP_SECRET: struct.Struct(">cQ"),
+}
+
+# The replies that are valid for each request.
+ANSWERS: dict[bytes, set[type[Reply]]] = {
+    OP_ACQUIRE: {Acquired, Timeout, Busy, Moved, Refused},
+    OP_ACQUIRE_EXT: {Granted, Timeout, Busy, Moved, Refused},
+    OP_KEEP: {Kept, NotHeld, Moved, Refused},
+    OP_KEEP_EXT: {Kept, NotHeld, Moved, Refused},
+    OP_RELEASE: {Released, NotHeld, Moved, Refused},
+    OP_RELEASE_AFTER: {Released, NotHeld, Moved, Refused},
+    OP_QUERY: {State, Moved, Refused},
+    OP_FIND: {State, Moved, Refused},
+    OP_HOLDERS: {Page, Timeout, Busy, Moved, Refused},
+    OP_PING: {Pong, Leader, View, Moved},
+    OP_HELLO: {HelloOK, Welcome, Refused},
+    OP_SECRET: {Known, Refused},
+}
+
+
+def _encode(op: bytes, *header: int, text: bytes = b"") -> bytes:
     """Return a request frame. The caller has validated the text."""
     return _REQUESTS[op].pack(op, *header) + text + b"\n"
+
+
+def encode_acquire(owner: int, key: bytes, wait: int, lease: int) -> bytes:
+    return _encode(OP_ACQUIRE, wait, lease, owner, text=key)
+
+
+def encode_acquire_ext(owner: int, key: bytes, value: bytes, *, wait_ms: int, lease_ms: int, limit: int,
+                       queued_ms: int) -> bytes:
+    return _encode(OP_ACQUIRE_EXT, wait_ms, lease_ms, limit, queued_ms, owner, len(key), text=key + value)
+
+
+def encode_keep(owner: int, key: bytes, token: int, lease: int) -> bytes:
+    return _encode(OP_KEEP, lease, owner, token, text=key)
+
+
+def encode_keep_ext(owner: int, key: bytes, token: int, lease_ms: int) -> bytes:
+    return _encode(OP_KEEP_EXT, lease_ms, owner, token, text=key)
+
+
+def encode_release(owner: int, key: bytes, token: int) -> bytes:
+    return _encode(OP_RELEASE, owner, token, text=key)
+
+
+def encode_release_after(owner: int, key: bytes, token: int, delay_ms: int) -> bytes:
+    return _encode(OP_RELEASE_AFTER, delay_ms, owner, token, text=key)
+
+
+def encode_cancel(owner: int) -> bytes:
+    return _encode(OP_CANCEL, owner)
+
+
+def encode_query(owner: int, key: bytes) -> bytes:
+    return _encode(OP_QUERY, owner, text=key)
+
+
+def encode_find(owner: int, key: bytes, holder: int) -> bytes:
+    return _encode(OP_FIND, owner, holder, text=key)
+
+
+def encode_holders(owner: int, key: bytes, wait_ms: int, holders_version: int, after: int) -> bytes:
+    return _encode(OP_HOLDERS, wait_ms, owner, holders_version, after, text=key)
+
+
+def encode_ping(owner: int) -> bytes:
+    return _encode(OP_PING, owner)
+
+
+def encode_hello(owner: int, label: bytes, version: int) -> bytes:
+    return _encode(OP_HELLO, version, owner, text=label)
+
+
+def encode_secret(owner: int, secret: bytes) -> bytes:
+    return _encode(OP_SECRET, owner, text=secret)
+
+
+def op_of(frame: bytes) -> bytes:
+    return frame[:1]
+
+
+def probe_owner(silent_epoch: int) -> int:
+    """Return the owner of a probe that names the epoch of a silent leader, or 0."""
+    return PROBE_OWNER | (silent_epoch & 0xFFFF)
 
 
 class Decoder:
@@ -76,49 +385,62 @@ class Decoder:
         self._rest = b""
 
     def feed(self, data: bytes) -> Iterator[Reply]:
-        data, start = self._rest + data, 0
-        if data.startswith(b"HTTP/"):  # never a valid reply, because the version in an H is 1
+        data = self._rest + data
+        if data.startswith(b"HTTP/"):  # never a valid reply, because the version in a HelloOK is 1
             raise HTTPReply("this port speaks HTTP, so it is probably the admin port or the HTTP API: "
                             "use the client port (7420 by default)")
+
+        start = 0
         while start < len(data):
-            if data[start] not in _REPLIES:
+            layout = _REPLIES.get(data[start])
+            if layout is None:
                 raise ProtocolError(f"not a holdfast reply: {data[start:start + 16]!r}; is this the client port?")
-            header, longest = _REPLIES[data[start]]
-            text = start + 1 + header.size  # the header may contain 0A, so it is consumed by length
-            end = data.find(b"\n", text, text + longest + 1)
+
+            header, kind, max_text = layout
+            text_start = start + 1 + header.size  # the header may contain a newline, so it is consumed by length
+            end = data.find(b"\n", text_start, text_start + max_text + 1)
             if end < 0:
-                if len(data) > text + longest:
-                    raise ProtocolError(f"reply {chr(data[start])} does not end with a newline")
+                if len(data) > text_start + max_text:
+                    raise ProtocolError(f"reply {kind.op} does not end with a newline")
                 break
-            yield _parse(chr(data[start]), header.unpack_from(data, start + 1), data[text:end])
+
+            fields = header.unpack_from(data, start + 1)
+            if max_text:
+                fields += (_parse_text(kind, data[text_start:end]),)
+            reply = kind(*fields)
+            if not reply.is_valid():
+                raise ProtocolError(f"invalid field in reply {kind.op}")
+            yield reply
             start = end + 1
         self._rest = data[start:]
 
 
-def _parse(op: str, header: tuple[int, ...], text: bytes) -> Reply:
+def _parse_text(kind: type[Reply], text: bytes) -> str | tuple[Holder, ...]:
     try:
-        if op in "HE":
-            reply = Reply(op, header[1], header[:1], text.decode())
-        else:
-            reply = Reply(op, header[0], header[1:], text.decode())
-        if op == "O":
-            reply.holders = _parse_page(reply.text)
+        return _parse_page(text.decode()) if kind is Page else text.decode()
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise ProtocolError(f"invalid text in reply {op}: {error}") from None
-    fields = reply.fields
-    if op in _NONZERO and fields[_NONZERO[op]] == 0 or op == "H" and fields[0] != 1:
-        raise ProtocolError(f"invalid field in reply {op}")
-    return reply
+        raise ProtocolError(f"invalid text in reply {kind.op}: {error}") from None
 
 
 def _parse_page(text: str) -> tuple[Holder, ...]:
     page = json.loads(text)
     if not isinstance(page, list):
         raise ValueError("the page is not an array")
-    holders = tuple(
-        Holder(int(h["token"]), int(h["owner"]), int(h["slot"]), None if h["limit"] == UNLIMITED else int(h["limit"]),
-               h["remaining_ms"] / 1000, bool(h["released"]), str(h["label"]), str(h["value"]))
-        for h in page)
-    if any(not 0 < h.token < 1 << 64 for h in holders):
+
+    holders = tuple(_parse_holder(entry) for entry in page)
+    if not all(0 < holder.token < 1 << 64 for holder in holders):
         raise ValueError("a token is out of range")
     return holders
+
+
+def _parse_holder(entry: dict[str, Any]) -> Holder:
+    return Holder(
+        token=int(entry["token"]),
+        owner=int(entry["owner"]),
+        slot=int(entry["slot"]),
+        limit=None if entry["limit"] == UNLIMITED else int(entry["limit"]),
+        remaining=entry["remaining_ms"] / 1000,
+        released=bool(entry["released"]),
+        label=str(entry["label"]),
+        value=str(entry["value"]),
+    )

@@ -59,6 +59,7 @@ class Address:
     not_found: bool = False  # since the latest answer, DNS has said that the name does not exist
 
     def leads_to(self, session: Session) -> bool:
+        """Report whether the session is with the node that last answered here."""
         return session.node == self.node if session.node else session.target == self.target
 
     def spared_until(self, sessions: list[Session]) -> float:
@@ -86,6 +87,10 @@ class AddressBook:
     def find(self, target: Target) -> Address | None:
         return self._all.get(target)
 
+    def firsts(self) -> list[Address]:
+        """Return the first address of each endpoint and hint."""
+        return [address for address in self if address.target.position == 0 and not address.member]
+
     def of_name(self, name: str) -> list[Address]:
         """Return the name's own addresses in order, without its former ones."""
         return [address for address in self if address.target.name == name and not address.target.former]
@@ -95,12 +100,15 @@ class AddressBook:
         known = self.find(Target(name))
         if known and not known.member:
             return
-        hints = [a for a in self if not a.endpoint and not a.member and a.target.position == 0]
+
+        hints = [first for first in self.firsts() if not first.endpoint]
         if len(hints) >= MAX_HINTS:
-            idle = [a for a in hints if not a.dialing]
+            idle = [hint for hint in hints if not hint.dialing]
             if not idle:
                 return
-            self.truncate(max(idle, key=lambda a: a.failures).target.name, 0)
+            worst = max(idle, key=lambda hint: hint.failures)
+            self.truncate(worst.target.name, 0)
+
         self._all.setdefault(Target(name), Address(Target(name), endpoint=False))
         for address in self.of_name(name):
             address.member = False
@@ -129,17 +137,19 @@ class AddressBook:
         first = self.find(Target(name))
         if not first or not ips:
             return False
+
         first.most_ips = max(first.most_ips, len(ips))
         grown = Target(name, len(ips) - 1) not in self._all
         # An IP keeps its node when it moves to another position, or turns up under another name.
-        nodes = {a.ip: a.node for a in self if a.node}
+        nodes = {address.ip: address.node for address in self if address.node}
         self.truncate(name, len(ips))
         for position, ip in enumerate(ips):
             target = Target(name, position)
             address = self._all.setdefault(target, Address(target, first.endpoint, first.member))
             address.not_found = False
             if address.ip != ip:
-                address.ip, address.node = ip, nodes.get(ip, 0)
+                address.ip = ip
+                address.node = nodes.get(ip, 0)
         return grown
 
     def has_shrunk(self, first: Address) -> bool:

@@ -11,7 +11,9 @@ from .addresses import INTERVAL, IP, Address, AddressBook, Session, Target
 FIRST_BACKOFF = 0.02
 ELECTION_BACKOFF = 0.1
 ELECTION_TIME = 2.0
-FIRST_REFILL, LAST_REFILL = 2.0, 60.0  # outside a search, the pause between refills doubles from one to the other
+# Outside a search, the pause between refills doubles from FIRST_REFILL to LAST_REFILL.
+FIRST_REFILL = 2.0
+LAST_REFILL = 60.0
 # How long a search relies on the endpoints alone, besides two spreads. By then an ordinary election has ended and its
 # winner has announced itself, so such a leader change costs no connections to the other voters.
 MEMBER_DELAY = 1.0
@@ -23,7 +25,7 @@ class Status:
     """The client's state at the time of a plan."""
 
     sessions: list[Session]
-    urgent: bool  # false if every call has been waiting for a key for a while, or is a patient renewal
+    urgent: bool  # false if every call has been waiting for a key for a while, or is a renewal that tolerates a delay
     deadline: float = math.inf  # the earliest time by which a call must be sent
 
 
@@ -92,7 +94,8 @@ class Finder:
         """Calls need a leader, and no session can take them."""
         if not self._search:
             self._lost_at = min(self._lost_at, now)
-            self._search = _Search(now, now + self._between(2 * self.spread, 3 * self.spread))
+            listen_until = now + self._between(2 * self.spread, 3 * self.spread)
+            self._search = _Search(now, listen_until)
             self._schedule_refill(FIRST_REFILL, now)
 
     def end_search(self, now: float) -> None:
@@ -123,7 +126,8 @@ class Finder:
 
     def dial_ended(self, target: Target, node: int) -> None:
         """A handshake has ended. node is 0 unless a node identified itself."""
-        if address := self.addresses.find(target):
+        address = self.addresses.find(target)
+        if address:
             address.dialing = False
             address.node = node or address.node
 
@@ -132,14 +136,17 @@ class Finder:
 
         No member is dialed while that holds for any endpoint, or until a leader lists the members again.
         """
-        if address := self.addresses.find(target):
+        address = self.addresses.find(target)
+        if address:
             address.moved = moved
 
     def failed(self, target: Target, now: float) -> None:
         """A handshake of a search has found no leader, a session has broken, or the leader has redirected a request."""
-        address, search = self.addresses.find(target), self._search
+        address = self.addresses.find(target)
+        search = self._search
         if not address:
             return
+
         pause = min(FIRST_BACKOFF * 2 ** min(address.failures, 10), ELECTION_BACKOFF)
         # A newly named leader restarts the time, because a load balancer may take several attempts to reach it.
         long_search = search and now - max(search.began, search.first_named) >= ELECTION_TIME
@@ -151,13 +158,15 @@ class Finder:
     def served(self) -> None:
         """A leader has answered its first call. A pong would not do, because it may still redirect every request."""
         for address in self.addresses:
-            address.failures, address.retry_at = 0, -math.inf
+            address.failures = 0
+            address.retry_at = -math.inf
 
     def session_ended(self, now: float) -> None:
         self._schedule_refill(FIRST_REFILL, now)
 
     def leader_view(self, spread: float) -> None:
-        self._subscribed, self.spread = True, min(spread, MAX_SPREAD)
+        self._subscribed = True
+        self.spread = min(spread, MAX_SPREAD)
 
     def members(self, names: list[str]) -> None:
         """A leader's list of voters has these valid addresses."""
@@ -167,7 +176,8 @@ class Finder:
 
     def follower_view(self, node: int, announced: bool, now: float) -> None:
         """A standby session has had a view, perhaps its first. announced is false if that answers a probe."""
-        if search := self._search:
+        search = self._search
+        if search:
             search.probe_at[node] = now + INTERVAL
             if announced:  # the leader's own announcement comes first, so the client has no session with it
                 search.listen_until = now
@@ -178,10 +188,12 @@ class Finder:
         search = self._search
         if not search:
             return
+
         search.last_named = now
         if name == search.leader:
             return
-        search.leader, search.first_named = name, now
+        search.leader = name
+        search.first_named = now
         for address in self.addresses:
             if address.target.name == name:  # some pause remains, or two nodes that name each other would cause a storm
                 address.retry_at = min(address.retry_at, now + FIRST_BACKOFF)
@@ -190,18 +202,22 @@ class Finder:
         """Return what is due, and consider its dials and lookups started."""
         # While the leader's session is at a member address, the endpoints still count as lost. So the next search
         # dials the members at once, and the refills keep their pace, to notice soon if an endpoint has been moved.
-        at_member = any(session.serves() and self.is_member(session.target) for session in status.sessions)
-        if not self._search and any(session.serves() for session in status.sessions) and not at_member:
+        serving = [session for session in status.sessions if session.serves()]
+        at_member = any(self.is_member(session.target) for session in serving)
+        if serving and not at_member and not self._search:
             self._lost_at = math.inf
+
         listens_until = self._listens_until(status)
         if now < listens_until:
             return Plan(wake_at=listens_until)
+
         plan = Plan()
         refill = now >= self._refill_at
         if refill:
             plan.resolve = self._stale_names()
             keeps_pace = self._search or at_member
-            self._schedule_refill(FIRST_REFILL if keeps_pace else min(2 * self._refill_pause, LAST_REFILL), now)
+            pause = FIRST_REFILL if keeps_pace else min(2 * self._refill_pause, LAST_REFILL)
+            self._schedule_refill(pause, now)
         plan.wake_at = self._refill_at
 
         for address in self.addresses:
@@ -219,7 +235,8 @@ class Finder:
         None comes if only this client has lost its session, so each call keeps two thirds of its time.
         """
         search = self._search
-        if not search or status.urgent or not any(map(Session.stands_by, status.sessions)):
+        has_standby = any(session.stands_by() for session in status.sessions)
+        if not search or status.urgent or not has_standby:
             return -math.inf
         return min(search.listen_until, search.began + (status.deadline - search.began) / 3)
 
@@ -237,6 +254,7 @@ class Finder:
             connected = any(address.leads_to(each) and not self.is_member(each.target) for each in sessions)
             missing = self._subscribed and address.endpoint and not connected
             return -math.inf if refill and missing else math.inf
+
         if address.member:
             if any(other.moved for other in self.addresses):
                 return math.inf
@@ -245,6 +263,7 @@ class Finder:
             if address.target.former and spared_until == math.inf:
                 spared_until = -math.inf  # it may be a load balancer's, and the only route to the next leader
             return max(address.retry_at, spared_until, delayed_until)
+
         # A load balancer can lead to the leader although it has led to another node before. There are two signs of
         # one, and the refills cover a load balancer that shows neither.
         lacks_route = self._lacks_route_to_leader(self._search, address, sessions)
@@ -257,6 +276,7 @@ class Finder:
         named = self.addresses.find(Target(search.leader))
         if not named:
             return False
+
         unproven = not named.endpoint and named.node == 0
         if search.last_named < search.first_named + INTERVAL:
             # The leader may be dead, or about to announce itself. Only a client that had to dial anyway goes on.
@@ -266,13 +286,13 @@ class Finder:
 
     def _schedule_refill(self, pause: float, now: float) -> None:
         mean = pause + 10 * self.spread  # which limits a restarted node to a few hundred handshakes a second
-        self._refill_pause, self._refill_at = pause, now + self._between(mean / 2, mean * 3 / 2)
+        self._refill_pause = pause
+        self._refill_at = now + self._between(mean / 2, mean * 3 / 2)
 
     def _stale_names(self) -> list[str]:
         """A name that has lost an address regains it when the node returns. Others change rarely."""
         slowest = self._refill_pause == LAST_REFILL
-        firsts = (address for address in self.addresses if address.target.position == 0 and not address.member)
-        return [first.target.name for first in firsts if slowest or self.addresses.has_shrunk(first)]
+        return [first.target.name for first in self.addresses.firsts() if slowest or self.addresses.has_shrunk(first)]
 
     def _between(self, low: float, high: float) -> float:
         return low + self._random() * (high - low)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from ..errors import Error, Refused, Unavailable, Unsupported, WrongCluster
 from .discovery import Finder, Target
-from .link import Identity, Rejected, Unreachable, WrongPort
+from .session import Identity, Rejected, Unreachable, WrongPort
 
 
 @dataclass
@@ -23,7 +23,8 @@ class Record:
     endpoint: bool
     referral: Referral  # shared by all addresses of the name
     member: bool = False  # as in Address
-    v1_until: float = -math.inf
+    v1_until: float = -math.inf  # until then, the address is polled with version 1
+
     # The rest is about the latest handshake or probe in this search.
     tried: bool = False
     seen: Identity = Identity()  # endpoints only
@@ -31,12 +32,13 @@ class Record:
     named: str = ""  # as the leader
 
     def note(self, peer: Identity, error: Error | None) -> None:
-        self.tried, self.error = True, error
+        self.tried = True
+        self.error = error
         if self.endpoint:
             self.seen = peer
 
 
-class Records:
+class AddressTable:
     """One record for each address of a Finder."""
 
     def __init__(self, finder: Finder) -> None:
@@ -49,14 +51,17 @@ class Records:
 
     def sync(self) -> None:
         """Follow an event that may have added or removed addresses."""
-        old, self.by_target = self.by_target, {}
+        old = self.by_target
+        self.by_target = {}
         for address in self._finder.addresses:
             target = address.target
             # The referral of a former address stays empty, so only the accepted cluster ID is trusted there.
             shares_referral = target.position > 0 and not target.former
             referral = self.by_target[Target(target.name)].referral if shares_referral else Referral()
-            self.by_target[target] = old.get(target) or Record(target, address.endpoint, referral)
-            self.by_target[target].member = address.member
+
+            record = old.get(target) or Record(target, address.endpoint, referral)
+            record.member = address.member
+            self.by_target[target] = record
 
     def _without_members(self) -> list[Record]:
         """Members need not be reachable from here, so their failures neither cause an error nor hide one."""
@@ -64,26 +69,35 @@ class Records:
 
     def begin_search(self) -> None:
         for record in self:
-            record.tried, record.seen, record.error, record.named = False, Identity(), None, ""
+            record.tried = False
+            record.seen = Identity()
+            record.error = None
+            record.named = ""
 
-    def hopeless(self, reached_leader: bool) -> bool:
+    def misconfigured(self, reached_leader: bool) -> bool:
         """Report whether every name has given an answer that another attempt will not change."""
         final: tuple[type[Error], ...] = (Refused, Rejected)
         if not reached_leader:
             # Afterwards, an HTTP reply may be a proxy's report of an outage, and another cluster a stale address.
             final += (WrongPort, WrongCluster)
-        # Some addresses of a name may have no node, as with the IPv6 address of localhost.
+
         records = self._without_members()
         refusing = {record.target.name for record in records if isinstance(record.error, final)}
-        return all(r.target.name in refusing and isinstance(r.error, (*final, Unreachable)) for r in records)
+        every_name_refuses = all(record.target.name in refusing for record in records)
+        # Some addresses of a name may have no node, as with the IPv6 address of localhost.
+        every_address_failed = all(isinstance(record.error, (*final, Unreachable)) for record in records)
+        return every_name_refuses and every_address_failed
 
-    def failure(self, reached_leader: bool) -> Error:
-        records = self._without_members()
-        answers = dict.fromkeys(f"{record.target.name}: {record.error}" for record in records if record.error)
-        detail = "; ".join(answers) or "no node has answered"
-        if any(isinstance(record.error, WrongCluster) for record in records):
+    def why_no_leader(self, reached_leader: bool) -> Error:
+        failed = [record for record in self._without_members() if record.error]
+        distinct_answers = dict.fromkeys(f"{record.target.name}: {record.error}" for record in failed)
+        detail = "; ".join(distinct_answers) or "no node has answered"
+        if any(isinstance(record.error, WrongCluster) for record in failed):
             return WrongCluster(detail)
-        for error in (record.error for record in records if isinstance(record.error, Refused)):
-            if isinstance(error, Unsupported) or self.hopeless(reached_leader):
+
+        # Each node loads its own access rules, so the refusal of one does not speak for the cluster.
+        refusals = [record.error for record in failed if isinstance(record.error, Refused)]
+        for error in refusals:
+            if isinstance(error, Unsupported) or self.misconfigured(reached_leader):
                 return type(error)(detail, error.code)
         return Unavailable(f"no leader reachable: {detail}")

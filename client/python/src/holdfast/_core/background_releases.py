@@ -14,7 +14,7 @@ RETRY_PAUSE = 1.0  # between the starts of two attempts; one fails sooner only i
 Release = Callable[[], Steps[None]]
 
 
-class Backlog:
+class BackgroundReleases:
     """Repeats each release until it is answered or the client is closed."""
 
     def __init__(self, scheduler: Scheduler) -> None:
@@ -45,7 +45,8 @@ class Backlog:
         while not scheduler.task.cancelled:
             retry_at = scheduler.now() + RETRY_PAUSE
             try:
-                return (yield from release())
+                yield from release()
+                return
             except (Unavailable, Indeterminate):
                 yield from scheduler.sleep(retry_at)
             except Error as error:
