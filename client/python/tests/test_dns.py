@@ -9,6 +9,7 @@ from test_core import World
 from test_env import reconnect
 
 import holdfast
+from holdfast._core import wire
 from holdfast._core.scheduler import Task
 from holdfast._core.session import Lookup, NotFound, Session, Unreachable
 
@@ -25,11 +26,14 @@ class Named(World):
         super().__init__()
         self.answer: Answer = "old"
         self.clusters = {"old": 1}  # by address
+        self.follower = ""  # the address whose node redirects to "unlisted"
         self.unanswered: list[Lookup] = []
         assert self.reach() == "old"
 
     def look_up(self, lookup: Lookup) -> None:
-        if self.answer is SILENCE:
+        if lookup.name == "unlisted:1":
+            lookup.ips = [(0, "unlisted")]
+        elif self.answer is SILENCE:
             self.unanswered.append(lookup)
         elif isinstance(self.answer, str):
             lookup.ips = [(0, self.answer)]
@@ -49,6 +53,12 @@ class Named(World):
             super().dial(session)
         else:
             session.close(Unreachable("refused"))
+
+    def write(self, session: Session, data: bytes, droppable: bool) -> bool:
+        written = super().write(session, data, droppable)
+        if session.ip[1] == self.follower:  # replace the pong that ends the handshake
+            self.events[-1] = partial(session.received, b"M" + wire.PROBE_OWNER.to_bytes(8) + b"unlisted:1\n")
+        return written
 
     def reach(self, within: float = 5.1) -> str:
         """Reset all connections and ping. Return the address that answers, or the error."""
@@ -121,11 +131,14 @@ def test_a_name_that_never_led_to_a_cluster_has_no_former_address() -> None:
     assert "no such host" in world.reach()
 
 
-def test_a_session_at_a_former_address_ends_when_the_name_has_moved() -> None:
+@pytest.mark.parametrize("leader, follower", [("old", ""), ("unlisted", "old")])
+def test_a_session_through_a_former_address_ends_when_the_name_has_moved(leader: str, follower: str) -> None:
     world = Named()
+    world.clusters[leader] = 1
+    world.follower = follower
     world.engine.connector.finder.leader_view(0)  # which enables the refills
     world.answer = NXDOMAIN
-    assert world.reach() == "old"
+    assert world.reach() == leader
     former = world.engine.sessions.leader()
     world.answer = "new"
     world.clusters["new"] = 2

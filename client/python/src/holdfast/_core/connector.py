@@ -227,6 +227,10 @@ class Connector:
             self.scheduler.log(WARNING, "%s redirected to an invalid address: %s", session.address, error)
             return
 
+        # The client would stay at an ordinary address even after the missing name has returned with another cluster.
+        if session.target.former:
+            self.finder.member_named(name)
+            self._addresses.sync()
         if self.finder.is_member(session.target) and self.finder.is_member(Target(name)):
             return  # the leader's address remains a member address, for _leave_members
 

@@ -115,12 +115,18 @@ class AddressBook:
 
     def set_members(self, names: list[str]) -> None:
         """Replace the addresses that are known only as those of voters."""
-        listed_before = {address.target.name for address in self if address.member and not address.target.former}
-        for name in listed_before.difference(names):
+        for name in self._member_names().difference(names):
             self.truncate(name, 0)
 
         for name in names[:MAX_MEMBERS]:
+            self.add_member(name)
+
+    def add_member(self, name: str) -> None:
+        if len(self._member_names()) < MAX_MEMBERS:
             self._all.setdefault(Target(name), Address(Target(name), endpoint=False, member=True))
+
+    def _member_names(self) -> set[str]:
+        return {address.target.name for address in self if address.member and not address.target.former}
 
     def truncate(self, name: str, count: int) -> None:
         """Delete all but the first count addresses of a name, and its former addresses."""

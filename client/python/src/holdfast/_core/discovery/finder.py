@@ -174,6 +174,10 @@ class Finder:
         for address in self.addresses:
             address.moved = False
 
+    def member_named(self, name: str) -> None:
+        """A node at a former address has named this leader, which a stale or missing list of voters may lack."""
+        self.addresses.add_member(name)
+
     def follower_view(self, node: int, announced: bool, now: float) -> None:
         """A standby session has had a view, perhaps its first. announced is false if that answers a probe."""
         search = self._search
