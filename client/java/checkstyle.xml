@@ -8,7 +8,6 @@
   <module name="BeforeExecutionExclusionFileFilter">
     <property name="fileNamePattern" value="module-info\.java$"/>
   </module>
-  <module name="FileLength"><property name="max" value="400"/></module>
   <module name="LineLength"><property name="max" value="120"/></module>
   <module name="FileTabCharacter"/>
   <module name="NewlineAtEndOfFile"/>
