@@ -25,7 +25,7 @@ final class Call extends Job<Link.Request> {
 
     /** Encodes the request just before each attempt is written. */
     interface Encoder {
-        Wire.Frame encode(Link link, long owner);
+        Frame encode(Link link, long owner);
     }
 
     Call(Engine engine, long until, long timeout, Encoder encoder) {
@@ -43,10 +43,10 @@ final class Call extends Job<Link.Request> {
     static Call keep(Engine engine, Grant grant, long seconds, long until) {
         return new Call(engine, until, Math.min(seconds * SECOND / 6, SECOND), grant.generation, (link, owner) -> {
             if (seconds <= Wire.MAX_SECONDS_V1) {
-                return new Wire.Frame('K', grant.key.bytes()).u8(seconds).u64(owner).u64(grant.token);
+                return Frame.keep(owner, grant.key, grant.token, seconds);
             }
             link.requireVersion2("a lease over 255 s");
-            return new Wire.Frame('L', grant.key.bytes()).u32(seconds * 1000).u64(owner).u64(grant.token);
+            return Frame.keepExt(owner, grant.key, grant.token, seconds * 1000);
         });
     }
 
@@ -56,10 +56,10 @@ final class Call extends Job<Link.Request> {
         var call = new Call(engine, until, SECOND, grant.generation, (link, owner) -> {
             long delay = takenUntil - Clock.now();
             if (delay <= 0) {
-                return new Wire.Frame('R', grant.key.bytes()).u64(owner).u64(grant.token);
+                return Frame.release(owner, grant.key, grant.token);
             }
             link.requireVersion2("a delayed release");
-            return new Wire.Frame('D', grant.key.bytes()).u32(Clock.ceil(delay, MILLI)).u64(owner).u64(grant.token);
+            return Frame.releaseAfter(owner, grant.key, grant.token, Clock.ceil(delay, MILLI));
         });
         call.cleanup = true;
         return call;
@@ -74,7 +74,7 @@ final class Call extends Job<Link.Request> {
     @Override
     void advance() {
         for (Link.Request request : sent) {
-            if (request.reply != null && request.reply.op() != 'M') {
+            if (request.reply != null && !request.redirected()) {
                 answered(request);
                 return;
             }
@@ -97,9 +97,8 @@ final class Call extends Job<Link.Request> {
             if (generation != ANY_GENERATION && generation != engine.generation) {
                 throw new NotHeldException("the token belongs to a cluster that has been replaced");
             }
-            long owner = engine.requestOwner();
-            latest = link.send(this, owner, encoder.encode(link, owner),
-                    patient || (background && inFleet));
+            Frame frame = encoder.encode(link, engine.requestOwner());
+            latest = link.send(this, frame, patient || (background && inFleet));
             sent.add(latest);
             sleepUntil(retryAt());
         } else if (patient) {
@@ -126,24 +125,30 @@ final class Call extends Job<Link.Request> {
 
     private void answered(Link.Request request) {
         answered = true;
-        if (request.reply.op() == 'E') {
-            throw request.reply.refusal();
+        if (request.reply instanceof Reply.Refused refused) {
+            throw refused.toException();
         }
-        // After a release that may have been executed, N only means that the grant has ended.
-        if (request.reply.op() == 'N' && !mayHaveExecuted("RD", request)) {
+
+        // After a release that may have been executed, "not held" only means that the grant has ended.
+        if (request.reply instanceof Reply.NotHeld && !anotherMayHaveReleased(request)) {
             throw new NotHeldException("the token has expired, or was released or broken");
         }
         succeed(request);
     }
 
-    private boolean mayHaveExecuted(String ops, Link.Request except) {
-        return sent.stream().anyMatch(request -> request != except && ops.indexOf(request.op) >= 0
-                && (request.reply == null || request.reply.op() != 'M'));
+    private boolean anotherMayHaveReleased(Link.Request answer) {
+        return sent.stream().anyMatch(other -> other != answer && other.op.releases() && !other.redirected());
+    }
+
+    private boolean mayHaveChangedGrant() {
+        return sent.stream()
+                .filter(request -> !request.redirected())
+                .anyMatch(request -> request.op.releases() || request.op.renews());
     }
 
     @Override
     void fail(HoldfastException cause) {
-        boolean unknown = cause instanceof UnavailableException && mayHaveExecuted("RDKL", null);
+        boolean unknown = cause instanceof UnavailableException && mayHaveChangedGrant();
         super.fail(unknown ? new IndeterminateException("sent but not answered: " + cause.getMessage()) : cause);
     }
 
@@ -151,7 +156,7 @@ final class Call extends Job<Link.Request> {
     void ended() {
         for (Link.Request request : sent) {
             if (request.waiting()) {
-                if (request.op == 'W') {
+                if (request.op == Op.HOLDERS) { // the leader would otherwise keep it until its wait ends
                     request.cancel();
                 }
                 request.forget();

@@ -5,8 +5,6 @@ import static io.github.holdfastlock.Clock.NEVER;
 import static io.github.holdfastlock.Clock.PAST;
 import static io.github.holdfastlock.Clock.SECOND;
 
-import java.nio.ByteBuffer;
-
 /** The attempts to acquire one key. If the caller gives up, it goes on until no grant can be left behind. */
 final class Claim extends Job<Grant> {
     private static final long V1_LIMIT = Wire.MAX_SECONDS_V1 * SECOND;
@@ -84,7 +82,7 @@ final class Claim extends Job<Grant> {
         Link link = engine.session(this, call.sendBy, call.sendBy - now > SHORT_WAIT, prompt);
         if (link != null) {
             owner = owner != 0 ? owner : engine.owners.next();
-            request = link.send(this, owner, encode(link), !prompt);
+            request = link.send(this, encode(link), !prompt);
             link.flushBy(call.sendBy);
             generation = engine.generation;
             sentBefore = true;
@@ -93,7 +91,7 @@ final class Claim extends Job<Grant> {
         }
     }
 
-    private Wire.Frame encode(Link link) {
+    private Frame encode(Link link) {
         long now = Clock.now();
         long left = Math.min(Math.max(call.sendBy - now, 1), options.waitNanos()); // wire-wait
         byte[] value = options.valueBytes();
@@ -108,12 +106,11 @@ final class Claim extends Job<Grant> {
         // A rounds its wait up to seconds, so a fractional wait would time out late.
         if (!extended && !(link.peer.version2() && (late || options.waitNanos() % SECOND != 0))) {
             waitEnd = now + Clock.ceil(left, SECOND) * SECOND;
-            return new Wire.Frame('A', key.bytes()).u8(Clock.ceil(left, SECOND)).u8(options.leaseSeconds()).u64(owner);
+            return Frame.acquire(owner, key, Clock.ceil(left, SECOND), options.leaseSeconds());
         }
         waitEnd = now + left;
-        byte[] text = ByteBuffer.allocate(key.bytes().length + value.length).put(key.bytes()).put(value).array();
-        return new Wire.Frame('X', text).u32(Clock.ceil(left, MILLI)).u32(options.leaseSeconds() * 1000)
-                .u32(options.holderLimit()).u32(late ? (now - began) / MILLI : 0).u64(owner).u16(key.bytes().length);
+        long queuedMillis = late ? (now - began) / MILLI : 0;
+        return Frame.acquireExt(owner, key, options, Clock.ceil(left, MILLI), queuedMillis);
     }
 
     private boolean longerThanVersion1() {
@@ -134,30 +131,32 @@ final class Claim extends Job<Grant> {
         sleepUntil(cancelSent ? call.deadline : Math.min(call.deadline, cancelAt));
     }
 
-    private void answered(Wire.Reply reply) {
+    private void answered(Reply reply) {
         if (reply == null) {
             addOrphan(waitEnd);
             throw new IndeterminateException("sent but not answered: " + request.link().error.getMessage());
         }
-        switch (reply.op()) {
-            case 'A', 'G' -> granted(reply.fields());
-            case 'T' -> {
-                call.foundTaken = true;
-                throw timeout();
-            }
-            case 'B' -> throw new BusyException(reply.text() + "; try again later");
-            case 'E' -> throw reply.refusal();
-            default -> {
-                request = null; // redirect
-                wake();
-            }
+
+        if (reply instanceof Reply.Granted granted) {
+            granted(granted);
+        } else if (reply instanceof Reply.Timeout) {
+            call.foundTaken = true;
+            throw timeout();
+        } else if (reply instanceof Reply.Busy busy) {
+            throw new BusyException(busy.cause() + "; try again later");
+        } else if (reply instanceof Reply.Refused refused) {
+            throw refused.toException();
+        } else {
+            // A redirected acquire was not executed, so it is sent again with the same owner (redirect).
+            request = null;
+            wake();
         }
     }
 
-    private void granted(long[] fields) {
-        grant = new Grant(key, fields[0], fields.length > 2 ? (int) fields[2] : 0, generation);
+    private void granted(Reply.Granted reply) {
+        grant = new Grant(key, reply.token(), reply.slot(), generation);
         long now = Clock.now();
-        long waited = fields[1] * MILLI;
+        long waited = reply.waitedMillis() * MILLI;
         if (Math.max(now - request.sentAt, waited) > V1_LIMIT && !givenUp) { // long-wait
             renewal = Call.keep(engine, grant, options.leaseSeconds(), call.deadline).started(this::wake);
         } else {

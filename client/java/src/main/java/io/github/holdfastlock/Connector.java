@@ -144,19 +144,22 @@ final class Connector extends Task {
         dialers.values().forEach(Task::wake);
     }
 
-    /** Handles an M, or a V from a node that does not lead, on an open session. */
-    void redirected(Link link, Wire.Reply reply) {
+    /** Handles a redirect, or a view from a node that does not lead, on an open session. */
+    void redirected(Link link, Reply reply) {
         Dialer source = dialers.get(link.target);
         if (source != null) {
             source.report(link.peer);
             source.error = Diagnosis.notLeader(link);
         }
-        if (reply.op() == 'M') {
-            finder.failed(link.target, Clock.now());
-        } else {
-            boolean announced = reply.owner() == Wire.STANDBY_OWNER;
-            announcedEpoch = announced ? reply.fields()[0] : announcedEpoch;
+
+        if (reply instanceof Reply.View view) {
+            boolean announced = view.owner() == Wire.STANDBY_OWNER;
+            if (announced) {
+                announcedEpoch = view.epoch();
+            }
             finder.followerView(link.term.node(), announced, Clock.now());
+        } else {
+            finder.failed(link.target, Clock.now());
         }
         follow(link);
     }

@@ -121,37 +121,47 @@ final class Dialer extends Task {
         if (!greeted) {
             greeted = true;
             long owner = version == 2 ? Wire.STANDBY_OWNER : engine.requestOwner();
-            send(owner, new Wire.Frame('H', engine.config.label()).u8(version).u64(owner));
+            send(Frame.hello(owner, version, engine.config.label()));
             boolean checksIdentity = skipsLookup || !address.endpoint || !engine.config.clusterName().isEmpty();
             if (link.secret != null && version == 2 && checksIdentity) {
                 return; // withhold-secret
             }
         }
         if (link.secret != null) {
-            long owner = engine.requestOwner();
-            send(owner, new Wire.Frame('U', link.secret).u64(owner));
+            send(Frame.secret(engine.requestOwner(), link.secret));
         }
-        Link leader = engine.sessions.leader(); // an older follower holds a probe with its epoch until it knows another
-        long probe = Wire.PROBE_OWNER | (leader != null && leader.suspect() ? leader.term.epoch() & 0xffff : 0);
-        long owner = version == 2 ? probe : engine.requestOwner();
-        send(owner, new Wire.Frame('P').u64(owner));
+        send(Frame.ping(version == 2 ? probeOwner() : engine.requestOwner()));
         probed = true;
     }
 
-    private void send(long owner, Wire.Frame frame) {
-        unanswered.add(link.send(this, owner, frame));
+    /** Names the epoch of a silent leader. An older follower then holds the probe until it knows another. */
+    private long probeOwner() {
+        Link leader = engine.sessions.leader();
+        if (leader == null || !leader.suspect()) {
+            return Wire.PROBE_OWNER;
+        }
+        return Wire.PROBE_OWNER | (leader.term.epoch() & Wire.PROBE_EPOCH_MASK);
     }
 
-    private void accept(Wire.Reply reply) {
-        if (reply.op() == 'E') {
-            RefusedException refusal = reply.refusal();
+    private void send(Frame frame) {
+        unanswered.add(link.send(this, frame));
+    }
+
+    /** Checks one reply of the handshake. */
+    private void accept(Reply reply) {
+        if (reply instanceof Reply.Refused refused) {
+            // A full node may have room soon, so that refusal must not end the search.
+            RefusedException refusal = refused.toException();
             throw refusal.code() == Wire.SESSION_LIMIT ? new UnavailableException(refusal.getMessage()) : refusal;
         }
-        if (reply.op() == (version == 2 ? 'H' : 'I')) {
+
+        boolean otherVersion = version == 2 ? reply instanceof Reply.HelloOk : reply instanceof Reply.Welcome;
+        if (otherVersion) {
             throw new UnavailableException("reply " + reply.op() + " does not answer a hello of version " + version);
         }
-        if (reply.op() == 'I') {
-            link.peer = Identity.of(reply);
+
+        if (reply instanceof Reply.Welcome welcome) {
+            link.peer = welcome.peer();
             Verifier verifier = engine.connector.verifier;
             if (skipsLookup && !link.peer.id().equals(verifier.cluster.id())) {
                 throw new UnavailableException("the last known address now leads to " + link.peer);

@@ -50,8 +50,8 @@ final class Link {
     boolean retired;
     /** The leader's address or "", or null if this node leads. */
     String moved;
-    /** The reason for B replies, from the latest notice. */
-    private String limit = "the key's queue or the server is full";
+    /** The cause of busy replies, from the latest notice. */
+    private String busyCause = "the key's queue or the server is full";
     /** Why it was closed. */
     HoldfastException error;
 
@@ -69,18 +69,19 @@ final class Link {
     long roundTrip;
 
     final class Request {
-        final char op;
+        final Op op;
         final long owner;
         final long sentAt = Clock.now();
         final Term sentTo = term;
-        Wire.Reply reply;
-        private boolean patient;
+        Reply reply;
+        private final boolean patient;
         private final Task task;
 
-        private Request(char op, long owner, Task task) {
-            this.op = op;
-            this.owner = owner;
+        private Request(Frame frame, Task task, boolean patient) {
+            op = frame.op;
+            owner = frame.owner;
             this.task = task;
+            this.patient = patient;
         }
 
         Link link() {
@@ -91,8 +92,14 @@ final class Link {
             return reply == null && error == null;
         }
 
+        /** Reports whether the node has named another leader or none, and so has not executed the request. */
+        boolean redirected() {
+            return reply instanceof Reply.Moved;
+        }
+
+        /** Asks the node to end the request's wait. The reply still follows. */
         void cancel() {
-            write(new Wire.Frame('C').u64(owner).finish());
+            write(Frame.cancel(owner).bytes);
         }
 
         /** Stops waiting for the reply. */
@@ -176,7 +183,7 @@ final class Link {
     /** Reports whether the node has been heard since the latest request, and all of them can wait. */
     boolean onlyWaits() {
         return !unheard && pending.values().stream()
-                .allMatch(request -> request.patient || "AXW".indexOf(request.op) >= 0);
+                .allMatch(request -> request.patient || request.op.waitsForKey());
     }
 
     void requireVersion2(String feature) {
@@ -187,21 +194,23 @@ final class Link {
     }
 
     /** Sends a request, and wakes the task when it is answered or the link is closed. */
-    Request send(Task task, long owner, Wire.Frame frame) {
-        return send(task, owner, frame, false);
+    Request send(Task task, Frame frame) {
+        return send(task, frame, false);
     }
 
-    /** No caller expects a prompt reply to a patient request, so it causes no ping. */
-    Request send(Task task, long owner, Wire.Frame frame, boolean patient) {
-        ByteBuffer bytes = frame.finish();
-        var request = new Request((char) bytes.get(0), owner, task);
-        request.patient = patient;
-        if (!unheard && !patient || pending.isEmpty()) {
+    /** A request that tolerates a delay does not bring the next ping forward, because no caller is in a hurry. */
+    Request send(Task task, Frame frame, boolean patient) {
+        var request = new Request(frame, task, patient);
+
+        // Further requests must not restart the silence, or a steady flow of them would put the ping off for ever.
+        boolean firstPromptRequest = !unheard && !patient;
+        if (firstPromptRequest || pending.isEmpty()) {
             unheard = !patient;
             busySince = request.sentAt;
         }
-        pending.put(owner, request);
-        write(bytes);
+
+        pending.put(frame.owner, request);
+        write(frame.bytes);
         return request;
     }
 
@@ -215,7 +224,7 @@ final class Link {
             boolean probe = subscribed && !promoted; // a pong would not give the epoch
             long owner = probe ? Wire.PROBE_OWNER : engine.requestOwner();
             if (!pending.containsKey(owner)) {
-                send(watcher, owner, new Wire.Frame('P').u64(owner));
+                send(watcher, Frame.ping(owner));
             }
             pingedAt = Clock.now();
             watcher.wake();
@@ -280,12 +289,12 @@ final class Link {
             for (boolean more = true; more && error == null; in.compact()) {
                 more = transport.read(in);
                 in.flip();
-                if (in.remaining() >= 4 && in.getInt(0) == 0x48545450) { // "HTTP"
+                if (Wire.isHttp(in)) {
                     // Once a leader has been reached, this may be a proxy's report of an outage.
                     close(new UnavailableException("this port speaks HTTP; use the client port, by default "
                             + Endpoint.DEFAULT_PORT, !engine.sessions.reached()));
                 }
-                for (Wire.Reply reply = Wire.decode(in); reply != null && error == null; reply = Wire.decode(in)) {
+                for (Reply reply = Wire.decode(in); reply != null && error == null; reply = Wire.decode(in)) {
                     dispatch(reply);
                 }
             }
@@ -294,7 +303,7 @@ final class Link {
         }
     }
 
-    private void dispatch(Wire.Reply reply) throws Wire.InvalidReply {
+    private void dispatch(Reply reply) throws Wire.InvalidReply {
         heardAt = Clock.now();
         hasReplied = true;
         unheard = false;
@@ -302,52 +311,77 @@ final class Link {
             pingedAt = NEVER;
             watcher.wake();
         }
+
         Request request = pending.get(reply.owner());
         if (request == null) {
-            if (reply.op() == 'E' && reply.owner() == 0) {
-                close(reply.refusal());
-            } else if (reply.op() == 'E' && reply.owner() == Wire.STANDBY_OWNER) {
-                limit = reply.text();
-            } else if (reply.op() == 'V' && reply.owner() == Wire.MEMBERS_OWNER) {
-                members = reply.text();
-                engine.sessions.reportMembers(this);
-            } else if (reply.op() == 'V' && subscribed) {
-                view(reply);
+            receiveUnasked(reply);
+        } else {
+            answer(request, reply);
+            updateFrom(request, reply);
+        }
+    }
+
+    /** Handles what the node sends on its own. Any other reply with an unknown owner is ignored (correlation). */
+    private void receiveUnasked(Reply reply) {
+        if (reply instanceof Reply.Refused refused) {
+            if (refused.owner() == Wire.NO_OWNER) {
+                close(refused.toException());
+            } else if (refused.owner() == Wire.STANDBY_OWNER) {
+                busyCause = refused.reason();
             }
-            return;
+        } else if (reply instanceof Reply.View view) {
+            if (view.owner() == Wire.MEMBERS_OWNER) {
+                members = view.address();
+                engine.sessions.reportMembers(this);
+            } else if (subscribed) {
+                receiveView(view);
+            }
         }
-        if (!Wire.answers(reply.op(), request.op)) {
-            throw new Wire.InvalidReply(reply.op() + " does not answer " + request.op);
+    }
+
+    private void answer(Request request, Reply reply) throws Wire.InvalidReply {
+        if (!request.op.isAnsweredBy(reply)) {
+            throw new Wire.InvalidReply(reply.op() + " does not answer " + request.op.letter);
         }
-        request.reply = reply.op() == 'B' ? new Wire.Reply('B', reply.owner(), reply.fields(), limit, null) : reply;
+
+        request.reply = reply instanceof Reply.Busy ? new Reply.Busy(reply.op(), reply.owner(), busyCause) : reply;
         pending.remove(reply.owner());
         request.task.wake();
-        if (promoted && !served && request.op != 'P' && reply.op() != 'M') {
+    }
+
+    /** Records what the reply to a request reveals about the node. */
+    private void updateFrom(Request request, Reply reply) {
+        boolean servesCall = promoted && request.op != Op.PING && !request.redirected();
+        if (servesCall && !served) {
             engine.connector.finder.served();
             served = true;
         }
-        if (reply.op() == 'L') {
-            term = new Term(reply.fields()[0], reply.fields()[1]);
-        } else if (reply.op() == 'V') {
-            view(reply);
-        } else if (request.op == 'H' || reply.op() == 'P') {
+
+        if (reply instanceof Reply.Leader leader) {
+            term = leader.term();
+        } else if (reply instanceof Reply.View view) {
+            receiveView(view);
+        } else if (request.op == Op.HELLO || reply instanceof Reply.Pong) {
+            // The estimate falls by at most half, so that one quick reply does not make a slow node's next overdue.
             roundTrip = Math.max(heardAt - request.sentAt, roundTrip / 2);
-        } else if (reply.op() == 'M' && moved == null) {
-            moved = reply.text();
-            retired |= !subscribed;
+        } else if (reply instanceof Reply.Moved redirect && moved == null) {
+            moved = redirect.leader();
+            if (!subscribed) { // it cannot become a standby session
+                retired = true;
+            }
             engine.sessions.viewed(this, reply);
         }
     }
 
-    private void view(Wire.Reply reply) {
-        long[] fields = reply.fields();
-        boolean leads = fields[4] == 1;
+    private void receiveView(Reply.View view) {
+        long ledIn = view.isLeader() ? view.epoch() : term.epoch();
         subscribed = true;
-        term = new Term(leads ? fields[0] : term.epoch(), fields[1]);
-        spread = fields[2] * MILLI;
-        peer = new Identity(peer.name(), peer.id(), (int) fields[3]);
-        moved = leads ? null : reply.text();
-        engine.sessions.viewed(this, reply);
+        term = new Term(ledIn, view.node());
+        spread = view.spreadMillis() * MILLI;
+        peer = new Identity(peer.name(), peer.id(), view.oldest());
+        moved = view.isLeader() ? null : view.address();
+
+        engine.sessions.viewed(this, view);
     }
 
     private void failed(Throwable cause) {

@@ -60,34 +60,41 @@ final class Listing extends Job<Holders> {
         long until = Clock.now() + wait + Engine.TRANSPORT_TIMEOUT;
         var call = new Call(engine, until, wait + 2 * SECOND, (link, owner) -> {
             link.requireVersion2("listing holders");
-            return new Wire.Frame('W', key.bytes()).u32(wait / MILLI).u64(owner).u64(wait > 0 ? known : 0).u64(after);
+            long knownVersion = wait > 0 ? known : 0;
+            return Frame.holders(owner, key, wait / MILLI, knownVersion, after);
         });
         call.background = wait > 0;
         page = call.started(this::wake);
     }
 
-    private void read(Wire.Reply reply) {
-        if (reply.op() != 'O') {
-            throw new BusyException(reply.text() + "; try again later");
+    private void read(Reply reply) {
+        if (!(reply instanceof Reply.Page received)) {
+            String cause = reply instanceof Reply.Busy busy ? busy.cause() : "";
+            throw new BusyException(cause + "; try again later");
         }
-        long[] fields = reply.fields();
-        long next = fields[3];
-        if (after == 0) {
+
+        boolean isFirst = after == 0;
+        boolean isLast = received.next() == 0;
+        if (isFirst) {
             holders.clear();
-            version = fields[0];
-        } else if (next != 0 && Long.compareUnsigned(next, after) <= 0) {
+            version = received.version();
+        } else if (!isLast && Long.compareUnsigned(received.next(), after) <= 0) {
             throw new UnavailableException("the server's pages of holders do not advance");
-        } else if (fields[0] != version) {
+        } else if (received.version() != version) {
+            // The holders have changed between two pages. Start again, or in the end report a list without a version.
             version = 0;
-            if (++passes < MAX_PASSES) {
+            passes++;
+            if (passes < MAX_PASSES) {
                 after = 0;
                 return;
             }
         }
-        holders.addAll(reply.page());
-        after = next;
-        if (next == 0 && (known == 0 || version != known)) {
-            succeed(new Holders(holders, (int) fields[2], version));
+
+        holders.addAll(received.holders());
+        after = received.next();
+        boolean isNews = known == 0 || version != known;
+        if (isLast && isNews) {
+            succeed(new Holders(holders, received.waiters(), version));
         }
     }
 

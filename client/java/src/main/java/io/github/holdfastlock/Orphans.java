@@ -101,9 +101,9 @@ final class Orphans extends Job<Void> {
         roundClear = false;
         long until = roundAt + Math.max(Engine.TRANSPORT_TIMEOUT, lease);
         for (long holder : owners) {
-            var query = new Call(engine, until, SECOND, (link, owner) -> link.peer.version2()
-                    ? new Wire.Frame('F', key.bytes()).u64(owner).u64(holder)
-                    : new Wire.Frame('Q', key.bytes()).u64(owner));
+            // Version 1 can ask only for the oldest holder.
+            var query = new Call(engine, until, SECOND, (link, owner) ->
+                    link.peer.version2() ? Frame.find(owner, key, holder) : Frame.query(owner, key));
             query.cleanup = true;
             query.background = true;
             round.add(query.started(() -> queried(query, holder)));
@@ -121,10 +121,13 @@ final class Orphans extends Job<Void> {
             roundClear = false;
             return;
         }
-        long[] state = query.result.reply.fields();
-        if (state[0] != 0 && state[1] == holder) {
+
+        var state = (Reply.State) query.result.reply;
+        boolean grantedToAttempt = state.token() != 0 && state.holder() == holder;
+        if (grantedToAttempt) {
             roundClear = false;
-            round.add(engine.releases.start(new Grant(key, state[0], 0, engine.generation), PAST, this::wake));
+            var orphan = new Grant(key, state.token(), 0, engine.generation);
+            round.add(engine.releases.start(orphan, PAST, this::wake));
         } else if (query.result.sentTo.supersedes(queued.getOrDefault(holder, Term.NONE))) {
             queued.remove(holder); // its queue has ended with its leader
         }

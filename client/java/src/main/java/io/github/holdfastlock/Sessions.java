@@ -50,14 +50,16 @@ final class Sessions {
         }
     }
 
-    /** Handles a V, or the first M from the leader. */
-    void viewed(Link link, Wire.Reply reply) {
+    /** Handles a view, or the first redirect from the leader. */
+    void viewed(Link link, Reply reply) {
         if (!open.contains(link)) {
             return; // the dialer examines its state after the handshake
         }
         reportSpread(link);
         updateRole(link);
-        if (reply.op() == 'V' && leader() != null && latest.term.before(reply.fields()[0])) {
+
+        // A later epoch suggests that the leader in use has been replaced.
+        if (reply instanceof Reply.View view && leader() != null && latest.term.before(view.epoch())) {
             latest.ping();
         }
         if (link.moved != null) {

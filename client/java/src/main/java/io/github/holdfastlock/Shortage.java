@@ -32,9 +32,10 @@ final class Shortage {
             SocketChannel.open().close();
             for (Class<?> type : List.of(Wire.class, Level.class, CompletableFuture.class, Collectors.class,
                     Acquire.Releaser.class, LockOptions.class, Scopes.class, LazyResults.class, Transport.class,
-                    HostLookup.class, Config.Tls.class)) {
+                    HostLookup.class, Config.Tls.class, Op.class, Frame.class)) {
                 Class.forName(type.getName());
             }
+            Reply.class.getPermittedSubclasses(); // loads them, which may need a descriptor
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         } catch (ClassNotFoundException e) {

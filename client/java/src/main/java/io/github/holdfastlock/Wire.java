@@ -8,69 +8,59 @@ import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 
-/** The frames of the protocol (PROTOCOL.md, sections 2 to 7). */
+/** The protocol's constants, and the decoder of replies (PROTOCOL.md, sections 2 to 7). {@link Frame} encodes. */
 final class Wire {
+    /** The longest wait or lease in version 1. */
     static final int MAX_SECONDS_V1 = 255;
+    /** The limit of a shared lock. */
     static final int UNLIMITED = -1;
+
+    // The codes of refusals.
     static final int BAD_VERSION = 6;
-    static final int SESSION_LIMIT = 16;
     static final int UNSUPPORTED = 15;
+    static final int SESSION_LIMIT = 16;
+
+    /** Makes a ping a probe. The bits of PROBE_EPOCH_MASK may name the epoch of a silent leader. */
     static final long PROBE_OWNER = 0x6c65_6164_6572_0000L;
+    static final long PROBE_EPOCH_MASK = 0xffff;
+    /** Subscribes in a hello, and marks the announcements and notices that follow. */
     static final long STANDBY_OWNER = 0x7374_616e_6462_7900L;
+    /** Marks a view that lists the voters. */
     static final long MEMBERS_OWNER = 0x6d65_6d62_6572_7300L;
+    /** Marks the refusal of a whole session. */
+    static final long NO_OWNER = 0;
+
+    // The opcodes of replies. Op has those of requests.
+    static final char ACQUIRED = 'A';
+    static final char GRANTED = 'G';
+    static final char TIMEOUT = 'T';
+    static final char BUSY = 'B';
+    static final char RELEASED = 'R';
+    static final char KEPT = 'K';
+    static final char NOT_HELD = 'N';
+    static final char STATE = 'S';
+    static final char PAGE = 'O';
+    static final char HELLO_OK = 'H';
+    static final char WELCOME = 'I';
+    static final char KNOWN = 'U';
+    static final char PONG = 'P';
+    static final char LEADER = 'L';
+    static final char VIEW = 'V';
+    static final char MOVED = 'M';
+    static final char REFUSED = 'E';
+
+    private static final int MAX_TEXT = 512;
+    private static final int MAX_CLUSTER_NAME = 255;
+    private static final int MAX_PAGE = 16384;
+    private static final int ROLE_LEADER = 1;
+    /** "HTTP" in ASCII. */
+    private static final int HTTP = 0x48545450;
 
     private Wire() { }
-
-    /** A request that is being encoded. */
-    static final class Frame {
-        private final ByteBuffer buffer;
-        private final byte[] text;
-
-        Frame(char op, byte[] text) {
-            this.text = text;
-            buffer = ByteBuffer.allocate(32 + text.length).put((byte) op);
-        }
-
-        Frame(char op) {
-            this(op, new byte[0]);
-        }
-
-        Frame u8(long value) {
-            buffer.put((byte) value);
-            return this;
-        }
-
-        Frame u16(int value) {
-            buffer.putShort((short) value);
-            return this;
-        }
-
-        Frame u32(long value) {
-            buffer.putInt((int) value);
-            return this;
-        }
-
-        Frame u64(long value) {
-            buffer.putLong(value);
-            return this;
-        }
-
-        ByteBuffer finish() {
-            return buffer.put(text).put((byte) '\n').flip();
-        }
-    }
-
-    /** A reply, with the numbers of its header other than the owner. */
-    record Reply(char op, long owner, long[] fields, String text, List<Holder> page) {
-        RefusedException refusal() {
-            String message = "refused with code " + fields[0] + ": " + Text.quote(text);
-            return fields[0] == UNSUPPORTED
-                    ? new UnsupportedException(message) : new RefusedException(message, (int) fields[0]);
-        }
-    }
 
     static final class InvalidReply extends IOException {
         private static final long serialVersionUID = 1;
@@ -80,79 +70,174 @@ final class Wire {
         }
     }
 
-    /** Reports whether a reply is valid for a request. */
-    static boolean answers(char reply, char request) {
-        String valid = switch (request) {
-            case 'A' -> "ATBME";
-            case 'X' -> "GTBME";
-            case 'R', 'D' -> "RNME";
-            case 'K', 'L' -> "KNME";
-            case 'Q', 'F' -> "SME";
-            case 'W' -> "OTBME";
-            case 'P' -> "PLVM";
-            case 'H' -> "HIE";
-            default -> "UE";
-        };
-        return valid.indexOf(reply) >= 0;
-    }
-
-    /** Returns the header of a reply: the size of each field in bytes, with "o" for the owner. */
-    private static String layout(char op) throws InvalidReply {
-        return switch (op) {
-            case 'T', 'B', 'R', 'K', 'N', 'P', 'U', 'M' -> "o";
-            case 'A' -> "o84";
-            case 'G' -> "o844";
-            case 'S' -> "o8844";
-            case 'H', 'E' -> "1o";
-            case 'I' -> "o881";
-            case 'O' -> "o8448";
-            case 'L' -> "o88";
-            case 'V' -> "o88411";
-            default -> throw new InvalidReply("unknown op " + (int) op + "; is this a client port of holdfast?");
-        };
+    /** Reports whether the unread bytes begin like a response from a web server. */
+    static boolean isHttp(ByteBuffer in) {
+        return in.remaining() >= Integer.BYTES && in.getInt(in.position()) == HTTP;
     }
 
     /** Consumes one reply, or returns null and consumes nothing if it is incomplete. */
     static Reply decode(ByteBuffer in) throws InvalidReply {
-        int at = in.position();
-        if (at == in.limit()) {
+        if (!in.hasRemaining()) {
             return null;
         }
-        char op = (char) (in.get(at++) & 0xff);
-        String layout = layout(op);
-        long[] fields = new long[layout.length() - 1];
-        long owner = 0;
-        for (int i = 0, field = 0; i < layout.length(); i++) {
-            boolean isOwner = layout.charAt(i) == 'o';
-            int end = at + (isOwner ? Long.BYTES : layout.charAt(i) - '0');
-            if (end > in.limit()) {
-                return null;
-            }
-            long value = 0;
-            while (at < end) {
-                value = value << 8 | in.get(at++) & 0xff;
-            }
-            if (isOwner) {
-                owner = value;
-            } else {
-                fields[field++] = value;
-            }
+
+        // A header may contain newlines, so it is consumed by its size (framing).
+        int start = in.position();
+        char op = (char) u8(in);
+        Reply reply = in.remaining() >= headerSize(op) ? read(in, op) : null;
+        if (reply == null) {
+            in.position(start);
         }
-        if ("AGEO".indexOf(op) >= 0 && fields[0] == 0 || op == 'H' && fields[0] != 1 || op == 'I' && fields[2] == 0
-                || op == 'V' && fields[3] == 0) {
-            throw new InvalidReply("a field of " + op + " is out of range");
-        }
-        String text = text(in, at, op);
-        return text == null ? null : new Reply(op, owner, fields, text, op == 'O' ? page(text) : List.of());
+        return reply;
     }
 
-    private static String text(ByteBuffer in, int start, char op) throws InvalidReply {
-        int longest = switch (op) {
-            case 'M', 'E', 'V' -> 512;
-            case 'I' -> 255;
-            case 'O' -> 16384;
-            default -> 0;
+    /** Returns the number of bytes between the opcode and the text. */
+    private static int headerSize(char op) throws InvalidReply {
+        return switch (op) {
+            case TIMEOUT, BUSY, RELEASED, KEPT, NOT_HELD, PONG, KNOWN, MOVED -> 8;
+            case HELLO_OK, REFUSED -> 9;
+            case ACQUIRED -> 20;
+            case GRANTED, LEADER -> 24;
+            case WELCOME -> 25;
+            case VIEW -> 30;
+            case STATE, PAGE -> 32;
+            default -> throw new InvalidReply("unknown op " + (int) op + "; is this a client port of holdfast?");
         };
+    }
+
+    /** Reads a reply whose header has arrived, and returns null if its newline has not. */
+    private static Reply read(ByteBuffer in, char op) throws InvalidReply {
+        return switch (op) {
+            case MOVED -> readMoved(in);
+            case REFUSED -> readRefused(in);
+            case WELCOME -> readWelcome(in);
+            case VIEW -> readView(in);
+            case PAGE -> readPage(in);
+            default -> {
+                Reply reply = readWithoutText(in, op);
+                String rest = text(in, op, 0);
+                yield rest == null ? null : reply;
+            }
+        };
+    }
+
+    private static Reply readWithoutText(ByteBuffer in, char op) throws InvalidReply {
+        if (op == HELLO_OK) {
+            int version = u8(in);
+            requireInRange(version == 1, op);
+        }
+
+        long owner = in.getLong();
+        return switch (op) {
+            case ACQUIRED, GRANTED -> readGranted(in, op, owner);
+            case STATE -> readState(in, owner);
+            case LEADER -> readLeader(in, owner);
+            case TIMEOUT -> new Reply.Timeout(op, owner);
+            case BUSY -> new Reply.Busy(op, owner, "");
+            case NOT_HELD -> new Reply.NotHeld(op, owner);
+            case PONG -> new Reply.Pong(op, owner);
+            case HELLO_OK -> new Reply.HelloOk(op, owner);
+            default -> new Reply.Done(op, owner); // RELEASED, KEPT or KNOWN
+        };
+    }
+
+    private static Reply readGranted(ByteBuffer in, char op, long owner) throws InvalidReply {
+        long token = in.getLong();
+        long waitedMillis = u32(in);
+        int slot = op == GRANTED ? in.getInt() : 0;
+        requireInRange(token != 0, op);
+
+        return new Reply.Granted(op, owner, token, waitedMillis, slot);
+    }
+
+    private static Reply readState(ByteBuffer in, long owner) {
+        long token = in.getLong();
+        long holder = in.getLong();
+        in.getInt(); // remaining_ms
+        in.getInt(); // waiters
+
+        return new Reply.State(STATE, owner, token, holder);
+    }
+
+    private static Reply readLeader(ByteBuffer in, long owner) {
+        long epoch = in.getLong();
+        long node = in.getLong();
+        return new Reply.Leader(LEADER, owner, new Term(epoch, node));
+    }
+
+    private static Reply readMoved(ByteBuffer in) throws InvalidReply {
+        long owner = in.getLong();
+        String leader = text(in, MOVED, MAX_TEXT);
+        return leader == null ? null : new Reply.Moved(MOVED, owner, leader);
+    }
+
+    private static Reply readRefused(ByteBuffer in) throws InvalidReply {
+        int code = u8(in);
+        long owner = in.getLong();
+        requireInRange(code != 0, REFUSED);
+
+        String reason = text(in, REFUSED, MAX_TEXT);
+        return reason == null ? null : new Reply.Refused(REFUSED, owner, code, reason);
+    }
+
+    private static Reply readWelcome(ByteBuffer in) throws InvalidReply {
+        long owner = in.getLong();
+        long idHigh = in.getLong();
+        long idLow = in.getLong();
+        int oldest = u8(in);
+        requireInRange(oldest != 0, WELCOME);
+
+        boolean hasId = idHigh != 0 || idLow != 0;
+        String id = hasId ? HexFormat.of().toHexDigits(idHigh) + HexFormat.of().toHexDigits(idLow) : "";
+        String name = text(in, WELCOME, MAX_CLUSTER_NAME);
+        return name == null ? null : new Reply.Welcome(WELCOME, owner, new Identity(name, id, oldest));
+    }
+
+    private static Reply readView(ByteBuffer in) throws InvalidReply {
+        long owner = in.getLong();
+        long epoch = in.getLong();
+        long node = in.getLong();
+        long spreadMillis = u32(in);
+        int oldest = u8(in);
+        int role = u8(in);
+        requireInRange(oldest != 0, VIEW);
+
+        String address = text(in, VIEW, MAX_TEXT);
+        if (address == null) {
+            return null;
+        }
+        return new Reply.View(VIEW, owner, epoch, node, spreadMillis, oldest, role == ROLE_LEADER, address);
+    }
+
+    private static Reply readPage(ByteBuffer in) throws InvalidReply {
+        long owner = in.getLong();
+        long version = in.getLong();
+        in.getInt(); // the number of holders
+        int waiters = in.getInt();
+        long next = in.getLong();
+        requireInRange(version != 0, PAGE);
+
+        String json = text(in, PAGE, MAX_PAGE);
+        return json == null ? null : new Reply.Page(PAGE, owner, version, waiters, next, parseHolders(json));
+    }
+
+    private static int u8(ByteBuffer in) {
+        return Byte.toUnsignedInt(in.get());
+    }
+
+    private static long u32(ByteBuffer in) {
+        return Integer.toUnsignedLong(in.getInt());
+    }
+
+    private static void requireInRange(boolean inRange, char op) throws InvalidReply {
+        if (!inRange) {
+            throw new InvalidReply("a field of " + op + " is out of range");
+        }
+    }
+
+    /** Consumes the text and its newline, or returns null if that has not arrived. */
+    private static String text(ByteBuffer in, char op, int longest) throws InvalidReply {
+        int start = in.position();
         for (int end = start; end < in.limit(); end++) {
             if (in.get(end) == '\n') {
                 in.position(end + 1);
@@ -169,7 +254,7 @@ final class Wire {
         return null;
     }
 
-    private static List<Holder> page(String text) throws InvalidReply {
+    private static List<Holder> parseHolders(String text) throws InvalidReply {
         try {
             var holders = new ArrayList<Holder>();
             for (Object element : as(List.class, Json.parse(text))) {

@@ -1,0 +1,120 @@
+package io.github.holdfastlock;
+
+import java.nio.ByteBuffer;
+
+/** An encoded request (PROTOCOL.md, section 4). Each factory lists the fields in their order on the wire. */
+final class Frame {
+    /** Exceeds the size of any request without its text. */
+    private static final int OVERHEAD = 32;
+    private static final byte[] NO_TEXT = {};
+
+    final Op op;
+    final long owner;
+    final ByteBuffer bytes;
+    private final byte[] text;
+
+    private Frame(Op op, long owner, byte[] text) {
+        this.op = op;
+        this.owner = owner;
+        this.text = text;
+        bytes = ByteBuffer.allocate(OVERHEAD + text.length);
+        u8(op.letter);
+    }
+
+    static Frame hello(long owner, int version, byte[] label) {
+        return new Frame(Op.HELLO, owner, label).u8(version).u64(owner).finish();
+    }
+
+    static Frame secret(long owner, byte[] secret) {
+        return new Frame(Op.SECRET, owner, secret).u64(owner).finish();
+    }
+
+    static Frame ping(long owner) {
+        return new Frame(Op.PING, owner, NO_TEXT).u64(owner).finish();
+    }
+
+    static Frame cancel(long owner) {
+        return new Frame(Op.CANCEL, owner, NO_TEXT).u64(owner).finish();
+    }
+
+    static Frame acquire(long owner, Key key, long waitSeconds, long leaseSeconds) {
+        return new Frame(Op.ACQUIRE, owner, key.bytes()).u8(waitSeconds).u8(leaseSeconds).u64(owner).finish();
+    }
+
+    /** The options give the lease, the limit and the value. */
+    static Frame acquireExt(long owner, Key key, LockOptions options, long waitMillis, long queuedMillis) {
+        byte[] value = options.valueBytes();
+        byte[] keyAndValue = ByteBuffer.allocate(key.bytes().length + value.length).put(key.bytes()).put(value).array();
+
+        return new Frame(Op.ACQUIRE_EXT, owner, keyAndValue)
+                .u32(waitMillis)
+                .u32(options.leaseSeconds() * 1000)
+                .u32(options.holderLimit())
+                .u32(queuedMillis)
+                .u64(owner)
+                .u16(key.bytes().length)
+                .finish();
+    }
+
+    static Frame keep(long owner, Key key, long token, long leaseSeconds) {
+        return new Frame(Op.KEEP, owner, key.bytes()).u8(leaseSeconds).u64(owner).u64(token).finish();
+    }
+
+    static Frame keepExt(long owner, Key key, long token, long leaseMillis) {
+        return new Frame(Op.KEEP_EXT, owner, key.bytes()).u32(leaseMillis).u64(owner).u64(token).finish();
+    }
+
+    static Frame release(long owner, Key key, long token) {
+        return new Frame(Op.RELEASE, owner, key.bytes()).u64(owner).u64(token).finish();
+    }
+
+    static Frame releaseAfter(long owner, Key key, long token, long delayMillis) {
+        return new Frame(Op.RELEASE_AFTER, owner, key.bytes()).u32(delayMillis).u64(owner).u64(token).finish();
+    }
+
+    /** Asks for the oldest grant of a key. */
+    static Frame query(long owner, Key key) {
+        return new Frame(Op.QUERY, owner, key.bytes()).u64(owner).finish();
+    }
+
+    /** Asks for the grant to the acquire whose owner was holder. */
+    static Frame find(long owner, Key key, long holder) {
+        return new Frame(Op.FIND, owner, key.bytes()).u64(owner).u64(holder).finish();
+    }
+
+    static Frame holders(long owner, Key key, long waitMillis, long knownVersion, long after) {
+        return new Frame(Op.HOLDERS, owner, key.bytes())
+                .u32(waitMillis)
+                .u64(owner)
+                .u64(knownVersion)
+                .u64(after)
+                .finish();
+    }
+
+    private Frame u8(long value) {
+        bytes.put((byte) value);
+        return this;
+    }
+
+    private Frame u16(int value) {
+        bytes.putShort((short) value);
+        return this;
+    }
+
+    private Frame u32(long value) {
+        bytes.putInt((int) value);
+        return this;
+    }
+
+    private Frame u64(long value) {
+        bytes.putLong(value);
+        return this;
+    }
+
+    private Frame finish() {
+        bytes.put(text);
+        u8('\n');
+        bytes.flip();
+        return this;
+    }
+}
