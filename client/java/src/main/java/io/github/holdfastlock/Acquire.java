@@ -13,12 +13,15 @@ final class Acquire extends Job<Hold> {
     private static final long STALE_AFTER = 100 * MILLI;
 
     final LockOptions options;
+    /** No attempt is sent after this time. */
     final long sendBy;
+    /** No reply is awaited, and no grant delivered, after this time. */
     final long deadline;
     /** The only thread that can release the lock, or null. */
     final Thread thread;
     /** Whether the leader has answered that the key stayed taken. */
     boolean foundTaken;
+
     private final Releaser releaser;
     private final long began = Clock.now();
     private final List<Key> keys;
@@ -26,6 +29,7 @@ final class Acquire extends Job<Hold> {
     /** The key at which the call failed, if its claim did. */
     private volatile Key failedKey;
     private Claim claim;
+    /** Until when the call waits for the renewals of startMinimum. It is PAST until all keys are granted. */
     private long extendUntil = PAST;
 
     /** What releases the lock: any code that has it, the calling thread, or the client after a function. */
@@ -38,8 +42,10 @@ final class Acquire extends Job<Hold> {
         this.releaser = releaser;
         this.keys = keys;
         this.options = options.validated();
+
         deadline = began + options.waitNanos() + Engine.TRANSPORT_TIMEOUT;
         sendBy = options.waitNanos() > 0 ? began + options.waitNanos() : deadline;
+
         hold = new Hold(this);
         hold.observers.add(this);
     }
@@ -65,6 +71,7 @@ final class Acquire extends Job<Hold> {
         if (!hold.held()) {
             throw new IndeterminateException(hold.loss().getMessage() + ", before the call could return it");
         }
+
         if (claim != null && claim.error != null) {
             failedKey = keys.get(hold.grants.size());
             throw claim.error;
@@ -72,20 +79,31 @@ final class Acquire extends Job<Hold> {
         if (claim != null && claim.result != null) {
             hold.add(claim.result);
         }
-        int granted = hold.grants.size();
-        if (granted < keys.size()) {
-            if (claim == null || claim.done) {
-                // The time spent on other keys earns no place in this queue.
-                var next = new Claim(this, keys.get(granted), granted == 0 ? began : Clock.now());
-                next.start(this::wake);
-                claim = next;
-            }
-            return;
+
+        if (hold.grants.size() == keys.size()) {
+            complete();
+        } else if (claim == null || claim.done) {
+            claimNextKey();
         }
+    }
+
+    private void claimNextKey() {
+        int index = hold.grants.size();
+        // The time spent on other keys earns no place in this queue.
+        long queuedSince = index == 0 ? began : Clock.now();
+
+        var next = new Claim(this, keys.get(index), queuedSince);
+        next.start(this::wake);
+        claim = next;
+    }
+
+    /** Starts the hold times once all keys are granted, and succeeds when the leases cover the minimum. */
+    private void complete() {
         if (extendUntil == PAST) {
             hold.startMaximum(Clock.now());
             startMinimum();
         }
+
         if (hold.refusal != null) {
             throw hold.refusal;
         }
@@ -101,14 +119,22 @@ final class Acquire extends Job<Hold> {
         long now = Clock.now();
         long minimum = options.atLeastNanos();
         hold.takenUntil = now + minimum;
+
+        Grant last = claim.result;
+        boolean exceedsLease = minimum > options.leaseSeconds() * SECOND;
         for (Grant grant : hold.grants) {
-            boolean stale = !options.renews() && grant.renewedAt < claim.result.renewedAt - STALE_AFTER;
-            if (minimum > options.leaseSeconds() * SECOND || grant != claim.result && (minimum > 0 || stale)) {
+            // An earlier key has spent part of its lease while the call waited for the last.
+            boolean stale = !options.renews() && grant.renewedAt < last.renewedAt - STALE_AFTER;
+            boolean needsNewLease = grant != last && (minimum > 0 || stale);
+            if (exceedsLease || needsNewLease) {
                 hold.requestRenewal(grant, options.leaseSeconds());
             }
         }
         hold.wake();
-        extendUntil = now + Math.min((Math.min(deadline, hold.validUntil()) - now) / 2, Engine.TRANSPORT_TIMEOUT);
+
+        // Leave half of the time, so that the lock can still be delivered if no renewal is answered.
+        long timeToDeliver = Math.min(deadline, hold.validUntil()) - now;
+        extendUntil = now + Math.min(timeToDeliver / 2, Engine.TRANSPORT_TIMEOUT);
     }
 
     /** Makes the final validity check, on the thread that returns the lock (late-grant). */
@@ -118,7 +144,9 @@ final class Acquire extends Job<Hold> {
             throw new IndeterminateException("the grant was delivered too late and is being released" + why)
                     .during(name());
         }
+
         var lock = new HeldLock(granted);
+        // A weak reference lets the hold notice a lock that the program has dropped.
         granted.handle = new WeakReference<>(lock);
         return lock;
     }
@@ -141,15 +169,17 @@ final class Acquire extends Job<Hold> {
     @Override
     void ended() {
         hold.observers.remove(this);
-        if (error != null) {
-            error.during(name());
-            if (claim != null && claim.result != null) {
-                hold.add(claim.result);
-            } else if (claim != null) {
-                claim.giveUp();
-            }
-            hold.discard();
+        if (error == null) {
+            return;
         }
+
+        error.during(name());
+        if (claim != null && claim.result != null) {
+            hold.add(claim.result); // it may have been granted since the last step, and must be released too
+        } else if (claim != null) {
+            claim.giveUp();
+        }
+        hold.discard();
     }
 
     private String name() {

@@ -85,16 +85,12 @@ final class AddressBook {
         if (known != null && !known.member) {
             return;
         }
-        List<Address> hints = all.stream()
-                .filter(each -> !each.endpoint && !each.member && each.target.index() == 0).toList();
-        if (hints.size() >= MAX_HINTS) {
-            var worst = hints.stream().filter(hint -> !hint.dialing)
-                    .max(Comparator.comparingInt(hint -> hint.failures));
-            if (worst.isEmpty()) {
-                return;
-            }
-            truncate(worst.get().target.name(), 0);
+
+        boolean hasRoom = makeRoomForHint();
+        if (!hasRoom) {
+            return;
         }
+
         if (known == null) {
             all.add(new Address(target, false));
         }
@@ -103,6 +99,22 @@ final class AddressBook {
                 address.member = false;
             }
         }
+    }
+
+    /** Evicts a hint if the book is full. That fails if all of them are being dialed. */
+    private boolean makeRoomForHint() {
+        List<Address> hints = all.stream()
+                .filter(each -> !each.endpoint && !each.member && each.target.index() == 0)
+                .toList();
+        if (hints.size() < MAX_HINTS) {
+            return true;
+        }
+
+        var worst = hints.stream()
+                .filter(hint -> !hint.dialing)
+                .max(Comparator.comparingInt(hint -> hint.failures));
+        worst.ifPresent(hint -> truncate(hint.target.name(), 0));
+        return worst.isPresent();
     }
 
     /** Replaces the addresses that are known only as those of voters. */
@@ -163,6 +175,7 @@ final class AddressBook {
                 nodes.put(address.ip, address.node);
             }
         }
+
         truncate(name, ips.size());
         boolean changed = false;
         for (int i = 0; i < ips.size(); i++) {

@@ -21,6 +21,7 @@ final class AsyncCall<T, V, R> {
     private final Stage<R> future = new Stage<>(null, this::giveUp);
     /** Whether the choice between delivery and cancellation has been made. */
     private final AtomicBoolean decided = new AtomicBoolean();
+
     private boolean reported;
     private V value;
     private Throwable error;
@@ -33,12 +34,15 @@ final class AsyncCall<T, V, R> {
     }
 
     CompletableFuture<R> start() {
+        // These are allocated now, while a failure can still reach the caller.
         Runnable complete = this::complete;
         Runnable onWorker = () -> {
-            if (!decided.getAndSet(true)) {
+            boolean givenUp = decided.getAndSet(true);
+            if (!givenUp) {
                 Shortage.outlast(complete);
             }
         };
+
         try {
             job.engine.loop.submit(() -> job.start(() -> job.engine.workers.execute(onWorker)));
         } catch (Error e) {
@@ -50,6 +54,7 @@ final class AsyncCall<T, V, R> {
     }
 
     private void complete() {
+        // This method is repeated after a shortage, but the value is delivered and reported once.
         if (!reported) {
             try {
                 error = job.error;
@@ -61,15 +66,21 @@ final class AsyncCall<T, V, R> {
             job.engine.events.done(job, began, error);
             reported = true;
         }
+
         if (error != null) {
             future.completeExceptionally(error);
-        } else if (!accept.test(future, value)) {
+            return;
+        }
+
+        boolean hasOwner = accept.test(future, value);
+        if (!hasOwner) {
             cancel();
         }
     }
 
     private void giveUp() {
-        if (!decided.getAndSet(true)) {
+        boolean alreadyDecided = decided.getAndSet(true);
+        if (!alreadyDecided) {
             cancel();
             job.engine.workers.execute(() -> job.engine.events.done(job, began, new CancellationException()));
         }

@@ -12,7 +12,7 @@ final class Call extends Job<Link.Request> {
 
     /** Whether the request waits for a key, or no caller waits for it. */
     boolean background;
-    /** Until then it is treated like a background request, and not repeated. */
+    /** Until then it is treated like a background request, and not repeated (patient-renewal). */
     long patientUntil = Clock.PAST;
 
     private final Encoder encoder;
@@ -40,8 +40,14 @@ final class Call extends Job<Link.Request> {
         this.encoder = encoder;
     }
 
+    /** Returns how long an attempt to renew a lease may stay unanswered. */
+    static long keepTimeout(long leaseSeconds) {
+        return Math.min(leaseSeconds * SECOND / 6, SECOND);
+    }
+
+    /** Renews a grant, and tries until the given time. */
     static Call keep(Engine engine, Grant grant, long seconds, long until) {
-        return new Call(engine, until, Math.min(seconds * SECOND / 6, SECOND), grant.generation, (link, owner) -> {
+        return new Call(engine, until, keepTimeout(seconds), grant.generation, (link, owner) -> {
             if (seconds <= Wire.MAX_SECONDS_V1) {
                 return Frame.keep(owner, grant.key, grant.token, seconds);
             }
@@ -54,6 +60,7 @@ final class Call extends Job<Link.Request> {
     static Call release(Engine engine, Grant grant, long takenUntil) {
         long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
         var call = new Call(engine, until, SECOND, grant.generation, (link, owner) -> {
+            // Each attempt sends what is left of the delay (delayed-release).
             long delay = takenUntil - Clock.now();
             if (delay <= 0) {
                 return Frame.release(owner, grant.key, grant.token);
@@ -61,6 +68,7 @@ final class Call extends Job<Link.Request> {
             link.requireVersion2("a delayed release");
             return Frame.releaseAfter(owner, grant.key, grant.token, Clock.ceil(delay, MILLI));
         });
+
         call.cleanup = true;
         return call;
     }
@@ -73,12 +81,14 @@ final class Call extends Job<Link.Request> {
 
     @Override
     void advance() {
+        // The reply to any attempt will do, including one that has timed out.
         for (Link.Request request : sent) {
             if (request.reply != null && !request.redirected()) {
                 answered(request);
                 return;
             }
         }
+
         boolean inFleet = engine.connector.finder.spread() > 0;
         if (latest != null && latest.waiting()) {
             if (!timedOut(retryAt())) {
@@ -90,20 +100,31 @@ final class Call extends Job<Link.Request> {
                 latest.link().retire();
             }
         }
+
         latest = null;
+        send(inFleet);
+    }
+
+    private void send(boolean inFleet) {
         boolean patient = Clock.now() < patientUntil;
-        Link link = engine.session(this, until, false, !background && !patient);
-        if (link != null) {
-            if (generation != ANY_GENERATION && generation != engine.generation) {
-                throw new NotHeldException("the token belongs to a cluster that has been replaced");
+        boolean prompt = !background && !patient;
+        Link link = engine.session(this, until, false, prompt);
+        if (link == null) {
+            if (patient) {
+                sleepUntil(patientUntil); // to make the search urgent then
             }
-            Frame frame = encoder.encode(link, engine.requestOwner());
-            latest = link.send(this, frame, patient || (background && inFleet));
-            sent.add(latest);
-            sleepUntil(retryAt());
-        } else if (patient) {
-            sleepUntil(patientUntil);
+            return;
         }
+
+        // In another cluster the same token may be another client's grant (new-cluster).
+        if (generation != ANY_GENERATION && generation != engine.generation) {
+            throw new NotHeldException("the token belongs to a cluster that has been replaced");
+        }
+
+        Frame frame = encoder.encode(link, engine.requestOwner());
+        latest = link.send(this, frame, patient || (background && inFleet));
+        sent.add(latest);
+        sleepUntil(retryAt());
     }
 
     /** Gives a clean-up its time again, or a shortage would leave a key taken for its whole lease. */

@@ -35,6 +35,7 @@ final class Calls {
         Engine engine = job.engine;
         long began = Clock.now();
         var done = new CountDownLatch(1);
+
         try {
             engine.loop.submit(() -> job.start(done::countDown));
             waiter.await(done);
@@ -42,10 +43,12 @@ final class Calls {
                 job.error.fillInStackTrace(); // the loop's stack would not show the caller
                 throw job.error;
             }
+
             R result = deliver.apply(job.result);
             engine.events.done(job, began, null);
             return result;
         } catch (Exception | Error e) {
+            // The job may still run or hold a grant. Without room to submit, the flags alone cancel it.
             if (e != job.error) {
                 job.abandoned = true;
                 try {
@@ -54,6 +57,7 @@ final class Calls {
                     engine.loop.rescan = true;
                 }
             }
+
             engine.events.done(job, began, e);
             throw e;
         }
@@ -85,6 +89,7 @@ final class Calls {
     /** Returns a future that a worker completes. If anything else completes it first, the job is cancelled. */
     static <T, R> CompletableFuture<R> future(Job<T> job, Function<T, R> deliver) {
         return new AsyncCall<T, R, R>(job, deliver, (future, result) -> {
+            // Ask the future afterwards: on a repeat, complete returns false although the result was delivered.
             future.complete(result);
             return !future.isCompletedExceptionally() && future.getNow(null) == result;
         }).start();

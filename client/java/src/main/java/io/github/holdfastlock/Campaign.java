@@ -30,6 +30,7 @@ final class Campaign<T, E extends Exception> {
         HoldfastClient.Work<T, E> term = this::lead;
         boolean deposed = false;
         Throwable failure = null;
+
         while (true) {
             HeldLock lock = null;
             try {
@@ -39,6 +40,7 @@ final class Campaign<T, E extends Exception> {
                             failure);
                     candidate.pause();
                 }
+
                 lock = candidate.persist();
                 T result = Scopes.run(lock, term);
                 if (!toldToStop) {
@@ -46,6 +48,7 @@ final class Campaign<T, E extends Exception> {
                 }
                 failure = null;
             } catch (OutOfMemoryError e) {
+                // The campaign outlasts a shortage, unless the leader itself failed while it held the lock.
                 if (lock != null && !wasDeposed(lock)) {
                     throw e;
                 }
@@ -53,11 +56,13 @@ final class Campaign<T, E extends Exception> {
                 failure = e;
             } catch (Exception e) {
                 boolean cancelled = e instanceof InterruptedException && !calledBack;
-                if (lock == null || cancelled || !wasDeposed(lock)) {
+                boolean lostTerm = lock != null && !cancelled && wasDeposed(lock);
+                if (!lostTerm) {
                     throw e;
                 }
                 failure = e;
             }
+
             deposed = lock != null;
         }
     }
@@ -71,6 +76,7 @@ final class Campaign<T, E extends Exception> {
             return leader.lead(lock);
         } finally {
             toldToStop = lock.deposed();
+
             // The leader may have noticed before its callback ran, whose interrupt must not reach the next wait.
             calledBack = lock.hold.settleCallbacks(Clock.now() + CALLBACK_TIMEOUT);
             if (calledBack) {

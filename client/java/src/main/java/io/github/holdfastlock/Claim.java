@@ -10,25 +10,34 @@ final class Claim extends Job<Grant> {
     private static final long V1_LIMIT = Wire.MAX_SECONDS_V1 * SECOND;
     /** The ping of an idle session could use up such a wait, and could not become overdue within it. */
     private static final long SHORT_WAIT = 100 * MILLI;
+    /** An acquire that is sent this long after its call began asks for the place that it would have had. */
+    private static final long KEEP_PLACE_AFTER = 20 * MILLI;
+    // The limit of the pause before a new attempt doubles from the first to the last.
+    private static final long FIRST_PAUSE = 40 * MILLI;
+    private static final long LAST_PAUSE = 500 * MILLI;
 
     private final Acquire call;
     private final LockOptions options;
     private final Key key;
     private final long began;
+    /** Null until an attempt has been indeterminate. */
     private Orphans orphans;
     private int attempts;
     private long notBefore = PAST;
     private boolean givenUp;
     /** Whether the last attempt has timed out, and the earlier ones are being checked. */
     private boolean confirming;
+
     // The attempt in progress. It keeps its owner until a node may have executed it, and is never sent after that.
     private long owner;
     private boolean sentBefore;
     private Link.Request request;
+    /** When the wait that was sent ends. */
     private long waitEnd;
     private boolean cancelSent;
     private int generation;
     private Grant grant;
+    /** Establishes the lease of a grant that came after a long wait. */
     private Call renewal;
 
     Claim(Acquire call, Key key, long began) {
@@ -50,16 +59,22 @@ final class Claim extends Job<Grant> {
         if (confirming) {
             confirm();
         } else if (renewal != null) {
-            if (renewal.done || givenUp) {
-                renewal.cancel();
-                accept(renewal.error == null ? renewal.result.sentAt : PAST);
-            }
+            awaitRenewal();
         } else if (request == null) {
             send();
         } else if (request.waiting()) {
             await();
         } else {
             answered(request.reply);
+        }
+    }
+
+    private void awaitRenewal() {
+        if (renewal.done || givenUp) {
+            renewal.cancel();
+            // Without a renewal the lease is unknown, so the grant counts as expired and is released.
+            long leaseStart = renewal.error == null ? renewal.result.sentAt : PAST;
+            accept(leaseStart);
         }
     }
 
@@ -72,42 +87,59 @@ final class Claim extends Job<Grant> {
             sleepUntil(notBefore);
             return;
         }
+
+        // The timeout of an immediate attempt would be taken to mean that the key is held. That attempt, and any
+        // without a responsive leader, fails as unavailable when it asks for a session.
         Link leader = engine.sessions.leader();
-        // The timeout of an immediate attempt would be taken to mean that the key is held.
-        if (now >= call.sendBy && options.waitNanos() > 0 && leader != null && !leader.suspect()) {
-            throw sentBefore ? timeout() : new LockTimeoutException("the wait of " + Text.duration(options.waitNanos())
-                    + " ended before the request was sent; lengthen it, or use tryLock");
+        boolean waitEnded = options.waitNanos() > 0 && now >= call.sendBy;
+        if (waitEnded && leader != null && !leader.suspect()) {
+            throw sentBefore ? timeout() : unsentTimeout();
         }
+
         boolean prompt = now - began < Connector.RECENT_CALL;
-        Link link = engine.session(this, call.sendBy, call.sendBy - now > SHORT_WAIT, prompt);
-        if (link != null) {
-            owner = owner != 0 ? owner : engine.owners.next();
-            request = link.send(this, encode(link), !prompt);
-            link.flushBy(call.sendBy);
-            generation = engine.generation;
-            sentBefore = true;
-            cancelSent = false;
-            await();
+        boolean pingFirst = call.sendBy - now > SHORT_WAIT;
+        Link link = engine.session(this, call.sendBy, pingFirst, prompt);
+        if (link == null) {
+            return;
         }
+
+        // An owner that was drawn while the call waited would be part of a memory image taken meanwhile (owners).
+        if (owner == 0) {
+            owner = engine.owners.next();
+        }
+        request = link.send(this, encode(link), !prompt);
+        link.flushBy(call.sendBy);
+
+        generation = engine.generation;
+        sentBefore = true;
+        cancelSent = false;
+        await();
     }
 
     private Frame encode(Link link) {
         long now = Clock.now();
-        long left = Math.min(Math.max(call.sendBy - now, 1), options.waitNanos()); // wire-wait
-        byte[] value = options.valueBytes();
-        boolean extended = options.holderLimit() != 1 || value.length > 0 || longerThanVersion1();
+        // Send only the rest of the wait. It stays above 0 unless the caller's wait is 0 (wire-wait, wait-zero).
+        long left = Math.min(Math.max(call.sendBy - now, 1), options.waitNanos());
+
+        boolean extended = options.holderLimit() != 1 || options.valueBytes().length > 0 || longerThanVersion1();
         if (extended) {
             link.requireVersion2("a limit, a shared lock, a value, or a wait or lease over 255 s");
         }
         if (options.atLeastNanos() > 0 && link.peer.oldest() < 2) {
             throw new UnsupportedException("atLeast needs protocol version 2 on every node; upgrade the cluster");
         }
-        boolean late = left > 0 && (sentBefore || now - began >= 20 * MILLI); // keep-place
-        // A rounds its wait up to seconds, so a fractional wait would time out late.
-        if (!extended && !(link.peer.version2() && (late || options.waitNanos() % SECOND != 0))) {
-            waitEnd = now + Clock.ceil(left, SECOND) * SECOND;
-            return Frame.acquire(owner, key, Clock.ceil(left, SECOND), options.leaseSeconds());
+
+        // A plain acquire cannot ask for an earlier place (keep-place). It also rounds its wait up to seconds, so a
+        // fractional wait would time out late.
+        boolean late = left > 0 && (sentBefore || now - began >= KEEP_PLACE_AFTER);
+        boolean fractional = options.waitNanos() % SECOND != 0;
+        boolean prefersExtended = link.peer.version2() && (late || fractional);
+        if (!extended && !prefersExtended) {
+            long waitSeconds = Clock.ceil(left, SECOND);
+            waitEnd = now + waitSeconds * SECOND;
+            return Frame.acquire(owner, key, waitSeconds, options.leaseSeconds());
         }
+
         waitEnd = now + left;
         long queuedMillis = late ? (now - began) / MILLI : 0;
         return Frame.acquireExt(owner, key, options, Clock.ceil(left, MILLI), queuedMillis);
@@ -119,10 +151,12 @@ final class Claim extends Job<Grant> {
 
     private void await() {
         Link link = request.link();
-        if (timedOut(call.deadline)) { // close-session
+        if (timedOut(call.deadline)) {
+            // Only a reset keeps the request from arriving later (close-session).
             link.close(new UnavailableException(link.address + " did not answer an acquire by its deadline"));
             return;
         }
+
         long cancelAt = options.waitNanos() > V1_LIMIT ? call.sendBy : NEVER; // the server's clock may lag
         if (!cancelSent && (givenUp || timedOut(cancelAt))) {
             cancelSent = true;
@@ -132,7 +166,7 @@ final class Claim extends Job<Grant> {
     }
 
     private void answered(Reply reply) {
-        if (reply == null) {
+        if (reply == null) { // the session has ended, and the acquire may have been executed (no-resend)
             addOrphan(waitEnd);
             throw new IndeterminateException("sent but not answered: " + request.link().error.getMessage());
         }
@@ -157,24 +191,32 @@ final class Claim extends Job<Grant> {
         grant = new Grant(key, reply.token(), reply.slot(), generation);
         long now = Clock.now();
         long waited = reply.waitedMillis() * MILLI;
-        if (Math.max(now - request.sentAt, waited) > V1_LIMIT && !givenUp) { // long-wait
+
+        // Two clocks can drift apart by seconds in a long wait, so a renewal then establishes the lease (long-wait).
+        boolean longWait = Math.max(now - request.sentAt, waited) > V1_LIMIT;
+        if (longWait && !givenUp) {
             renewal = Call.keep(engine, grant, options.leaseSeconds(), call.deadline).started(this::wake);
         } else {
             accept(Math.min(request.sentAt + waited, now));
         }
     }
 
+    /** Succeeds with the grant, or releases it if the caller cannot use it (late-grant). */
     private void accept(long leaseStart) {
         grant.leased(leaseStart, options.leaseSeconds());
-        if (givenUp || Clock.now() >= Math.min(call.deadline, grant.validUntil) || generation != engine.generation) {
-            engine.releases.start(grant, PAST, () -> { });
-            if (givenUp) {
-                throw engine.interruption();
-            }
-            addOrphan(Clock.now());
-            throw new IndeterminateException("the grant arrived too late and is being released");
+        boolean inTime = Clock.now() < Math.min(call.deadline, grant.validUntil);
+        boolean sameCluster = generation == engine.generation;
+        if (inTime && sameCluster && !givenUp) {
+            succeed(grant);
+            return;
         }
-        succeed(grant);
+
+        engine.releases.start(grant, PAST, () -> { });
+        if (givenUp) {
+            throw engine.interruption();
+        }
+        addOrphan(Clock.now());
+        throw new IndeterminateException("the grant arrived too late and is being released");
     }
 
     private void addOrphan(long queuedUntil) {
@@ -191,32 +233,52 @@ final class Claim extends Job<Grant> {
         return new LockTimeoutException(wait > 0 ? "not granted within " + Text.duration(wait) : "the key is taken");
     }
 
+    private LockTimeoutException unsentTimeout() {
+        return new LockTimeoutException("the wait of " + Text.duration(options.waitNanos())
+                + " ended before the request was sent; lengthen it, or use tryLock");
+    }
+
     /** Ends the attempt, and decides whether another follows (new-attempt, attempt-timeout). */
     @Override
     void fail(HoldfastException cause) {
         long now = Clock.now();
         boolean expired = now >= call.sendBy;
         engine.stopWaiting(this);
-        if (done || orphans == null || givenUp || engine.closing()) {
+
+        boolean definite = orphans == null;
+        boolean unwanted = done || givenUp || engine.closing();
+        if (definite || unwanted) {
             super.fail(cause);
-        } else if (cause instanceof IndeterminateException) {
-            if (!options.retries() || options.waitNanos() == 0 || expired) {
+            return;
+        }
+
+        boolean mayRetry = options.retries() && options.waitNanos() > 0 && !expired;
+        boolean waitEnded = cause instanceof LockTimeoutException || (expired && cause instanceof UnavailableException);
+        if (cause instanceof IndeterminateException) {
+            if (mayRetry) {
+                scheduleNewAttempt(now);
+            } else {
                 super.fail(cause);
-                return;
             }
-            owner = 0;
-            request = null;
-            renewal = null;
-            long pause = Math.min(40 * MILLI << Math.min(attempts++, 4), 500 * MILLI);
-            notBefore = Math.min(now + Clock.jitter(pause), call.sendBy);
-            wake();
-        } else if (cause instanceof LockTimeoutException || expired && cause instanceof UnavailableException) {
+        } else if (waitEnded) {
+            // A timeout promises that nothing is held, which has yet to be shown for the earlier attempts.
             confirming = true;
             orphans.confirmFor(this);
             wake();
         } else {
             super.fail(unconfirmed(cause.getMessage()));
         }
+    }
+
+    private void scheduleNewAttempt(long now) {
+        owner = 0; // the earlier owner is never sent again
+        request = null;
+        renewal = null;
+
+        long pause = Math.min(FIRST_PAUSE << Math.min(attempts, 4), LAST_PAUSE);
+        attempts++;
+        notBefore = Math.min(now + Clock.jitter(pause), call.sendBy);
+        wake();
     }
 
     private void confirm() {

@@ -132,14 +132,20 @@ public final class ClientBuilder {
             throw new IllegalArgumentException("no endpoints; call endpoints, or set HOLDFAST_ENDPOINTS for "
                     + "fromEnvironment, as in 10.0.0.1,10.0.0.2,10.0.0.3");
         }
-        byte[] fixed = secret;
-        var file = secretFile != null || fixed != null ? secretFile : environment.file("HOLDFAST_SECRET_FILE");
-        return new HoldfastClient(new Config(nodes, HostLookup::shared, tlsSettings(),
-                Credentials.secret(file, () -> fixed),
-                label != null ? label : defaultLabel(),
-                setting(clusterName, "HOLDFAST_CLUSTER_NAME", ClientBuilder::checkedName, ""),
-                setting(connectTimeout, "HOLDFAST_CONNECT_TIMEOUT",
-                        text -> checkedTimeout(Environment.duration(text)), SECOND), releaseOnClose, hooks));
+
+        byte[] fixedSecret = secret; // a copy, because the builder may be changed later
+        boolean secretInCode = secretFile != null || fixedSecret != null;
+        Credentials.Source file = secretInCode ? secretFile : environment.file("HOLDFAST_SECRET_FILE");
+        Supplier<Config.Tls> tls = tlsSettings();
+        Supplier<byte[]> secrets = Credentials.secret(file, () -> fixedSecret);
+
+        byte[] ownLabel = label != null ? label : defaultLabel();
+        String name = setting(clusterName, "HOLDFAST_CLUSTER_NAME", ClientBuilder::checkedName, "");
+        long timeout = setting(connectTimeout, "HOLDFAST_CONNECT_TIMEOUT",
+                text -> checkedTimeout(Environment.duration(text)), SECOND);
+
+        return new HoldfastClient(
+                new Config(nodes, HostLookup::shared, tls, secrets, ownLabel, name, timeout, releaseOnClose, hooks));
     }
 
     /**
@@ -170,12 +176,15 @@ public final class ClientBuilder {
             var fixed = new Config.Tls(context, List.of());
             return () -> fixed;
         }
-        var caFile = ca != null || systemCa ? ca : environment.file("HOLDFAST_TLS_CA");
+
+        boolean caInCode = ca != null || systemCa;
+        var caFile = caInCode ? ca : environment.file("HOLDFAST_TLS_CA");
         var certificateFile = certificate != null ? certificate : environment.file("HOLDFAST_TLS_CERT");
         var keyFile = key != null ? key : environment.file("HOLDFAST_TLS_KEY");
-        if (certificateFile == null ^ keyFile == null) {
+        if ((certificateFile == null) != (keyFile == null)) {
             throw new IllegalArgumentException("HOLDFAST_TLS_CERT and HOLDFAST_TLS_KEY must be set together");
         }
+
         if (caFile == null && !systemCa) {
             if (certificateFile != null) {
                 throw new IllegalArgumentException(certificateFile.setting()
@@ -183,8 +192,11 @@ public final class ClientBuilder {
             }
             return () -> Config.Tls.NONE;
         }
-        boolean system = caFile == null || ca == null && "system".equals(caFile.path().toString());
-        return new TlsFiles(system ? null : caFile, certificateFile, keyFile)::load;
+
+        // Only the variable has this special value. A path that is given in code is always a file.
+        boolean variableSaysSystem = !caInCode && "system".equals(caFile.path().toString());
+        var files = new TlsFiles(variableSaysSystem ? null : caFile, certificateFile, keyFile);
+        return files::load;
     }
 
     private static String checkedName(String name) {
@@ -204,11 +216,13 @@ public final class ClientBuilder {
         } catch (IOException e) {
             host = System.getenv().getOrDefault("COMPUTERNAME", System.getenv().getOrDefault("HOSTNAME", "unknown"));
         }
-        String program = System.getProperty("sun.java.command", "java").split(" ", 2)[0].replaceFirst(".*[/\\\\]", "");
+
+        String mainClassOrJar = System.getProperty("sun.java.command", "java").split(" ", 2)[0];
+        String program = mainClassOrJar.replaceFirst(".*[/\\\\]", "");
+        String text = host + "/" + program + "/" + ProcessHandle.current().pid();
+
         var bytes = ByteBuffer.allocate(255); // the encoder stops at the last character that fits
-        UTF_8.newEncoder().encode(
-                CharBuffer.wrap((host + "/" + program + "/" + ProcessHandle.current().pid()).replace('\n', ' ')),
-                bytes, true);
+        UTF_8.newEncoder().encode(CharBuffer.wrap(text.replace('\n', ' ')), bytes, true);
         return Arrays.copyOf(bytes.array(), bytes.position());
     }
 }

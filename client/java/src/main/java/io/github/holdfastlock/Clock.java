@@ -62,17 +62,26 @@ final class Clock {
         for (int attempt = 1;; attempt++) {
             Offsets known = offsets.get();
             long elapsed = elapsed();
-            if (Math.abs(wallMillis.getAsLong() * MILLI - elapsed - known.wall) < TOLERANCE) {
+            long wallJump = wallMillis.getAsLong() * MILLI - elapsed - known.wall;
+            if (Math.abs(wallJump) < TOLERANCE) {
                 return elapsed + known.suspended;
             }
-            if (elapsed() - elapsed >= TOLERANCE / 2 && attempt < 3) {
-                continue; // a pause between the readings, often of a garbage collector that has no memory for measure
+
+            // A pause between the readings looks like a jump. It is often that of a garbage collector that has no
+            // memory for measure, so read again first.
+            boolean paused = elapsed() - elapsed >= TOLERANCE / 2;
+            if (paused && attempt < 3) {
+                continue;
             }
+
             Offsets fresh = measure();
             boolean exact = fresh.uptime != PAST && known.uptime != PAST;
             long gap = exact ? fresh.uptime - known.uptime : fresh.wall - known.wall;
             long suspended = known.suspended + (gap < TOLERANCE ? 0 : gap);
-            if (offsets.compareAndSet(known, new Offsets(fresh.wall, fresh.uptime, suspended))) {
+
+            // Only one thread may add this suspend. The others start again from its result.
+            boolean recorded = offsets.compareAndSet(known, new Offsets(fresh.wall, fresh.uptime, suspended));
+            if (recorded) {
                 return elapsed() + suspended;
             }
         }
@@ -88,7 +97,9 @@ final class Clock {
             long before = elapsed();
             long wall = wallMillis.getAsLong() * MILLI;
             long up = uptime.getAsLong();
-            if (elapsed() - before < TOLERANCE / 4 || attempt == 10) {
+
+            boolean paused = elapsed() - before >= TOLERANCE / 4;
+            if (!paused || attempt == 10) {
                 return new Offsets(wall - before, up == PAST ? PAST : up - before, 0);
             }
         }
@@ -96,7 +107,9 @@ final class Clock {
 
     private static long readUptime() {
         try (var in = new FileInputStream("/proc/uptime")) {
-            return (long) (Double.parseDouble(new String(in.readNBytes(64), UTF_8).split(" ")[0]) * SECOND);
+            String line = new String(in.readNBytes(64), UTF_8);
+            double seconds = Double.parseDouble(line.split(" ")[0]);
+            return (long) (seconds * SECOND);
         } catch (IOException | NumberFormatException e) {
             return PAST;
         }

@@ -18,7 +18,7 @@ import java.util.concurrent.ThreadLocalRandom;
  * to dial, the verifier which nodes to accept, and the diagnosis when to give up.
  */
 final class Connector extends Task {
-    /** For which an acquire or a watch is still expected to be answered promptly. */
+    /** How long after its start an acquire or a watch is still expected to be answered promptly. */
     static final long RECENT_CALL = SECOND;
     /** The end of a call does not wake this task, which keeps calls cheap, so a search checks that it is needed. */
     private static final long POLL = 50 * MILLI;
@@ -31,6 +31,7 @@ final class Connector extends Task {
     private final Map<Target, Dialer> dialers = new LinkedHashMap<>();
     /** The epoch in the latest announcement by a follower. */
     private long announcedEpoch;
+
     // The search in progress, and what its calls have asked for.
     private long searchBegan;
     private boolean urgent;
@@ -55,6 +56,7 @@ final class Connector extends Task {
             deadline = NEVER;
             finder.beginSearch(searchBegan);
         }
+
         urgent |= prompt;
         deadline = Math.min(deadline, sendBy);
         wake();
@@ -74,27 +76,37 @@ final class Connector extends Task {
                 return;
             }
         }
-        var links = new ArrayList<Link>();
-        var sessions = new ArrayList<Finder.Session>();
+
+        var kept = new ArrayList<Link>();
+        var described = new ArrayList<Finder.Session>();
         for (Link link : engine.sessions.open) {
             if (!link.retired) {
-                links.add(link);
-                sessions.add(new Finder.Session(link.target, link.term.node(), !link.promoted, link.pingedAt != NEVER,
-                        link.suspect() ? link.overdueAt() : NEVER, link.roundTrip));
+                kept.add(link);
+                described.add(describe(link));
             }
         }
-        Plan plan = finder.plan(new Finder.Status(sessions, urgent, deadline), now);
+        Plan plan = finder.plan(new Finder.Status(described, urgent, deadline), now);
+
         for (int index : plan.probe) {
-            links.get(index).ping();
+            kept.get(index).ping();
         }
         for (Target target : plan.dial) {
             // Only the current address of an endpoint can tell a client at a member that the name has been moved.
-            dialers.get(target).start(!finder.searching() && sessionsAtMembers().isEmpty());
+            boolean maySkipLookup = !finder.searching() && sessionsAtMembers().isEmpty();
+            dialers.get(target).start(maySkipLookup);
         }
         for (Endpoint name : plan.resolve) {
             resolver.start(name, true); // one of its nodes is missing
         }
+
         sleepUntil(finder.searching() ? Math.min(plan.wakeAt, now + POLL) : plan.wakeAt);
+    }
+
+    private static Finder.Session describe(Link link) {
+        boolean standby = !link.promoted;
+        long silentSince = link.suspect() ? link.overdueAt() : NEVER;
+        return new Finder.Session(
+                link.target, link.term.node(), standby, link.pingUnanswered(), silentSince, link.roundTrip);
     }
 
     /** Passes the result of a lookup to the finder and to the name's dialers (last-known-addresses). */
@@ -161,6 +173,7 @@ final class Connector extends Task {
         } else {
             finder.failed(link.target, Clock.now());
         }
+
         follow(link);
     }
 
@@ -170,6 +183,7 @@ final class Connector extends Task {
         if (link.moved.isEmpty()) {
             return;
         }
+
         Endpoint name;
         try {
             name = Endpoint.parse(link.moved);
@@ -180,11 +194,13 @@ final class Connector extends Task {
         if (finder.isMember(link.target) && finder.isMember(new Target(name, 0))) {
             return; // the leader's address remains a member address, for leaveMembers
         }
+
         Dialer source = dialers.get(link.target); // first, because the new name may evict it
         finder.leaderNamed(name, Clock.now());
         syncDialers();
+
         Dialer named = dialers.get(new Target(name, 0));
-        if (named != null && !name.equals(link.address)) {
+        if (named != null && !name.equals(link.address)) { // a redirect to itself is no referral
             verifier.refer(named.referral, source, link.peer);
         }
     }
@@ -192,7 +208,8 @@ final class Connector extends Task {
     /** Notes the voters that the node of a session has listed. Each is trusted as if it had redirected there. */
     void recordMembers(Link link) {
         var names = new ArrayList<Endpoint>();
-        for (var list = new StringTokenizer(link.members); list.hasMoreTokens();) {
+        var list = new StringTokenizer(link.members);
+        while (list.hasMoreTokens()) {
             try {
                 names.add(Endpoint.parse(list.nextToken()));
             } catch (IllegalArgumentException e) {
@@ -217,7 +234,7 @@ final class Connector extends Task {
      */
     void leaveMembers(Link link) {
         boolean atEndpoint = engine.sessions.open.stream().anyMatch(each -> finder.isEndpoint(each.target));
-        boolean moved = verifier.cluster.joined() && verifier.isNew(link.peer) && !atEndpoint;
+        boolean moved = verifier.replaces(link.peer) && !atEndpoint;
         finder.setMoved(link.target, moved);
         if (moved) {
             // Retiring would leave the acquires in the queues of the previous cluster.
@@ -228,7 +245,7 @@ final class Connector extends Task {
         }
 
         for (Link each : sessionsAtMembers()) {
-            if (link.moved == null && each.term.node() == link.term.node()) {
+            if (link.leads() && each.term.node() == link.term.node()) {
                 each.retire();
             }
         }
@@ -240,9 +257,13 @@ final class Connector extends Task {
 
     /** Ends the search, because the session takes calls now. */
     void promoted(Link leader) {
-        for (Dialer dialer : dialers.values()) {
-            dialer.referral.allowVersion1 &= leader.peer.oldest() < 2; // any upgrade is over
+        boolean upgradeIsOver = leader.peer.oldest() >= 2;
+        if (upgradeIsOver) {
+            for (Dialer dialer : dialers.values()) {
+                dialer.referral.allowVersion1 = false;
+            }
         }
+
         finder.endSearch(Clock.now());
         wake();
     }

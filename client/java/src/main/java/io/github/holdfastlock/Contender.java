@@ -24,7 +24,8 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
         try {
             return await(call);
         } catch (LockTimeoutException e) {
-            return call.foundTaken || wait == 0 ? null : attempt(0);
+            boolean leaderWasAsked = call.foundTaken || wait == 0;
+            return leaderWasAsked ? null : attempt(0);
         } catch (UnavailableException e) {
             if (wait == 0 || wait >= SHORT_WAIT) {
                 throw e;
@@ -37,6 +38,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
     HeldLock persist() throws E {
         long wait = Text.MAX_DURATION;
         var outages = new OutageLog(engine, key);
+
         try {
             engine.loop.submit(() -> outages.start(null));
             while (true) {
@@ -47,13 +49,15 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
                     if (wait < Text.MAX_DURATION) {
                         throw e;
                     }
-                    wait = Wire.MAX_SECONDS_V1 * SECOND;
+                    wait = Wire.MAX_SECONDS_V1 * SECOND; // the long wait may be all that needs version 2
                 } catch (LockTimeoutException | BusyException | IndeterminateException | UnavailableException e) {
                     // Only a campaign outlasts settings that have never worked.
-                    if (e instanceof UnavailableException && Clock.now() < call.sendBy && !call.scoped()
-                            && !engine.sessions.reached()) {
+                    boolean failedEarly = e instanceof UnavailableException && Clock.now() < call.sendBy;
+                    boolean misconfigured = failedEarly && !engine.sessions.reached();
+                    if (misconfigured && !call.scoped()) {
                         throw e;
                     }
+
                     Workers.logNow(Level.DEBUG, e.getMessage() + "; trying again", null);
                     pause();
                 }
@@ -66,7 +70,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
     /** Keeps repeated failures from becoming a busy loop. */
     void pause() throws E {
         long until = Clock.now() + Clock.jitter(400 * MILLI);
-        Calls.await(new Job<Void>(engine) {
+        var timer = new Job<Void>(engine) {
             @Override
             void advance() {
                 sleepUntil(until);
@@ -74,7 +78,9 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
                     succeed(null);
                 }
             }
-        }, waiter, Function.identity());
+        };
+
+        Calls.await(timer, waiter, Function.identity());
     }
 
     private Acquire call(long wait) {
@@ -108,6 +114,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
                         "still waiting for " + key + ": " + engine.connector.diagnosis.failure().getMessage());
                 warnAt = now + REPEAT_AFTER;
             }
+
             sleepUntil(now + SECOND);
         }
     }

@@ -37,6 +37,8 @@ import javax.net.ssl.TrustManagerFactory;
 /** Reads and parses the files with secrets, certificates and keys. */
 final class Credentials {
     private static final int MAX_FILE = 1 << 20;
+
+    // The tags of DER.
     private static final int INTEGER = 0x02;
     private static final int OCTET_STRING = 0x04;
     private static final int SEQUENCE = 0x30;
@@ -52,7 +54,9 @@ final class Credentials {
                 if (data.length > MAX_FILE) {
                     throw invalid("is larger than 1 MiB; check the path");
                 }
-                return charset(data).newDecoder().decode(ByteBuffer.wrap(data)).toString().replace("\ufeff", "");
+
+                String text = charset(data).newDecoder().decode(ByteBuffer.wrap(data)).toString();
+                return text.replace("\ufeff", "");
             } catch (CharacterCodingException e) {
                 throw invalid("is not text; save it as UTF-8");
             } catch (NoSuchFileException e) {
@@ -67,11 +71,18 @@ final class Credentials {
         }
     }
 
+    /** Recognizes UTF-16 by its byte-order mark, or by the zero byte of an ASCII character. */
     private static Charset charset(byte[] data) {
-        if (data.length >= 2 && (data[0] == (byte) 0xff || data[1] == 0)) {
+        if (data.length < 2) {
+            return UTF_8;
+        }
+
+        boolean littleEndian = data[0] == (byte) 0xff || data[1] == 0;
+        boolean bigEndian = data[0] == (byte) 0xfe || data[0] == 0;
+        if (littleEndian) {
             return StandardCharsets.UTF_16LE;
         }
-        return data.length >= 2 && (data[0] == (byte) 0xfe || data[0] == 0) ? StandardCharsets.UTF_16BE : UTF_8;
+        return bigEndian ? StandardCharsets.UTF_16BE : UTF_8;
     }
 
     /** Returns a supplier that reads the file each time, so that the secret can be rotated. */
@@ -130,13 +141,15 @@ final class Credentials {
     private static Certificate[] certificates(Source file, String pem) {
         var certificates = new ArrayList<Certificate>();
         try {
-            for (Matcher block = blocks("CERTIFICATE", pem); block.find();) {
+            Matcher block = blocks("CERTIFICATE", pem);
+            while (block.find()) {
                 var der = new ByteArrayInputStream(Base64.getMimeDecoder().decode(block.group("body")));
                 certificates.add(CertificateFactory.getInstance("X.509").generateCertificate(der));
             }
         } catch (GeneralSecurityException | IllegalArgumentException e) {
             throw file.invalid("contains a corrupt certificate: " + e.getMessage());
         }
+
         if (certificates.isEmpty()) {
             throw file.invalid("contains no PEM certificate; check the path");
         }
@@ -148,21 +161,14 @@ final class Credentials {
         if (!block.find()) {
             throw file.invalid("contains no unencrypted PEM private key; check the path, or remove the passphrase");
         }
+
         try {
             byte[] der = Base64.getMimeDecoder().decode(block.group("body"));
-            String algorithm = publicKey.getAlgorithm();
-            PrivateKey key = KeyFactory.getInstance(algorithm).generatePrivate(
-                    new PKCS8EncodedKeySpec(block.group("legacy") == null ? der : toPkcs8(der, publicKey)));
-            var signature = Signature.getInstance(
-                    Map.of("RSA", "SHA256withRSA", "EC", "SHA256withECDSA").getOrDefault(algorithm, algorithm));
-            signature.initSign(key);
-            signature.update(der); // Java 17 verifies no EdDSA signature of an empty message
-            byte[] proof = signature.sign();
-            signature.initVerify(publicKey);
-            signature.update(der);
-            if (!signature.verify(proof)) {
-                throw new GeneralSecurityException("the public keys differ");
-            }
+            byte[] pkcs8 = block.group("legacy") == null ? der : toPkcs8(der, publicKey);
+            KeyFactory factory = KeyFactory.getInstance(publicKey.getAlgorithm());
+            PrivateKey key = factory.generatePrivate(new PKCS8EncodedKeySpec(pkcs8));
+
+            requirePair(key, publicKey);
             return key;
         } catch (GeneralSecurityException | IllegalArgumentException e) {
             throw file.invalid("is not the key of the certificate in " + Text.quote(certificate.path.toString())
@@ -170,13 +176,36 @@ final class Credentials {
         }
     }
 
+    /** Checks with a signature that the keys belong together. A mismatch would otherwise fail every handshake. */
+    private static void requirePair(PrivateKey key, PublicKey publicKey) throws GeneralSecurityException {
+        String algorithm = publicKey.getAlgorithm();
+        String scheme = Map.of("RSA", "SHA256withRSA", "EC", "SHA256withECDSA").getOrDefault(algorithm, algorithm);
+        var signature = Signature.getInstance(scheme);
+        byte[] message = {1}; // Java 17 verifies no EdDSA signature of an empty message
+
+        signature.initSign(key);
+        signature.update(message);
+        byte[] proof = signature.sign();
+
+        signature.initVerify(publicKey);
+        signature.update(message);
+        if (!signature.verify(proof)) {
+            throw new GeneralSecurityException("the public keys differ");
+        }
+    }
+
     /** Wraps a PKCS #1 or SEC 1 key, which Java cannot read, with the algorithm identifier of its public key. */
     private static byte[] toPkcs8(byte[] key, PublicKey publicKey) {
+        // The identifier is the first element of the public key's sequence. It follows that sequence's tag and
+        // length, whose first byte counts the further ones if its top bit is set.
         byte[] info = publicKey.getEncoded();
-        int start = 2 + (info[1] < 0 ? info[1] & 0x7f : 0);
+        int furtherLengthBytes = info[1] < 0 ? info[1] & 0x7f : 0;
+        int identifierStart = 2 + furtherLengthBytes;
+        int identifierSize = 2 + info[identifierStart + 1];
+
         var fields = new ByteArrayOutputStream();
         fields.writeBytes(der(INTEGER, new byte[1])); // version 0
-        fields.write(info, start, 2 + info[start + 1]);
+        fields.write(info, identifierStart, identifierSize);
         fields.writeBytes(der(OCTET_STRING, key));
         return der(SEQUENCE, fields.toByteArray());
     }
@@ -185,6 +214,7 @@ final class Credentials {
     private static byte[] der(int tag, byte[] value) {
         var out = new ByteArrayOutputStream();
         out.write(tag);
+
         if (value.length > 0xff) {
             out.write(0x82);
             out.write(value.length >> 8);
@@ -192,6 +222,7 @@ final class Credentials {
             out.write(0x81);
         }
         out.write(value.length);
+
         out.writeBytes(value);
         return out.toByteArray();
     }

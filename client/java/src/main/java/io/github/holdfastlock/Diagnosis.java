@@ -23,11 +23,11 @@ final class Diagnosis {
         return dialers.stream().filter(dialer -> !dialer.address.member);
     }
 
+    /** Returns the error for a call that has got no session. */
     HoldfastException failure() {
         List<Dialer> failed = withoutMembers().filter(dialer -> dialer.error != null).toList();
-        String detail = failed.isEmpty() ? "no answer from " + withoutMembers().map(d -> d.name).distinct().toList()
-                : failed.stream().map(d -> d.name + ": " + d.error.getMessage()).distinct()
-                        .collect(Collectors.joining("; "));
+        String detail = describe(failed);
+
         if (failed.stream().anyMatch(dialer -> dialer.error instanceof WrongClusterException)) {
             return new WrongClusterException(detail);
         }
@@ -40,6 +40,17 @@ final class Diagnosis {
             }
         }
         return new UnavailableException("no leader reachable: " + detail);
+    }
+
+    private String describe(List<Dialer> failed) {
+        if (failed.isEmpty()) {
+            return "no answer from " + withoutMembers().map(dialer -> dialer.name).distinct().toList();
+        }
+
+        return failed.stream()
+                .map(dialer -> dialer.name + ": " + dialer.error.getMessage())
+                .distinct()
+                .collect(Collectors.joining("; "));
     }
 
     /**

@@ -16,6 +16,7 @@ final class Dialer extends Task {
     final Route route;
     /** All addresses of the name share it, except the former ones. */
     final Verifier.Referral referral;
+
     // The outcome of the latest attempt in this search. Only an endpoint's identity counts as seen.
     boolean tried;
     HoldfastException error;
@@ -30,9 +31,11 @@ final class Dialer extends Task {
     private long dialedAt;
     private Link link;
     private int version = 2;
-    private boolean greeted;
-    private boolean probed;
+    private boolean helloSent;
+    private boolean pingSent;
+    /** When the latest round trip began, or the last reply arrived. */
     private long progressAt;
+    /** Whether the ping has been answered, which ends the handshake. */
     private boolean answered;
 
     Dialer(Engine engine, Address address, Verifier.Referral referral) {
@@ -43,6 +46,7 @@ final class Dialer extends Task {
         route = new Route(this, address);
     }
 
+    /** Forgets the outcome that counts only within one search. */
     void reset() {
         tried = false;
         error = null;
@@ -52,8 +56,15 @@ final class Dialer extends Task {
 
     @Override
     void step() {
+        if (link == null) {
+            return;
+        }
+
         try {
-            if (link != null && (answered || handshake())) {
+            if (!answered) {
+                handshake();
+            }
+            if (answered) {
                 conclude();
             }
         } catch (HoldfastException e) {
@@ -66,72 +77,87 @@ final class Dialer extends Task {
     }
 
     /** Starts an attempt. */
-    void start(boolean isRefill) {
-        skipsLookup = isRefill && route.lookupMayHideMove();
+    void start(boolean maySkipLookup) {
+        skipsLookup = maySkipLookup && route.lookupMayHideMove();
         dialedAt = Clock.now();
         dial(2);
     }
 
     private void dial(int newVersion) {
         version = newVersion;
-        greeted = false;
-        probed = false;
+        helloSent = false;
+        pingSent = false;
         answered = false;
         unanswered.clear();
+
         link = new Link(engine, address.target, this);
         route.begin(link, skipsLookup);
     }
 
-    /** Advances the handshake, and reports whether its ping has been answered (pong-first). */
-    private boolean handshake() {
+    /** Advances the handshake, which ends with the answer to a ping (pong-first). */
+    private void handshake() {
         while (!unanswered.isEmpty() && unanswered.peek().reply != null) {
             accept(unanswered.remove().reply);
             progressAt = Clock.now();
         }
-        if (probed && unanswered.isEmpty()) {
-            if (link.moved == null && version == 2 && !link.peer.joined()) {
-                throw new UnavailableException("the node has just joined a cluster"); // zero-id
-            }
-            answered = true;
-            if (address.endpoint) {
-                engine.connector.leaveMembers(link);
-            }
-            report(link.peer);
-            return true;
+
+        // The replies come first, because they count even if the connection has ended since.
+        if (pingSent && unanswered.isEmpty()) {
+            endHandshake();
+            return;
         }
         if (link.error != null) {
             throw link.error;
         }
+
         route.advance(link);
-        if (link.connected()) {
-            if (unanswered.isEmpty()) {
-                greet();
-            }
-            long timeout = engine.config.connectTimeout();
-            if (timedOut(progressAt + timeout)) {
-                throw new UnavailableException("no reply within " + Text.duration(timeout));
-            }
-            sleepUntil(progressAt + timeout);
+        if (!link.connected()) {
+            return;
         }
-        return false;
+        if (unanswered.isEmpty()) {
+            sendNext();
+        }
+
+        // The limit applies to each round trip, not to their sum (handshake-time).
+        long timeout = engine.config.connectTimeout();
+        if (timedOut(progressAt + timeout)) {
+            throw new UnavailableException("no reply within " + Text.duration(timeout));
+        }
+        sleepUntil(progressAt + timeout);
     }
 
-    private void greet() {
+    private void endHandshake() {
+        // A leader has a cluster ID, so its welcome is out of date, and only a new connection brings one (zero-id).
+        if (link.leads() && version == 2 && !link.peer.joined()) {
+            throw new UnavailableException("the node has just joined a cluster");
+        }
+
+        answered = true;
+        if (address.endpoint) {
+            engine.connector.leaveMembers(link);
+        }
+        report(link.peer);
+    }
+
+    /** Sends the hello, the secret and the ping, together unless the secret has to wait. */
+    private void sendNext() {
         progressAt = Clock.now();
-        if (!greeted) {
-            greeted = true;
+        if (!helloSent) {
+            helloSent = true;
             long owner = version == 2 ? Wire.STANDBY_OWNER : engine.requestOwner();
             send(Frame.hello(owner, version, engine.config.label()));
+
             boolean checksIdentity = skipsLookup || !address.endpoint || !engine.config.clusterName().isEmpty();
             if (link.secret != null && version == 2 && checksIdentity) {
-                return; // withhold-secret
+                return; // the rest follows once the welcome has been checked (withhold-secret)
             }
         }
+
         if (link.secret != null) {
             send(Frame.secret(engine.requestOwner(), link.secret));
         }
         send(Frame.ping(version == 2 ? probeOwner() : engine.requestOwner()));
-        probed = true;
+        pingSent = true;
     }
 
     /** Names the epoch of a silent leader. An older follower then holds the probe until it knows another. */
@@ -170,32 +196,39 @@ final class Dialer extends Task {
         }
     }
 
+    /** Notes that a handshake or a probe has finished, and wakes a leader's dialer that may be waiting for that. */
     void report(Identity peer) {
         tried = true;
         seen = address.endpoint ? peer : Identity.NONE;
         engine.connector.wakeDialers();
     }
 
+    /** Uses the connection for calls, keeps it as a standby session, or closes it. */
     private void conclude() {
         Connector connector = engine.connector;
+
         // A later search has forgotten the IDs that the endpoints presented.
-        if (link.moved == null && connector.searchingSince(progressAt) && engine.needsLeader()) {
+        boolean sameSearch = connector.searchingSince(progressAt) && engine.needsLeader();
+        if (link.leads() && sameSearch) {
             if (link.error != null) {
                 throw link.error;
             }
+
             long admitAt = connector.verifier.admitAt(link.peer, progressAt);
             if (!timedOut(admitAt)) {
                 sleepUntil(admitAt);
                 return;
             }
+
             connector.verifier.admit(link);
             engine.sessions.adopt(link);
-        } else if (link.moved != null && address.member) {
+        } else if (!link.leads() && address.member) {
             link.close(new UnavailableException("a member gets no standby session"));
         } else {
-            engine.sessions.keep(link);
+            engine.sessions.keepAsStandby(link);
         }
-        error = link.moved == null ? null : Diagnosis.notLeader(link);
+
+        error = link.leads() ? null : Diagnosis.notLeader(link);
         if (error != null) {
             if (!link.retired) { // followers detect stranded clients by their probes, so a redial must delay none
                 connector.finder.followerView(link.term.node(), false, Clock.now());
@@ -208,15 +241,18 @@ final class Dialer extends Task {
     private void finish() {
         long now = Clock.now();
         unreachable = !link.accepted();
-        boolean stalled = !answered && !unreachable && now - dialedAt >= SLOW_FAILURE && !rejected();
+        boolean failedSlowly = !answered && now - dialedAt >= SLOW_FAILURE;
+        boolean stalled = failedSlowly && !unreachable && !rejected();
         // Only TLS handshakes queue, so without TLS a timeout means that the node is frozen.
         overloaded = stalled && (link.secured() || now - dialedAt < engine.config.connectTimeout());
         route.failed = error != null;
+
         Finder finder = engine.connector.finder;
         if (error != null && finder.searching()) {
             finder.failed(address.target, now);
         }
         finder.dialEnded(address.target, link.term.node());
+
         link = null;
         engine.connector.wake();
     }
@@ -235,26 +271,32 @@ final class Dialer extends Task {
         if (!answered) {
             engine.connector.finder.setMoved(address.target, false);
         }
+
         if (skipsLookup) { // a search that has begun meanwhile must ask the name's current address
             error = new UnavailableException(cause.getMessage());
             finish();
             return;
         }
+
         error = cause;
-        if (version == 2 && cause instanceof RefusedException refusal && refusal.code() == Wire.BAD_VERSION) {
+        boolean badVersion = cause instanceof RefusedException refusal && refusal.code() == Wire.BAD_VERSION;
+        if (version == 2 && badVersion) {
+            // Connect again with version 1, unless so old a node cannot belong to the cluster (fallback).
             try {
                 engine.connector.verifier.check(this, Identity.NONE);
                 error = null;
-                dial(1); // fallback
+                dial(1);
                 return;
             } catch (HoldfastException e) {
                 error = e;
             }
         }
+
         if (!answered) {
             report(Identity.NONE);
         }
         finish();
+
         if (engine.connector.finder.searching() && engine.connector.diagnosis.hopeless()) {
             engine.failWaiters();
         }

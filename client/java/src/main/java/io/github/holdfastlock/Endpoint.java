@@ -22,6 +22,7 @@ record Endpoint(String host, int port) {
                 endpoints.add(parse(part));
             }
         }
+
         if (endpoints.isEmpty()) {
             throw new IllegalArgumentException("no endpoints; pass the address of each node, as in 10.0.0.1:7420");
         }
@@ -32,19 +33,25 @@ record Endpoint(String host, int port) {
         Matcher match = ADDRESS.matcher(text);
         if (!match.matches()) {
             // Without brackets, the end of ::1:7420 could be a port.
-            if (isIpv6(text) && !(text.matches(".*:\\d{4}") && isIpv6(text.substring(0, text.length() - 5)))) {
+            boolean ambiguous = text.matches(".*:\\d{4}") && isIpv6(text.substring(0, text.length() - 5));
+            if (isIpv6(text) && !ambiguous) {
                 return new Endpoint(text, DEFAULT_PORT);
             }
             throw invalid(text);
         }
+
         String v6 = match.group("v6");
         String host = v6 != null ? v6 : match.group("name");
         int port = match.group("port") == null ? DEFAULT_PORT : Integer.parseInt(match.group("port"));
+
         // InetAddress would take a bare number, such as a port, for an IPv4 address.
         boolean badIpv4 = host.matches("[\\d.]+") && !host.matches("((25[0-5]|2[0-4]\\d|1?\\d?\\d)(\\.(?!$)|$)){4}");
-        if (port < 1 || port > 65535 || badIpv4 || v6 != null && !isIpv6(v6)) {
+        boolean badIpv6 = v6 != null && !isIpv6(v6);
+        boolean badPort = port < 1 || port > 65535;
+        if (badIpv4 || badIpv6 || badPort) {
             throw invalid(text);
         }
+
         return new Endpoint(host.isEmpty() ? "localhost" : host, port);
     }
 

@@ -14,6 +14,7 @@ import java.util.Set;
 final class Engine {
     static final long TRANSPORT_TIMEOUT = 5 * SECOND;
     static final long CLOSE_TIMEOUT = 2 * SECOND;
+    /** After this silence an acquire waits for a pong, because on a dead connection it would become indeterminate. */
     private static final long IDLE_AFTER = SECOND;
     /** Well below the number of unanswered requests at which the server stops reading a session. */
     private static final int MAX_PENDING = 8192;
@@ -28,6 +29,7 @@ final class Engine {
     final Owners owners = new Owners();
     final Set<Job<?>> jobs = new LinkedHashSet<>();
     final Set<Hold> holds = new HashSet<>();
+    /** Every connection that has not been closed, including those in their handshake. */
     final Set<Link> links = new HashSet<>();
     /** Counts the clusters that were replaced under another name. A token is valid only in its generation. */
     int generation;
@@ -43,8 +45,10 @@ final class Engine {
         connector = new Connector(this);
     }
 
+    /** Returns an owner for a request other than an acquire, whose owner has to be random. */
     long requestOwner() {
-        return ++requests;
+        requests++;
+        return requests;
     }
 
     boolean closing() {
@@ -59,31 +63,44 @@ final class Engine {
         return closing ? new ClientClosedException("the client is closed") : new HoldfastException("cancelled");
     }
 
+    /** Reports whether a search has to run: the leader is suspected, or there is none and calls are waiting. */
     boolean needsLeader() {
+        if (closed) {
+            return false;
+        }
+
         Link leader = sessions.leader();
-        return !closed && (leader != null ? leader.suspect()
-                : !waiters.isEmpty() || sessions.open.stream().anyMatch(link -> link.suspect() && link.hasCalls()));
+        if (leader != null) {
+            return leader.suspect();
+        }
+        return !waiters.isEmpty() || sessions.open.stream().anyMatch(each -> each.suspect() && each.hasCalls());
     }
 
     /**
-     * Returns a session with the leader, or null after arranging to wake the job when there may be one. A fresh
-     * session has had a reply within the last second. Prompt means that a caller or a lease depends on a quick reply.
+     * Returns a session with the leader, or null after arranging to wake the job when there may be one.
+     *
+     * @param until when to throw instead
+     * @param pingFirst whether a session that has been silent must first answer a ping
+     * @param prompt whether a caller or a lease depends on a quick reply
      */
-    Link session(Job<?> job, long until, boolean fresh, boolean prompt) {
+    Link session(Job<?> job, long until, boolean pingFirst, boolean prompt) {
         long now = Clock.now();
         if (now >= until) {
             throw connector.diagnosis.failure();
         }
+
         Link current = sessions.leader();
         if (current != null && current.pending.size() >= MAX_PENDING) {
-            current.retire();
+            current.retire(); // otherwise a release could be stuck behind the acquires that wait for it
         } else if (current != null && !current.congested && !current.suspect()) {
-            if (!fresh || now - current.heardAt < IDLE_AFTER) {
+            boolean needsPong = pingFirst && now - current.heardAt >= IDLE_AFTER;
+            if (!needsPong) {
                 stopWaiting(job);
                 return current;
             }
             current.ping();
         }
+
         waiters.add(job);
         if (needsLeader()) {
             connector.beginSearch(prompt, until);
@@ -109,6 +126,7 @@ final class Engine {
         for (Link link : List.copyOf(links)) {
             link.close(new UnavailableException("the client was interrupted by " + cause));
         }
+
         connector.recovered();
         jobs.forEach(Job::recovered);
         workers.execute(() -> Workers.logNow(Level.WARNING, "the client reconnects after " + cause, cause));
@@ -118,10 +136,12 @@ final class Engine {
     void replaceCluster(Link newLeader, String reason, boolean renamed) {
         workers.log(Level.WARNING, reason);
         connector.clusterReplaced(newLeader.peer);
+
         if (renamed) {
             generation++;
             List.copyOf(holds).forEach(hold -> hold.lose(reason));
         }
+
         for (Link link : List.copyOf(links)) {
             if (link != newLeader) {
                 link.close(new UnavailableException(reason));
@@ -159,13 +179,17 @@ final class Engine {
                     hold.release();
                 }
             }
+
             held.removeIf(hold -> !awaits(hold, now));
-            if (held.isEmpty()) {
-                closed |= jobs.isEmpty() || timedOut(until);
-            } else {
-                until = now + CLOSE_TIMEOUT;
+            if (!held.isEmpty()) {
+                until = now + CLOSE_TIMEOUT; // the releases that follow the work get their full time
+            } else if (jobs.isEmpty() || timedOut(until)) {
+                closed = true;
             }
-            sleepUntil(now + (now < callerWaitsUntil ? 5 : 250) * MILLI); // the work may run for hours
+
+            // Poll often only while the caller of close waits, because the work may run for hours.
+            long pause = now < callerWaitsUntil ? 5 * MILLI : 250 * MILLI;
+            sleepUntil(now + pause);
         }
 
         private boolean awaits(Hold hold, long now) {
@@ -182,6 +206,7 @@ final class Engine {
             }
             job.wake();
         }
+
         List.copyOf(holds).forEach(Hold::loseByClose);
     }
 

@@ -24,17 +24,26 @@ record Environment(Map<String, String> variables) {
     }
 
     Credentials.Source file(String name) {
-        return get(name, path -> new Credentials.Source(name, path.startsWith("~/")
-                ? Path.of(variables.getOrDefault("HOME", System.getProperty("user.home")), path.substring(2))
-                : Path.of(path)));
+        return get(name, path -> new Credentials.Source(name, expandHome(path)));
+    }
+
+    private Path expandHome(String path) {
+        if (!path.startsWith("~/")) {
+            return Path.of(path);
+        }
+
+        String home = variables.getOrDefault("HOME", System.getProperty("user.home"));
+        return Path.of(home, path.substring(2));
     }
 
     /** Parses a duration as the holdfast command does: "3" for seconds, "500ms", "1m30s" or "2 sec". */
     static Duration duration(String text) {
         String number = "(\\d+\\.?\\d*|\\.\\d+)";
         String rest = text.strip().replaceFirst("^\\+", "");
-        Matcher term = Pattern.compile("\\G" + number + "\\s*(\\p{L}+)\\s*").matcher(
-                rest.matches(number) ? rest + "s" : rest);
+        String withUnit = rest.matches(number) ? rest + "s" : rest;
+
+        // Each term must start where the previous one ended.
+        Matcher term = Pattern.compile("\\G" + number + "\\s*(\\p{L}+)\\s*").matcher(withUnit);
         double nanos = 0;
         while (term.find()) {
             nanos += Double.parseDouble(term.group(1)) * unit(term.group(2));
@@ -45,8 +54,13 @@ record Environment(Map<String, String> variables) {
         throw new IllegalArgumentException(Text.quote(text) + " is not a duration; write 3, 500ms or 1m30s");
     }
 
+    /** Returns the unit in nanoseconds, or NaN if it is unknown. */
     private static double unit(String name) {
-        return "M".equals(name) ? Double.NaN : switch (name.toLowerCase(Locale.ROOT)) { // M could mean months
+        if ("M".equals(name)) { // it could mean months
+            return Double.NaN;
+        }
+
+        return switch (name.toLowerCase(Locale.ROOT)) {
             case "ns" -> 1;
             case "us", "\u00b5s", "\u03bcs" -> 1000;
             case "ms", "msec", "msecs", "millisecond", "milliseconds" -> MILLI;

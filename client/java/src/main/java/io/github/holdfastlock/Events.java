@@ -22,13 +22,24 @@ final class Events {
 
     /** Calls a hook on a worker, after all earlier ones. */
     void post(Consumer<Hooks> event) {
-        if (hooks != null && queue.offer(() -> event.accept(hooks)) && !consuming.get()) {
+        if (hooks == null) {
+            return;
+        }
+
+        boolean queued = queue.offer(() -> event.accept(hooks));
+        if (queued && !consuming.get()) {
             workers.execute(this::consume);
         }
     }
 
     private void consume() {
-        while (!queue.isEmpty() && consuming.compareAndSet(false, true)) {
+        // Look again after each round, because an event that was posted just before its end has started no worker.
+        while (!queue.isEmpty()) {
+            boolean onlyConsumer = consuming.compareAndSet(false, true);
+            if (!onlyConsumer) {
+                return;
+            }
+
             try {
                 for (Runnable event = queue.poll(); event != null; event = queue.poll()) {
                     Workers.run(event);

@@ -28,6 +28,7 @@ final class Finder {
      * probes, and the time that an open session gets to bring news.
      */
     static final long INTERVAL = 400 * MILLI;
+    /** How many round trips a silent session gets, if that is longer than INTERVAL. */
     private static final int SPARE_ROUND_TRIPS = 8;
 
     // The backoff doubles from FIRST_BACKOFF to ELECTION_BACKOFF. An election takes well under a second, but several
@@ -84,12 +85,16 @@ final class Finder {
         boolean standsBy() {
             return standby && !silent();
         }
+
+        boolean serves() {
+            return !standby && !silent();
+        }
     }
 
     /**
      * The client's state at the time of a plan.
      *
-     * @param urgent false if every call has been waiting for a key for a while, or is a patient renewal
+     * @param urgent false if every call has been waiting for a key for a while, or is a renewal that tolerates a delay
      * @param deadline the earliest time by which a call must be sent, or NEVER
      */
     record Status(List<Session> sessions, boolean urgent, long deadline) { }
@@ -170,9 +175,13 @@ final class Finder {
     /** A handshake that a plan asked for has ended. The node is 0 unless one identified itself. */
     void dialEnded(Target target, long node) {
         Address address = addresses.find(target);
-        if (address != null) {
-            address.dialing = false;
-            address.node = node != 0 ? node : address.node;
+        if (address == null) {
+            return;
+        }
+
+        address.dialing = false;
+        if (node != 0) {
+            address.node = node;
         }
     }
 
@@ -193,12 +202,14 @@ final class Finder {
         if (address == null) {
             return;
         }
+
         long pause = Math.min(FIRST_BACKOFF << Math.min(address.failures, 10), ELECTION_BACKOFF);
         // A newly named leader restarts the time, because a load balancer may take several attempts to reach it.
         boolean longSearch = search != null && now - Math.max(search.began, search.firstNamed) >= ELECTION_TIME;
         if (longSearch || address.member) {
             pause = INTERVAL;
         }
+
         address.failures++;
         address.retryAt = now + between(pause / 2, pause);
     }
@@ -246,6 +257,7 @@ final class Finder {
         if (search == null) {
             return;
         }
+
         search.probeAt.put(node, now + INTERVAL);
         if (announced) { // the leader's own announcement comes first, so the client has no session with it
             search.listenUntil = now;
@@ -258,10 +270,12 @@ final class Finder {
         if (search == null) {
             return;
         }
+
         search.lastNamed = now;
         if (name.equals(search.leader)) {
             return;
         }
+
         search.leader = name;
         search.firstNamed = now;
         for (Address address : addresses.all) {
@@ -276,20 +290,24 @@ final class Finder {
     Plan plan(Status status, long now) {
         // While the leader's session is at a member address, the endpoints still count as lost. So the next search
         // dials the members at once, and the refills keep their pace, to notice soon if an endpoint has been moved.
-        List<Session> serving = status.sessions().stream().filter(each -> !each.standby() && !each.silent()).toList();
+        List<Session> serving = status.sessions().stream().filter(Session::serves).toList();
         boolean atMember = serving.stream().anyMatch(session -> isMember(session.target()));
         if (search == null && !serving.isEmpty() && !atMember) {
             lostAt = NEVER;
         }
+
         var plan = new Plan();
         if (!plan.isDue(listensUntil(status), now)) {
             return plan;
         }
+
         List<Session> sessions = status.sessions();
         boolean refill = now >= refillAt;
         if (refill) {
             plan.resolve.addAll(staleNames(sessions));
-            scheduleRefill(search != null || atMember ? FIRST_REFILL : Math.min(2 * refillPause, LAST_REFILL), now);
+            boolean keepsPace = search != null || atMember;
+            long pause = keepsPace ? FIRST_REFILL : Math.min(2 * refillPause, LAST_REFILL);
+            scheduleRefill(pause, now);
         }
         plan.wakeAt = refillAt;
 
@@ -318,18 +336,23 @@ final class Finder {
         return Math.min(search.listenUntil, search.began + (status.deadline() - search.began) / 3);
     }
 
+    /** Returns when a session is due for a probe. */
     private long probeAt(Session session) {
         if (search == null || !session.standsBy() || session.pinged()) {
             return NEVER;
         }
+
         Address address = addresses.find(session.target()); // it may be a leader that has just redirected a request
         return search.probeAt.getOrDefault(session.node(), address == null ? PAST : address.retryAt);
     }
 
+    /** Returns when an address is due for a handshake. */
     private long dialAt(Address address, List<Session> sessions, boolean refill) {
         if (search == null) {
-            return refill && lacksStandby(address, sessions) && address.ip != null ? PAST : NEVER;
+            boolean due = refill && address.ip != null && lacksStandby(address, sessions);
+            return due ? PAST : NEVER;
         }
+
         if (address.member) {
             if (addresses.all.stream().anyMatch(other -> other.moved)) {
                 return NEVER;
@@ -337,6 +360,7 @@ final class Finder {
             long delayedUntil = lostAt + MEMBER_DELAY + 2 * spread;
             return Math.max(Math.max(address.retryAt, address.sparedUntil(sessions)), delayedUntil);
         }
+
         // A load balancer can lead to the leader although it has led to another node before. There are two signs of
         // one, and the refills cover a load balancer that shows neither.
         if (addresses.isOnlyWayIn(address) || lacksRouteToLeader(address, sessions) || refill) {
@@ -347,8 +371,8 @@ final class Finder {
 
     private boolean lacksStandby(Address address, List<Session> sessions) {
         // A session at a member address does not count, because the endpoint may lead to another cluster by now.
-        return subscribed && address.endpoint
-                && sessions.stream().noneMatch(session -> address.leadsTo(session) && !isMember(session.target()));
+        boolean connected = sessions.stream().anyMatch(each -> address.leadsTo(each) && !isMember(each.target()));
+        return subscribed && address.endpoint && !connected;
     }
 
     /** Reports whether the named leader can only be reached through another address, such as the given one. */
@@ -357,11 +381,13 @@ final class Finder {
         if (named == null) {
             return false;
         }
+
         boolean unproven = !named.endpoint && named.node == 0;
         if (search.lastNamed - search.firstNamed < INTERVAL) {
             // The leader may be dead, or about to announce itself. So far, only a client that had to dial goes on.
             return unproven && named.failures > 0 && address.failures > 0;
         }
+
         boolean leadsToFollower = named.sparedUntil(sessions) == NEVER;
         return unproven || leadsToFollower;
     }
@@ -382,9 +408,13 @@ final class Finder {
         if (refillPause < SETTLED_REFILL) {
             return List.of();
         }
-        return addresses.all.stream().filter(each -> !each.member)
+
+        return addresses.all.stream()
+                .filter(each -> !each.member)
                 .filter(each -> lacksStandby(each, sessions) || addresses.hasShrunk(each))
-                .map(each -> each.target.name()).distinct().toList();
+                .map(each -> each.target.name())
+                .distinct()
+                .toList();
     }
 
     private long between(long low, long high) {

@@ -8,20 +8,28 @@ final class Grant {
     final Key key;
     final long token;
     final int slot;
+    /** See {@link Engine#generation}. */
     final int generation;
+
+    // The lease.
     volatile long validUntil = PAST;
     long renewedAt = PAST;
+    /** Whether a renewal has found that it is not held. */
+    boolean gone;
+
     // The renewal in progress.
-    Call keep;
+    Call renewCall;
     long keepSeconds;
     long overdueAt;
     boolean inJeopardy;
+
+    // The next renewal.
     long retryAt = PAST;
     /** Whether a renewal was asked for, which is then repeated until it is answered. */
     boolean requested;
     long requestedSeconds;
-    /** Whether the cluster has answered a renewal with N. */
-    boolean gone;
+
+    /** The first attempt to release it, or null. */
     Call release;
 
     Grant(Key key, long token, int slot, int generation) {
@@ -41,9 +49,9 @@ final class Grant {
     }
 
     void stopRenewal() {
-        if (keep != null) {
-            keep.cancel();
-            keep = null;
+        if (renewCall != null) {
+            renewCall.cancel();
+            renewCall = null;
         }
     }
 }

@@ -2,7 +2,6 @@ package io.github.holdfastlock;
 
 import static io.github.holdfastlock.Clock.MILLI;
 import static io.github.holdfastlock.Clock.NEVER;
-import static io.github.holdfastlock.Clock.SECOND;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -68,7 +67,9 @@ public final class HeldLock implements AutoCloseable {
     }
 
     private Grant grant(String key) {
-        return hold.grants.stream().filter(grant -> grant.key.text().equals(key)).findAny()
+        return hold.grants.stream()
+                .filter(grant -> grant.key.text().equals(key))
+                .findAny()
                 .orElseThrow(() -> new IllegalArgumentException(Text.quote(key) + " is not one of " + hold));
     }
 
@@ -92,12 +93,18 @@ public final class HeldLock implements AutoCloseable {
 
     /** Reports whether it is expiring for another reason than its own release. */
     boolean deposed() {
-        return hold.releaseRequested.get() || hold.dropped ? hold.broken || hold.isLost() : hold.expiring();
+        boolean released = hold.releaseRequested.get() || hold.dropped;
+        if (released) {
+            return hold.broken || hold.isLost();
+        }
+        return hold.expiring();
     }
 
     /** Waits until {@link #isExpiring} or the timeout, and returns isExpiring. */
     public boolean awaitExpiring(Duration timeout) throws InterruptedException {
-        long until = Clock.now() + Math.max(Math.min(TimeUnit.NANOSECONDS.convert(timeout), NEVER), 0);
+        long nanos = Math.min(TimeUnit.NANOSECONDS.convert(timeout), NEVER); // so that the sum cannot overflow
+        long until = Clock.now() + Math.max(nanos, 0);
+
         while (!isExpiring() && Clock.now() < until) {
             hold.warning.await(Math.min(until - Clock.now(), POLL)); // a loop that is short of memory signals nothing
         }
@@ -151,6 +158,7 @@ public final class HeldLock implements AutoCloseable {
         try {
             Calls.awaitUninterruptibly(new Release(delay));
         } catch (Error e) {
+            // Leave the release to the loop. Even a method call could overflow the stack here.
             hold.dropped = true;
             hold.engine.loop.rescan = true;
             throw e;
@@ -165,7 +173,9 @@ public final class HeldLock implements AutoCloseable {
         try {
             release(delay);
         } catch (HoldfastException e) {
-            if (!excuse(e)) {
+            if (isUnanswered(e)) {
+                logUnanswered(e);
+            } else {
                 Workers.logNow(Level.WARNING, e.getMessage(), e);
             }
         }
@@ -198,9 +208,10 @@ public final class HeldLock implements AutoCloseable {
         try {
             release();
         } catch (HoldfastException e) {
-            if (!excuse(e)) {
+            if (!isUnanswered(e)) {
                 throw e;
             }
+            logUnanswered(e);
         } catch (Error e) { // the stack may have had no room for the call
             hold.dropped = true;
             hold.engine.loop.rescan = true;
@@ -208,15 +219,16 @@ public final class HeldLock implements AutoCloseable {
         }
     }
 
-    /** Reports whether a release has merely reached no leader, and if so logs that. */
-    static boolean excuse(Throwable error) {
-        boolean unanswered = error instanceof UnavailableException || error instanceof IndeterminateException
+    /** Reports whether a release has merely reached no leader. */
+    static boolean isUnanswered(Throwable error) {
+        return error instanceof UnavailableException
+                || error instanceof IndeterminateException
                 || error instanceof ClientClosedException;
-        if (unanswered) {
-            Workers.logNow(Level.WARNING, error.getMessage() + "; the release is retried until the client is closed,"
-                    + " and otherwise the lock ends with its lease", null);
-        }
-        return unanswered;
+    }
+
+    static void logUnanswered(Throwable error) {
+        Workers.logNow(Level.WARNING, error.getMessage() + "; the release is retried until the client is closed,"
+                + " and otherwise the lock ends with its lease", null);
     }
 
     @Override
@@ -224,20 +236,23 @@ public final class HeldLock implements AutoCloseable {
         return "HeldLock[" + hold + "]";
     }
 
+    /** Asks the hold to renew every grant, and waits for the replies. */
     private final class Renewal extends Job<Void> {
         private final long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
         private final long seconds;
 
         Renewal(Duration lease) {
             super(hold.engine);
-            seconds = Clock.ceil(Text.nanos("lease", lease, SECOND), SECOND);
+            seconds = Text.leaseSeconds(lease);
             reportedAs("renew", keys());
         }
 
         @Override
         void advance() {
             check();
-            if (!hold.observers.contains(this)) {
+
+            boolean requested = hold.observers.contains(this);
+            if (!requested) {
                 hold.grants.forEach(grant -> hold.requestRenewal(grant, seconds));
                 sleepUntil(until);
                 hold.observers.add(this);
@@ -259,17 +274,20 @@ public final class HeldLock implements AutoCloseable {
 
     /** Ends the lock as soon as it is constructed (release). */
     private final class Release extends Job<Void> {
+        /** Whether no release was requested before. A later one does nothing, and succeeds. */
         private final boolean first;
 
         Release(Duration delay) {
             super(hold.engine);
             long notBefore = Text.nanos("delay", delay, 0) + Clock.now();
+
             first = !hold.releaseRequested.getAndSet(true);
             cleanup = true;
             if (first) {
                 hold.delayedUntil = notBefore;
                 reportedAs("release", keys());
             }
+
             hold.giveUp();
         }
 
@@ -279,15 +297,23 @@ public final class HeldLock implements AutoCloseable {
                 succeed(null);
                 return;
             }
+
             if (!hold.observers.contains(this)) {
                 hold.release();
                 hold.observers.add(this);
             }
+
             // A caller is not kept waiting in an outage. But its process may be about to exit, so it does wait if the
             // client is closing, or if a renewal since the loss has shown that the cluster is back.
             if (hold.isLost() && !engine.closing() && !stillLeased()) {
                 throw hold.loss();
             }
+
+            collectOutcomes();
+        }
+
+        /** Ends the job once every release has ended. A loss outranks a refusal, and that any other error. */
+        private void collectOutcomes() {
             HoldfastException worst = null;
             for (Grant grant : hold.grants) {
                 Call call = grant.release;
@@ -299,8 +325,11 @@ public final class HeldLock implements AutoCloseable {
                     hold.foundBroken(loss);
                     throw loss;
                 }
-                worst = worst == null || call.error instanceof RefusedException ? call.error : worst;
+                if (worst == null || call.error instanceof RefusedException) {
+                    worst = call.error;
+                }
             }
+
             if (hold.loss() != null) {
                 throw hold.loss();
             }

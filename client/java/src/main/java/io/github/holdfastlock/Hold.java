@@ -21,45 +21,55 @@ import java.util.stream.Collectors;
  * and settleCallbacks.
  */
 final class Hold extends Task {
+    /** Even a long lease is renewed this often, because only a renewal reveals that the lock was broken. */
     private static final long MAX_RENEWAL_INTERVAL = 85 * SECOND;
     private static final String RELEASED = "it was released";
     /** A literal would be allocated at its first use, and held must work while the heap is full. */
     private static final String EXPIRED = "its lease was not renewed in time";
 
-    final List<Grant> grants = new ArrayList<>(1);
     final Acquire call;
     final LockOptions options;
-    /** That the holder must stop, and that it has lost the lock. Neither happens after a release. */
-    final Signal warning;
-    final Signal lost;
+    final List<Grant> grants = new ArrayList<>(1);
+    /** The jobs to wake after a renewal and at the end. */
+    final List<Job<?>> observers = new ArrayList<>(1);
+    /** The refusal of the latest requested renewal. */
+    HoldfastException refusal;
+
+    // The hold times.
+    /** The keys stay taken until this time, however soon they are released. It is set with the last grant. */
+    long takenUntil = PAST;
+    /** The end of the maximum hold time, and the reason for that loss, which is allocated in advance like EXPIRED. */
+    private volatile long maximumAt = NEVER;
+    private volatile String maximumReason;
+
+    // The end.
+    /** Why it is no longer held, or null. The first reason stands. */
+    private final AtomicReference<String> endReason = new AtomicReference<>();
+    /** Whether the client itself has ended it, so that none of its grants may be renewed. */
+    private boolean revoked;
+
+    // The release.
     final AtomicBoolean releaseRequested = new AtomicBoolean();
     /** The end of the delay that the holder gave to its release. */
     volatile long delayedUntil = PAST;
     /** Set by a holder that could not submit its release. See {@link Loop#rescan}. */
     volatile boolean dropped;
+    /** Whether the release of every grant has started. */
+    boolean releasing;
     /** Whether the release has found that the cluster had ended a grant. */
     volatile boolean broken;
+
+    // What the program has been told.
     /** What the caller was given, once the call has returned. */
     volatile WeakReference<HeldLock> handle;
-    boolean releasing;
-    /** The keys stay taken until this time, however soon they are released. It is set with the last grant. */
-    long takenUntil = PAST;
-    /** The refusal of the latest requested renewal. */
-    HoldfastException refusal;
-    /** The jobs to wake after a renewal and at the end. */
-    final List<Job<?>> observers = new ArrayList<>(1);
-
-    private final AtomicReference<String> end = new AtomicReference<>();
-    /** The end of the maximum hold time, and the reason for that loss, which is allocated in advance like EXPIRED. */
-    private volatile long maximumAt = NEVER;
-    private volatile String maximumReason;
+    /** That the holder must stop, and that it has lost the lock. Neither happens after a release. */
+    final Signal warning;
+    final Signal lost;
     private volatile boolean warned;
     private boolean inJeopardy;
     private boolean leakReported;
     private boolean endReported;
     private StillRenewedWarning stillRenewed;
-    /** Whether the client itself has ended it, so that none of its grants may be renewed. */
-    private boolean revoked;
 
     Hold(Acquire call) {
         super(call.engine);
@@ -71,7 +81,10 @@ final class Hold extends Task {
 
     void add(Grant grant) {
         engine.holds.add(this);
-        if (grants.isEmpty() || grants.get(grants.size() - 1) != grant) {
+
+        // The acquire passes its latest grant at every step.
+        boolean known = !grants.isEmpty() && grants.get(grants.size() - 1) == grant;
+        if (!known) {
             grants.add(grant);
         }
         wake();
@@ -95,12 +108,13 @@ final class Hold extends Task {
 
     /** Compares the clock with the deadline, so it is right even if no timer has fired yet (check-clock). */
     boolean held() {
-        if (end.get() == null && Math.min(validUntil(), maximumAt) <= Clock.now()) {
-            end.compareAndSet(null, maximumAt <= validUntil() ? maximumReason : EXPIRED);
+        if (endReason.get() == null && Math.min(validUntil(), maximumAt) <= Clock.now()) {
+            endReason.compareAndSet(null, maximumAt <= validUntil() ? maximumReason : EXPIRED);
         }
-        return end.get() == null;
+        return endReason.get() == null;
     }
 
+    /** Reports whether the work must stop. Once true it stays so, even if a late renewal saves the lock. */
     boolean expiring() {
         if (!held() || validUntil() - options.graceNanos() <= Clock.now()) {
             warned = true;
@@ -109,18 +123,18 @@ final class Hold extends Task {
     }
 
     boolean isLost() {
-        return !held() && !RELEASED.equals(end.get());
+        return !held() && !RELEASED.equals(endReason.get());
     }
 
     /** Returns why it was lost, or null if it is held or was released. */
     LockLostException loss() {
-        return isLost() ? new LockLostException("lost the lock on " + this + ": " + end.get()) : null;
+        return isLost() ? new LockLostException("lost the lock on " + this + ": " + endReason.get()) : null;
     }
 
     /** Stops considering it held, because its release was requested. */
     void giveUp() {
         if (held()) {
-            end.compareAndSet(null, RELEASED);
+            endReason.compareAndSet(null, RELEASED);
         }
     }
 
@@ -129,26 +143,31 @@ final class Hold extends Task {
         giveUp();
         warning.decide(isLost());
         lost.decide(isLost());
+
         boolean warningRan = warning.awaitCallbacks(until);
-        return lost.awaitCallbacks(until) || warningRan;
+        boolean lostRan = lost.awaitCallbacks(until);
+        return warningRan || lostRan;
     }
 
     void lose(String reason) {
         revoked = true;
-        end.compareAndSet(null, reason);
+        endReason.compareAndSet(null, reason);
         step();
     }
 
     /** Loses it because the client is closing. Work that outlasts the close keeps its grants, as after any loss. */
     void loseByClose() {
-        revoked |= !call.outlastsClose();
-        end.compareAndSet(null, "the client was closed");
+        if (!call.outlastsClose()) {
+            revoked = true;
+        }
+        endReason.compareAndSet(null, "the client was closed");
         step();
     }
 
     /** Renews a grant now, for the given lease and for long enough to reach takenUntil (minimum-hold). */
     void requestRenewal(Grant grant, long seconds) {
         grant.stopRenewal();
+
         // One renewal answers all callers that wait for one.
         grant.requestedSeconds = grant.requested ? Math.max(grant.requestedSeconds, seconds) : seconds;
         grant.requested = true;
@@ -168,11 +187,13 @@ final class Hold extends Task {
 
     @Override
     void step() {
+        // Finish what a caller could not submit for lack of heap or stack.
         if (call.abandoned && call.done) {
             discard();
         } else if (dropped) {
             release();
         }
+
         long next = Math.min(Clock.now() + SECOND, maximumAt); // every second for reportLeak
         for (Grant grant : grants) {
             if (held() || renewedForWork()) {
@@ -180,28 +201,46 @@ final class Hold extends Task {
             }
         }
         warnWhileRenewed();
-        if (!held()) {
-            if (renewedForWork()) {
-                reportEnd();
-                sleepUntil(next);
-            } else if (awaitsWork()) { // beyond the maximum: it stays in engine.holds, so that a close finds it
-                grants.forEach(Grant::stopRenewal);
-                reportEnd();
-                sleepUntil(validUntil());
-            } else if (isLost()) {
-                finish();
+
+        if (held()) {
+            stepWhileHeld(next);
+        } else {
+            stepAfterEnd(next);
+        }
+    }
+
+    private void stepWhileHeld(long next) {
+        long warnAt = NEVER;
+        if (hasAllKeys()) { // until then there is no work to warn
+            if (expiring()) {
+                warning.decide(true);
             } else {
-                release(); // the holder may yet fail to submit it
+                warnAt = validUntil() - options.graceNanos();
             }
-            return;
         }
-        if (takenUntil != PAST && expiring()) {
-            warning.decide(true);
-        } else if (takenUntil != PAST) {
-            next = Math.min(next, validUntil() - options.graceNanos());
-        }
+
         reportLeak();
-        sleepUntil(Math.min(next, validUntil()));
+        sleepUntil(Math.min(next, Math.min(warnAt, validUntil())));
+    }
+
+    private void stepAfterEnd(long next) {
+        if (renewedForWork()) {
+            reportEnd();
+            sleepUntil(next);
+        } else if (awaitsWork()) {
+            // It is beyond its maximum hold time. It stays in engine.holds, so that a close finds it.
+            grants.forEach(Grant::stopRenewal);
+            reportEnd();
+            sleepUntil(validUntil());
+        } else if (isLost()) {
+            finish();
+        } else {
+            release(); // the holder may yet fail to submit it
+        }
+    }
+
+    private boolean hasAllKeys() {
+        return takenUntil != PAST;
     }
 
     /** Reports whether renewals keep the next holder out until the work ends, even after a loss (renew-after-loss). */
@@ -212,7 +251,8 @@ final class Hold extends Task {
     /** Reports whether work still runs that is sure to release the lock, and the cluster may have kept the grant. */
     boolean awaitsWork() {
         boolean ranOut = Clock.now() >= Math.max(maximumAt, validUntil());
-        boolean working = call.result != null && !RELEASED.equals(end.get()) && !releasing && !leaked();
+        boolean released = RELEASED.equals(endReason.get()) || releasing;
+        boolean working = call.result != null && !released && !leaked();
         return working && call.renewsAfterLoss() && mayBeGranted() && !ranOut;
     }
 
@@ -242,10 +282,12 @@ final class Hold extends Task {
         if (handle == null || leakReported || !options.renews()) {
             return;
         }
+
         if (leaked() && held()) {
-            engine.workers.log(Level.WARNING, "the lock on " + this + " was never released, and "
-                    + (threadEnded() ? "its thread " + Text.quote(call.thread.getName()) + " has ended"
-                            : "the program no longer refers to it")
+            String why = threadEnded()
+                    ? "its thread " + Text.quote(call.thread.getName()) + " has ended"
+                    : "the program no longer refers to it";
+            engine.workers.log(Level.WARNING, "the lock on " + this + " was never released, and " + why
                     + "; it is renewed until the client is closed. Use withLock or withLockAsync, which release it");
             leakReported = true;
         }
@@ -254,8 +296,10 @@ final class Hold extends Task {
     /** Calls a hook with the caller's lock, or with its equivalent if that has been collected. */
     private void report(BiConsumer<Hooks, HeldLock> event) {
         if (handle != null) {
-            engine.events.post(hooks -> event.accept(hooks,
-                    Objects.requireNonNullElseGet(handle.get(), () -> new HeldLock(this))));
+            engine.events.post(hooks -> {
+                HeldLock lock = Objects.requireNonNullElseGet(handle.get(), () -> new HeldLock(this));
+                event.accept(hooks, lock);
+            });
         }
     }
 
@@ -268,60 +312,99 @@ final class Hold extends Task {
         }
     }
 
+    /** The lock is safe again once all of its grants are. */
+    private void leaveJeopardy(Grant grant) {
+        grant.inJeopardy = false;
+        if (inJeopardy && held() && grants.stream().noneMatch(other -> other.inJeopardy)) {
+            report(Hooks::safe);
+            inJeopardy = false;
+        }
+    }
+
     /** Advances the renewal of a grant, and returns when it next needs attention. */
     private long renew(Grant grant) {
-        if (grant.keep != null && grant.keep.done) {
-            renewed(grant, grant.keep);
-            grant.keep = null;
+        if (grant.renewCall != null && grant.renewCall.done) {
+            onRenewalDone(grant, grant.renewCall);
+            grant.renewCall = null;
         }
-        boolean automatic = options.renews() || takenUntil == PAST; // several-keys
-        if (grant.keep != null && !grant.inJeopardy) {
+
+        if (grant.renewCall != null && !grant.inJeopardy) {
             if (!timedOut(grant.overdueAt)) {
                 return grant.overdueAt;
             }
             endanger(grant, new UnavailableException("a renewal is overdue"));
         }
-        if (grant.gone || grant.keep != null || (!automatic && !grant.requested)) {
+        if (!wantsRenewal(grant)) {
             return NEVER;
         }
-        long interval = Math.min(options.leaseSeconds() * SECOND / 3, MAX_RENEWAL_INTERVAL);
-        long due = Math.max(grant.retryAt, grant.requested ? PAST : grant.renewedAt + interval);
+
         long now = Clock.now();
+        long due = nextRenewal(grant);
         if (now < due) {
             return due;
         }
-        grant.keepSeconds = grant.requested ? Math.max(grant.requestedSeconds, Clock.ceil(takenUntil - now, SECOND))
-                : options.leaseSeconds();
-        Call keep = Call.keep(engine, grant, grant.keepSeconds, held() ? grant.validUntil : now + MAX_RENEWAL_INTERVAL);
-        keep.patientUntil = grant.requested ? PAST : now + engine.sessions.renewalPatience(grant.validUntil - now);
-        keep.cleanup = call.outlastsClose();
-        grant.keep = keep.started(this::wake);
-        grant.overdueAt = Math.max(now + patience(), keep.patientUntil);
+
+        startRenewal(grant, now);
         return grant.overdueAt;
     }
 
-    private long patience() {
-        return Math.min(options.leaseSeconds() * SECOND / 6, SECOND);
+    private boolean wantsRenewal(Grant grant) {
+        // Keys that wait for the others are renewed even if the caller has turned renewal off (several-keys).
+        boolean automatic = options.renews() || !hasAllKeys();
+        boolean canStart = !grant.gone && grant.renewCall == null;
+        return canStart && (automatic || grant.requested);
     }
 
-    private void renewed(Grant grant, Call keep) {
+    private long nextRenewal(Grant grant) {
+        if (grant.requested) {
+            return grant.retryAt;
+        }
+
+        long interval = Math.min(options.leaseSeconds() * SECOND / 3, MAX_RENEWAL_INTERVAL);
+        return Math.max(grant.retryAt, grant.renewedAt + interval);
+    }
+
+    private void startRenewal(Grant grant, long now) {
+        if (grant.requested) {
+            long restOfMinimum = Clock.ceil(takenUntil - now, SECOND);
+            grant.keepSeconds = Math.max(grant.requestedSeconds, restOfMinimum);
+        } else {
+            grant.keepSeconds = options.leaseSeconds();
+        }
+
+        // The lease deadline of a lost lock may have passed (renew-after-loss).
+        long until = held() ? grant.validUntil : now + MAX_RENEWAL_INTERVAL;
+        Call keep = Call.keep(engine, grant, grant.keepSeconds, until);
+        keep.cleanup = call.outlastsClose();
+        if (!grant.requested) { // no caller waits for it (patient-renewal)
+            keep.patientUntil = now + engine.sessions.renewalPatience(grant.validUntil - now);
+        }
+
+        grant.renewCall = keep.started(this::wake);
+        grant.overdueAt = Math.max(now + attemptTimeout(), keep.patientUntil);
+    }
+
+    private long attemptTimeout() {
+        return Call.keepTimeout(options.leaseSeconds());
+    }
+
+    private void onRenewalDone(Grant grant, Call keep) {
         observers.forEach(Task::wake);
         if (keep.error == null) {
+            // The lease counts from the request, because the reply may have been delayed (lease-deadline).
             grant.leased(keep.result.sentAt, grant.keepSeconds);
             grant.requested = false;
-            grant.inJeopardy = false;
-            if (inJeopardy && held() && grants.stream().noneMatch(other -> other.inJeopardy)) {
-                report(Hooks::safe);
-                inJeopardy = false;
-            }
+            leaveJeopardy(grant);
             return;
         }
-        grant.retryAt = Clock.now() + patience();
+
+        grant.retryAt = Clock.now() + attemptTimeout();
         if (keep.error instanceof NotHeldException) {
             grant.gone = true;
-            end.compareAndSet(null, keep.error.getMessage());
+            endReason.compareAndSet(null, keep.error.getMessage());
             return;
         }
+
         endanger(grant, keep.error);
         if (keep.error instanceof RefusedException && grant.requested) {
             refusal = keep.error;
@@ -339,20 +422,23 @@ final class Hold extends Task {
     }
 
     private void reportEnd() {
-        if (!endReported) {
-            observers.forEach(Task::wake);
-            LockLostException loss = loss();
-            warning.decide(loss != null);
-            lost.decide(loss != null);
-            if (loss != null) {
-                engine.workers.log(engine.closing() ? Level.DEBUG : Level.WARNING, loss.getMessage());
-                report((hooks, lock) -> hooks.lost(lock, loss));
-            }
-            endReported = true;
+        if (endReported) {
+            return;
         }
+
+        observers.forEach(Task::wake);
+        LockLostException loss = loss();
+        warning.decide(loss != null);
+        lost.decide(loss != null);
+
+        if (loss != null) {
+            engine.workers.log(engine.closing() ? Level.DEBUG : Level.WARNING, loss.getMessage());
+            report((hooks, lock) -> hooks.lost(lock, loss));
+        }
+        endReported = true;
     }
 
-    /** Records that a release was answered with N, and tells the hooks unless the loss was known before. */
+    /** Records that a release has found a grant not held, and tells the hooks unless the loss was known before. */
     void foundBroken(LockLostException loss) {
         if (!broken && !isLost()) {
             report((hooks, lock) -> hooks.lost(lock, loss));
@@ -374,6 +460,7 @@ final class Hold extends Task {
     private void release(long notBefore) {
         giveUp();
         finish();
+
         for (Grant grant : grants) {
             if (grant.release == null) {
                 grant.release = engine.releases.start(grant, notBefore, () -> observers.forEach(Task::wake));

@@ -78,16 +78,19 @@ public final class HoldfastClient implements AutoCloseable {
     }
 
     void awaitLeader() {
-        long patience = Math.max(Engine.TRANSPORT_TIMEOUT, 4 * engine.config.connectTimeout());
+        long timeout = Math.max(Engine.TRANSPORT_TIMEOUT, 4 * engine.config.connectTimeout());
         Calls.awaitUninterruptibly(new Job<Link>(engine) {
-            private final long until = Clock.now() + patience;
-            private boolean extended;
+            private final long until = Clock.now() + timeout;
+            private long extension;
 
             @Override
             void advance() {
-                // A whole fleet may be starting.
-                extended |= Clock.now() >= until && engine.connector.diagnosis.suggestsOverload();
-                Link link = engine.session(this, until + (extended ? 3 * Engine.TRANSPORT_TIMEOUT : 0), false, true);
+                // Give an overloaded node more time, because a whole fleet may be starting.
+                if (Clock.now() >= until && engine.connector.diagnosis.suggestsOverload()) {
+                    extension = 3 * Engine.TRANSPORT_TIMEOUT;
+                }
+
+                Link link = engine.session(this, until + extension, false, true);
                 if (link != null) {
                     succeed(link);
                 }
@@ -111,7 +114,8 @@ public final class HoldfastClient implements AutoCloseable {
     public <T, E extends Exception> T withLock(String key, LockOptions options, Work<T, E> work)
             throws E, InterruptedException {
         Objects.requireNonNull(work, "work");
-        return Scopes.run(await(List.of(Key.of(key)), options, Acquire.Releaser.SCOPE), work);
+        HeldLock lock = await(List.of(Key.of(key)), options, Acquire.Releaser.SCOPE);
+        return Scopes.run(lock, work);
     }
 
     /** Calls {@link #withLockAsync(String, LockOptions, Function)} with the default options. */
@@ -128,7 +132,8 @@ public final class HoldfastClient implements AutoCloseable {
     public <T> CompletableFuture<T> withLockAsync(String key, LockOptions options,
             Function<? super HeldLock, ? extends CompletionStage<T>> work) {
         Objects.requireNonNull(work, "work");
-        return Scopes.runAsync(new Acquire(engine, List.of(Key.of(key)), options, Acquire.Releaser.SCOPE), work);
+        var call = new Acquire(engine, List.of(Key.of(key)), options, Acquire.Releaser.SCOPE);
+        return Scopes.runAsync(call, work);
     }
 
     /** Makes one immediate attempt, and returns the lock unless the key is taken. Any other failure throws. */
@@ -140,9 +145,11 @@ public final class HoldfastClient implements AutoCloseable {
     public Optional<HeldLock> tryLock(String key, LockOptions options) throws InterruptedException {
         Calls.checkInterrupt();
         HeldLock lock = contender(key, options, Acquire.Releaser.CALLER).attempt(options.waitNanos());
+
         try {
             return Optional.ofNullable(lock);
         } catch (OutOfMemoryError e) {
+            // The caller will never see the lock, so nothing else would release it.
             if (lock != null) {
                 lock.close();
             }
@@ -284,7 +291,10 @@ public final class HoldfastClient implements AutoCloseable {
     @Override
     public void close() {
         engine.loop.submit(engine::close);
-        if (engine.loop.join(Clock.now() + Engine.CLOSE_TIMEOUT + 250 * MILLI)) {
+
+        // The loop runs on while work keeps a key, and then still needs its workers (renew-after-close).
+        boolean stopped = engine.loop.join(Clock.now() + Engine.CLOSE_TIMEOUT + 250 * MILLI);
+        if (stopped) {
             engine.workers.awaitEnd();
         }
     }

@@ -1,6 +1,11 @@
 package io.github.holdfastlock;
 
-/** The cluster that a node presents in its welcome. The ID is hexadecimal, and empty until the node has joined. */
+/**
+ * The cluster that a node presents in its welcome.
+ *
+ * @param id hexadecimal, and empty until the node has joined
+ * @param oldest 1 if a member of the cluster is known to lack version 2, and otherwise 2 or more
+ */
 record Identity(String name, String id, int oldest) {
     /** What a node with only version 1 presents. */
     static final Identity NONE = new Identity("", "", 0);

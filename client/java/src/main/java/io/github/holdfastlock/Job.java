@@ -16,6 +16,7 @@ abstract class Job<T> extends Task {
     /** What {@link Hooks#done} is told, once for each key. */
     String operation;
     List<String> reportedKeys = List.of();
+
     private Runnable listener;
     private boolean notified;
 
@@ -23,6 +24,7 @@ abstract class Job<T> extends Task {
         super(engine);
     }
 
+    /** Takes a step of a job that is not done. */
     abstract void advance();
 
     /** Frees what the job still holds. */
@@ -57,7 +59,9 @@ abstract class Job<T> extends Task {
             engine.jobs.remove(this); // a set grows after it has taken the element
             throw e;
         }
-        if (engine.closed() || engine.closing() && !cleanup) {
+
+        boolean tooLate = engine.closed() || (engine.closing() && !cleanup);
+        if (tooLate) {
             fail(engine.interruption());
         } else {
             wake();
@@ -69,6 +73,7 @@ abstract class Job<T> extends Task {
         if (abandoned && !done) {
             cancel();
         }
+
         if (done) {
             notifyEnd();
         } else {
@@ -105,16 +110,20 @@ abstract class Job<T> extends Task {
     }
 
     private void notifyEnd() {
-        if (!notified) {
-            sleepUntil(NEVER);
-            engine.stopWaiting(this);
-            ended();
-            if (listener != null) {
-                listener.run();
-            }
-            notified = true;
-            listener = null; // it may refer to a future, whose lock must become unreachable with it
-            engine.jobs.remove(this);
+        if (notified) {
+            return;
         }
+
+        sleepUntil(NEVER);
+        engine.stopWaiting(this);
+        ended();
+        if (listener != null) {
+            listener.run();
+        }
+
+        // This comes last, so that the next step repeats the above if a shortage has interrupted it.
+        notified = true;
+        listener = null; // it may refer to a future, whose lock must become unreachable with it
+        engine.jobs.remove(this);
     }
 }

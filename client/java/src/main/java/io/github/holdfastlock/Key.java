@@ -15,8 +15,12 @@ record Key(String text, byte[] bytes) {
         if (texts.isEmpty()) {
             throw new IllegalArgumentException("keys is empty; pass at least one");
         }
-        return texts.stream().distinct().map(Key::of)
-                .sorted((a, b) -> Arrays.compareUnsigned(a.bytes, b.bytes)).toList();
+
+        return texts.stream()
+                .distinct()
+                .map(Key::of)
+                .sorted((a, b) -> Arrays.compareUnsigned(a.bytes, b.bytes))
+                .toList();
     }
 
     @Override

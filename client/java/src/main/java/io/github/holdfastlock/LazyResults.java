@@ -70,12 +70,14 @@ final class LazyResults {
         if (work == null) {
             return result;
         }
+
         String type = result.getClass().getName();
         boolean pending = work instanceof Future<?> future && !future.isDone();
         if (pending || isCold(work, REFUSED)) {
             throw new IllegalArgumentException(
                     "the function returned a " + type + ", whose work would run without the lock; " + REMEDY);
         }
+
         if (isCold(work, LAZY) || isPendingLibraryFuture(work)) {
             warnOnce(lock, type);
         }
@@ -104,6 +106,7 @@ final class LazyResults {
         if (type == null || names.contains(type.getName())) {
             return type;
         }
+
         for (Class<?> implemented : type.getInterfaces()) {
             Class<?> found = find(implemented, names);
             if (found != null) {
@@ -115,7 +118,9 @@ final class LazyResults {
 
     private static boolean completed(Object future, Class<?> type) {
         try {
-            return Boolean.TRUE.equals(type.getMethod(FUTURES.get(type.getName())).invoke(future));
+            String method = FUTURES.get(type.getName());
+            Object answer = type.getMethod(method).invoke(future);
+            return Boolean.TRUE.equals(answer);
         } catch (ReflectiveOperationException e) {
             return false;
         }

@@ -15,59 +15,74 @@ import java.util.Objects;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLHandshakeException;
 
-/** One session and its unanswered requests. */
+/** One connection to a node, from its handshake on, and its unanswered requests. */
 final class Link {
+    // A ping is overdue after the minimum plus two round trips, and after the maximum at the latest.
     private static final long MIN_PATIENCE = 100 * MILLI;
+    private static final long MAX_PING_TIMEOUT = SECOND;
     /** For the pong of a leader that is too old to identify itself, because its followers would have to be polled. */
     private static final long POLLING_PATIENCE = 750 * MILLI;
     /** Room for an incomplete reply and a TLS record. */
     private static final int READ_BUFFER = 40 << 10;
 
+    private final Engine engine;
     final Target target;
     final Endpoint address;
+    /** The unanswered requests, by owner. */
     final Map<Long, Request> pending = new HashMap<>();
-    /** Is woken when the state of the link changes. */
+    /** Is woken when the state changes. It is the dialer at first, and then the health check. */
     Task watcher;
+
+    // What the node has said.
     Identity peer = Identity.NONE;
-    byte[] secret;
     Term term = Term.NONE;
     /** Whether the node keeps the session open as a follower, and announces leaders. */
     boolean subscribed;
+    /** The leader's address or "", or null if this node leads. */
+    String moved;
+    /** See {@link Finder#spread}. */
+    long spread;
+    /** The latest list of voters, or null. It may arrive before the session is accepted. */
+    String members;
+    /** The cause of busy replies, from the latest notice. */
+    private String busyCause = "the key's queue or the server is full";
+
+    // How the client uses it.
     /** Whether it is a session with the leader, as opposed to a standby session. */
     boolean promoted;
     /** Whether it has answered a call since its promotion. */
     boolean served;
-    long spread;
-    /** The latest list of voters, or null. It may arrive before the session is accepted. */
-    String members;
-    long heardAt;
-    long busySince;
-    /** When the ping was sent since which nothing has arrived. */
-    long pingedAt = NEVER;
-    /** Whether the system accepts no more bytes. */
-    boolean congested;
     /** Whether it takes no new requests, and closes after the last reply. */
     boolean retired;
-    /** The leader's address or "", or null if this node leads. */
-    String moved;
-    /** The cause of busy replies, from the latest notice. */
-    private String busyCause = "the key's queue or the server is full";
-    /** Why it was closed. */
+    /** Why it was closed, or null. */
     HoldfastException error;
 
-    private final Engine engine;
+    // For the health check.
+    /** When the latest reply arrived. */
+    long heardAt;
+    /** When the first request was sent that a reply is due for. */
+    long busySince;
+    /** When the ping was sent since which nothing has arrived, or NEVER. */
+    long pingedAt = NEVER;
+    long roundTrip;
+    /** Whether nothing has arrived since a request that tolerates no delay. */
+    private boolean unheard;
+
+    // The connection.
     private final Transport transport = new Transport();
     /** Is set by the worker that connects. */
     private volatile Config.Tls tls = Config.Tls.NONE;
+    /** As it was read for this connection, or null. */
+    byte[] secret;
+    /** Whether the system accepts no more bytes. */
+    boolean congested;
     private boolean hasReplied;
-    /** Whether nothing has arrived since the latest request. */
-    private boolean unheard;
     private SelectionKey key;
     private ByteBuffer in;
     private ByteBuffer out = ByteBuffer.allocate(2048);
     private long flushBy = NEVER;
-    long roundTrip;
 
+    /** A request that may have been sent, and its reply once that has arrived. */
     final class Request {
         final Op op;
         final long owner;
@@ -133,7 +148,9 @@ final class Link {
             Config config = engine.config;
             byte[] currentSecret = config.secret().get();
             tls = config.tls().get();
-            transport.open(address, ip, tls.context(), (int) Clock.ceil(config.connectTimeout(), MILLI));
+            int timeoutMillis = (int) Clock.ceil(config.connectTimeout(), MILLI);
+
+            transport.open(address, ip, tls.context(), timeoutMillis);
             engine.loop.submit(() -> opened(currentSecret));
         } catch (IOException | RuntimeException | LinkageError e) {
             engine.loop.submit(() -> failed(e));
@@ -141,18 +158,26 @@ final class Link {
     }
 
     private void opened(byte[] currentSecret) {
-        if (error == null) {
-            try {
-                secret = currentSecret;
-                in = ByteBuffer.allocate(READ_BUFFER);
-                key = transport.register(engine.loop.selector, this);
-                watcher.wake();
-            } catch (IOException e) {
-                failed(e);
-            }
+        if (error != null) { // it was closed while the worker connected
+            return;
+        }
+
+        try {
+            secret = currentSecret;
+            in = ByteBuffer.allocate(READ_BUFFER);
+            key = transport.register(engine.loop.selector, this);
+            watcher.wake();
+        } catch (IOException e) {
+            failed(e);
         }
     }
 
+    /** Reports whether the node leads, according to its replies so far. */
+    boolean leads() {
+        return moved == null;
+    }
+
+    /** Reports whether requests can be written, which is after any TLS handshake. */
     boolean connected() {
         return key != null;
     }
@@ -180,7 +205,7 @@ final class Link {
         return false;
     }
 
-    /** Reports whether the node has been heard since the latest request, and all of them can wait. */
+    /** Reports whether no prompt reply is expected, because every request waits for a key or tolerates a delay. */
     boolean onlyWaits() {
         return !unheard && pending.values().stream()
                 .allMatch(request -> request.patient || request.op.waitsForKey());
@@ -219,36 +244,55 @@ final class Link {
         flushBy = Math.min(flushBy, time);
     }
 
+    /** Reports whether nothing has arrived since the latest ping. */
+    boolean pingUnanswered() {
+        return pingedAt != NEVER;
+    }
+
     void ping() {
-        if (pingedAt == NEVER) {
-            boolean probe = subscribed && !promoted; // a pong would not give the epoch
-            long owner = probe ? Wire.PROBE_OWNER : engine.requestOwner();
-            if (!pending.containsKey(owner)) {
-                send(watcher, Frame.ping(owner));
-            }
-            pingedAt = Clock.now();
-            watcher.wake();
+        if (pingUnanswered()) {
+            return;
         }
+
+        boolean probe = subscribed && !promoted; // a pong would not give the epoch
+        long owner = probe ? Wire.PROBE_OWNER : engine.requestOwner();
+        if (!pending.containsKey(owner)) { // probes share their owner, so only one can be pending
+            send(watcher, Frame.ping(owner));
+        }
+
+        pingedAt = Clock.now();
+        watcher.wake();
     }
 
-    /** Returns when the unanswered ping makes the node suspect (slow-leader). */
+    /** Returns when the unanswered ping is overdue (slow-leader). */
     long overdueAt() {
-        return pingedAt + (term.known() ? Math.min(MIN_PATIENCE + 2 * roundTrip, SECOND) : POLLING_PATIENCE);
+        return pingedAt + pingTimeout();
     }
 
+    private long pingTimeout() {
+        if (!term.known()) {
+            return POLLING_PATIENCE;
+        }
+        return Math.min(MIN_PATIENCE + 2 * roundTrip, MAX_PING_TIMEOUT);
+    }
+
+    /** Reports whether a ping is overdue. New calls then avoid the session until the node responds. */
     boolean suspect() {
         return watcher.timedOut(overdueAt());
     }
 
+    /** Keeps new calls away, and has the session closed after its last reply. */
     void retire() {
         retired = true;
         watcher.wake();
     }
 
     private void write(ByteBuffer frame) {
+        // With bytes in the buffer, a flush is already due or waits for room.
         if (out.position() == 0) {
             engine.loop.flushLater(this);
         }
+
         if (out.remaining() < frame.remaining()) {
             out = ByteBuffer.allocate(2 * out.capacity()).put(out.flip());
         }
@@ -262,12 +306,18 @@ final class Link {
         if (error != null) {
             return;
         }
+
         try {
             boolean complete = transport.write(out.flip());
             out.compact();
-            flushBy = complete ? NEVER : flushBy;
-            if (congested == complete) {
-                congested = !complete;
+            if (complete) {
+                flushBy = NEVER;
+            }
+
+            // Ask the selector about room to write only while bytes are waiting, or it would never sleep.
+            boolean wasCongested = congested;
+            congested = !complete;
+            if (congested != wasCongested) {
                 key.interestOps(SelectionKey.OP_READ | (congested ? SelectionKey.OP_WRITE : 0));
                 watcher.wake();
             }
@@ -286,28 +336,40 @@ final class Link {
 
     private void read() {
         try {
-            for (boolean more = true; more && error == null; in.compact()) {
+            boolean more = true;
+            while (more && error == null) {
                 more = transport.read(in);
                 in.flip();
-                if (Wire.isHttp(in)) {
-                    // Once a leader has been reached, this may be a proxy's report of an outage.
-                    close(new UnavailableException("this port speaks HTTP; use the client port, by default "
-                            + Endpoint.DEFAULT_PORT, !engine.sessions.reached()));
-                }
-                for (Reply reply = Wire.decode(in); reply != null && error == null; reply = Wire.decode(in)) {
-                    dispatch(reply);
-                }
+                receive();
+                in.compact();
             }
         } catch (IOException e) {
             failed(e);
         }
     }
 
+    /** Dispatches the complete replies in the buffer. */
+    private void receive() throws Wire.InvalidReply {
+        if (Wire.isHttp(in)) {
+            // Once a leader has been reached, this may be a proxy's report of an outage.
+            boolean permanent = !engine.sessions.reached();
+            close(new UnavailableException(
+                    "this port speaks HTTP; use the client port, by default " + Endpoint.DEFAULT_PORT, permanent));
+        }
+
+        Reply reply = Wire.decode(in);
+        while (reply != null && error == null) {
+            dispatch(reply);
+            reply = Wire.decode(in);
+        }
+    }
+
     private void dispatch(Reply reply) throws Wire.InvalidReply {
+        // Any reply shows that the node is alive, as a pong would.
         heardAt = Clock.now();
         hasReplied = true;
         unheard = false;
-        if (pingedAt != NEVER || retired) {
+        if (pingUnanswered() || retired) {
             pingedAt = NEVER;
             watcher.wake();
         }
@@ -364,7 +426,7 @@ final class Link {
         } else if (request.op == Op.HELLO || reply instanceof Reply.Pong) {
             // The estimate falls by at most half, so that one quick reply does not make a slow node's next overdue.
             roundTrip = Math.max(heardAt - request.sentAt, roundTrip / 2);
-        } else if (reply instanceof Reply.Moved redirect && moved == null) {
+        } else if (reply instanceof Reply.Moved redirect && leads()) {
             moved = redirect.leader();
             if (!subscribed) { // it cannot become a standby session
                 retired = true;
@@ -390,27 +452,34 @@ final class Link {
         String files = blamesFiles ? "; " + String.join("; ", tls.problems()) : "";
 
         if (cause instanceof SSLException) {
-            close(new UnavailableException("TLS failed: " + cause.getMessage()
-                    + "; check that the port uses TLS, the CA, the host name and the client certificate" + files,
-                    cause instanceof SSLHandshakeException || !engine.sessions.reached()));
+            boolean permanent = cause instanceof SSLHandshakeException || !engine.sessions.reached();
+            String remedy = "check that the port uses TLS, the CA, the host name and the client certificate";
+            close(new UnavailableException("TLS failed: " + cause.getMessage() + "; " + remedy + files, permanent));
         } else {
             close(new UnavailableException(Objects.toString(cause.getMessage(), cause.toString()) + files));
         }
     }
 
     void close(HoldfastException reason) {
-        if (engine.links.contains(this)) {
-            error = error == null ? reason : error;
-            boolean broken = !retired;
-            retire();
-            if (key != null) {
-                key.cancel();
-            }
-            transport.close(!pending.isEmpty());
-            pending.values().forEach(request -> request.task.wake());
-            pending.clear();
-            engine.sessions.closed(this, broken);
-            engine.links.remove(this);
+        if (!engine.links.contains(this)) {
+            return;
         }
+
+        if (error == null) {
+            error = reason;
+        }
+        boolean broken = !retired;
+        retire();
+
+        if (key != null) {
+            key.cancel();
+        }
+        boolean reset = !pending.isEmpty(); // an abandoned request must not arrive later
+        transport.close(reset);
+
+        pending.values().forEach(request -> request.task.wake());
+        pending.clear();
+        engine.sessions.closed(this, broken);
+        engine.links.remove(this); // last, so that a close that a shortage interrupts is repeated
     }
 }

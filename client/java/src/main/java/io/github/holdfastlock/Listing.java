@@ -16,9 +16,12 @@ final class Listing extends Job<Holders> {
     private final Key key;
     /** Whether it outlasts outages, and waits for a version other than the known one. */
     private final boolean watching;
+    /** The version that the caller has seen, or 0. */
     private final long known;
+
     private final List<Holder> holders = new ArrayList<>();
     private Call page;
+    /** Where the next page starts, or 0 for the first. */
     private long after;
     private long version;
     private int passes;
@@ -36,34 +39,42 @@ final class Listing extends Job<Holders> {
         if (page != null && page.done) {
             Call finished = page;
             page = null;
-            if (finished.error == null) {
-                read(finished.result.reply);
-            } else if (watching && finished.error instanceof UnavailableException) {
-                engine.workers.log(Level.DEBUG, "watch of " + key + " interrupted: " + finished.error.getMessage());
-                notBefore = Clock.now() + Clock.jitter(400 * MILLI);
-                after = 0;
-            } else {
-                throw finished.error;
-            }
+            pageEnded(finished);
         }
-        if (page == null && !done) {
-            if (Clock.now() < notBefore) {
-                sleepUntil(notBefore);
-            } else {
-                request();
-            }
+        if (page != null || done) {
+            return;
+        }
+
+        if (Clock.now() < notBefore) {
+            sleepUntil(notBefore);
+        } else {
+            request();
+        }
+    }
+
+    private void pageEnded(Call finished) {
+        if (finished.error == null) {
+            read(finished.result.reply);
+        } else if (watching && finished.error instanceof UnavailableException) {
+            engine.workers.log(Level.DEBUG, "watch of " + key + " interrupted: " + finished.error.getMessage());
+            notBefore = Clock.now() + Clock.jitter(400 * MILLI);
+            after = 0;
+        } else {
+            throw finished.error;
         }
     }
 
     private void request() {
-        long wait = known != 0 && after == 0 ? WATCH_WAIT : 0;
+        boolean awaitsChange = known != 0 && after == 0; // only the first page waits
+        long wait = awaitsChange ? WATCH_WAIT : 0;
         long until = Clock.now() + wait + Engine.TRANSPORT_TIMEOUT;
+
         var call = new Call(engine, until, wait + 2 * SECOND, (link, owner) -> {
             link.requireVersion2("listing holders");
-            long knownVersion = wait > 0 ? known : 0;
+            long knownVersion = awaitsChange ? known : 0;
             return Frame.holders(owner, key, wait / MILLI, knownVersion, after);
         });
-        call.background = wait > 0;
+        call.background = awaitsChange;
         page = call.started(this::wake);
     }
 

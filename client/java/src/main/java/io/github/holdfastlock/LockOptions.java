@@ -23,6 +23,7 @@ public final class LockOptions {
         private byte[] value = {};
         private long atLeast;
         private long atMost;
+        /** Negative for the default, which depends on the lease. */
         private long grace = -1;
         private boolean renew = true;
         private boolean renewAfterLoss;
@@ -45,6 +46,7 @@ public final class LockOptions {
         copy.renew = values.renew;
         copy.renewAfterLoss = values.renewAfterLoss;
         copy.retry = values.retry;
+
         change.accept(copy);
         return new LockOptions(copy);
     }
@@ -71,7 +73,7 @@ public final class LockOptions {
 
     /** Sets how long the key stays taken if the holder dies: at least a second, and rounded up to whole seconds. */
     public LockOptions withLease(Duration lease) {
-        return with(copy -> copy.leaseSeconds = Clock.ceil(Text.nanos("lease", lease, SECOND), SECOND));
+        return with(copy -> copy.leaseSeconds = Text.leaseSeconds(lease));
     }
 
     /** Makes it a semaphore with at most this many holders, from 1 to 65535. This replaces {@link #shared}. */

@@ -40,16 +40,21 @@ final class LockView implements Lock {
 
     @Override
     public void lock() {
-        if (!reenter()) {
-            enter(contender(Calls::uninterruptibly).persist());
+        boolean reentered = reenter();
+        if (!reentered) {
+            HeldLock lock = contender(Calls::uninterruptibly).persist();
+            enter(lock);
         }
     }
 
     @Override
     public void lockInterruptibly() throws InterruptedException {
         Calls.checkInterrupt();
-        if (!reenter()) {
-            enter(contender(CountDownLatch::await).persist());
+
+        boolean reentered = reenter();
+        if (!reentered) {
+            HeldLock lock = contender(CountDownLatch::await).persist();
+            enter(lock);
         }
     }
 
@@ -61,22 +66,30 @@ final class LockView implements Lock {
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
         Calls.checkInterrupt();
+
+        // The interface allows a longer wait than the protocol, so it may take several calls.
         long left = Math.max(unit.toNanos(time), 0);
-        while (!attempt(Math.min(left, Text.MAX_DURATION), CountDownLatch::await)) {
+        boolean locked;
+        do {
+            locked = attempt(Math.min(left, Text.MAX_DURATION), CountDownLatch::await);
             left -= Text.MAX_DURATION;
-            if (left <= 0) {
-                return false;
-            }
-        }
-        return true;
+        } while (!locked && left > 0);
+        return locked;
     }
 
     private <E extends Exception> boolean attempt(long wait, Calls.Waiter<E> waiter) throws E {
-        if (reenter()) {
+        boolean reentered = reenter();
+        if (reentered) {
             return true;
         }
+
         try {
-            return enter(contender(waiter).attempt(wait));
+            HeldLock lock = contender(waiter).attempt(wait);
+            if (lock == null) {
+                return false;
+            }
+            enter(lock);
+            return true;
         } catch (HoldfastException e) {
             // Frameworks that poll a Lock, such as Spring's leader initiator, retry without showing the exception.
             if (Clock.now() >= warnAt && !engine.closing()) {
@@ -91,36 +104,39 @@ final class LockView implements Lock {
         return new Contender<>(engine, key, options, Acquire.Releaser.THREAD, waiter);
     }
 
+    /** Returns this thread's lock on the key, or null. */
     private Entry entry() {
         Map<String, Entry> own = entries.get(Thread.currentThread());
         Entry entry = own == null ? null : own.get(key.text());
         return entry == null || entry.lock.hold.dropped ? null : entry;
     }
 
-    private boolean enter(HeldLock lock) {
-        if (lock == null) {
-            return false;
-        }
+    private void enter(HeldLock lock) {
         try {
-            entries.computeIfAbsent(Thread.currentThread(), thread -> new HashMap<>())
-                    .put(key.text(), new Entry(lock, options.holderLimit()));
-            return true;
+            Map<String, Entry> own = entries.computeIfAbsent(Thread.currentThread(), thread -> new HashMap<>());
+            own.put(key.text(), new Entry(lock, options.holderLimit()));
         } catch (Error e) {
+            // Without an entry the thread cannot unlock, so the loop releases the lock.
             lock.hold.dropped = true;
             engine.loop.rescan = true;
             throw e;
         }
     }
 
+    /** Locks again if this thread holds the key, and reports whether it does. */
     private boolean reenter() {
         Entry entry = entry();
         if (entry == null) {
             return false;
         }
-        if (Integer.compareUnsigned(options.holderLimit(), entry.limit) < 0) {
+
+        // As an unsigned number, the limit of a shared lock is the highest.
+        boolean upgrades = Integer.compareUnsigned(options.holderLimit(), entry.limit) < 0;
+        if (upgrades) {
             throw new IllegalMonitorStateException(
                     "this thread shares " + key + " with other holders, and cannot upgrade; unlock it first");
         }
+
         entry.lock.check();
         entry.depth++;
         return true;
@@ -132,7 +148,9 @@ final class LockView implements Lock {
         if (entry == null) {
             throw new IllegalMonitorStateException("this thread does not hold " + key);
         }
-        if (--entry.depth == 0) {
+
+        entry.depth--;
+        if (entry.depth == 0) {
             try (entry.lock) {
                 Map<String, Entry> own = entries.get(Thread.currentThread());
                 own.remove(key.text());

@@ -36,9 +36,9 @@ final class Loop {
     private final AtomicBoolean sleeping = new AtomicBoolean();
     private final AtomicLong taskIds = new AtomicLong();
     private final List<Link> unflushed = new ArrayList<>();
-    private final TreeSet<Task> timers = new TreeSet<>(
-            (a, b) -> a.wakeAt != b.wakeAt ? Long.compare(a.wakeAt, b.wakeAt) : Long.compare(a.id, b.id));
+    private final TreeSet<Task> timers = new TreeSet<>(Loop::byWakeTime);
     private final Engine engine;
+    /** Every reply that had arrived by this time has been read when a task runs. */
     private long polledAt = PAST;
     // The queue of ready tasks is linked through them, so that waking one cannot fail.
     private Task firstReady;
@@ -54,6 +54,11 @@ final class Loop {
         }
     }
 
+    /** The ID breaks ties, because the set would drop a task that compares equal to another. */
+    private static int byWakeTime(Task a, Task b) {
+        return a.wakeAt != b.wakeAt ? Long.compare(a.wakeAt, b.wakeAt) : Long.compare(a.id, b.id);
+    }
+
     void start() {
         thread.start();
     }
@@ -63,11 +68,17 @@ final class Loop {
         inbox.add(action);
         if (stopped) {
             synchronized (this) {
-                if (inbox.remove(action)) {
+                boolean leftOver = inbox.remove(action); // otherwise the loop ran it as it stopped
+                if (leftOver) {
                     action.run();
                 }
             }
-        } else if (sleeping.get() && sleeping.compareAndSet(true, false)) {
+            return;
+        }
+
+        // A wakeup is a system call, so only one thread makes it, and only if the loop sleeps.
+        boolean firstToWake = sleeping.get() && sleeping.compareAndSet(true, false);
+        if (firstToWake) {
             selector.wakeup();
         }
     }
@@ -81,21 +92,25 @@ final class Loop {
     }
 
     void wake(Task task) {
-        if (!task.ready) {
-            task.ready = true;
-            if (firstReady == null) {
-                firstReady = task;
-            } else {
-                lastReady.nextReady = task;
-            }
-            lastReady = task;
+        if (task.ready) {
+            return;
         }
+
+        task.ready = true;
+        if (firstReady == null) {
+            firstReady = task;
+        } else {
+            lastReady.nextReady = task;
+        }
+        lastReady = task;
     }
 
     void schedule(Task task, long time) {
+        // The set is ordered by wakeAt, so that may change only while the task is outside it.
         if (task.wakeAt < NEVER) {
             timers.remove(task);
         }
+
         task.wakeAt = time;
         if (time < NEVER) {
             timers.add(task);
@@ -117,7 +132,7 @@ final class Loop {
     }
 
     private void run() {
-        Runnable stop = this::stop;
+        Runnable stop = this::stop; // allocated now, because the heap may be full at the end
         while (!engine.closed()) {
             try {
                 if (fault != null) {
@@ -128,6 +143,7 @@ final class Loop {
                 fault = e;
             }
         }
+
         Shortage.outlast(stop);
     }
 
@@ -135,6 +151,7 @@ final class Loop {
         Shortage.awaitEnd();
         Throwable cause = fault;
         fault = null;
+
         unflushed.clear();
         engine.recover(cause);
         rescan = true;
@@ -144,6 +161,7 @@ final class Loop {
         stopped = true;
         engine.shutDown();
         drain();
+
         engine.workers.shutDown();
         try {
             selector.close();
@@ -154,6 +172,8 @@ final class Loop {
 
     private void turn() throws IOException {
         sleep();
+
+        // Read the replies before the timers fire, so that none that has arrived counts as missing (paused-client).
         long now = Clock.now();
         if (nextTimer() <= now) {
             selector.selectNow(); // the process may have been paused since the select
@@ -163,6 +183,7 @@ final class Loop {
             ((Link) key.attachment()).selected();
         }
         selector.selectedKeys().clear();
+
         while (nextTimer() <= polledAt) {
             Task task = timers.first();
             wake(task);
@@ -173,15 +194,19 @@ final class Loop {
             engine.jobs.forEach(Task::wake);
             engine.holds.forEach(Task::wake);
         }
+
         drain();
         engine.workers.summon(); // in case no thread could be started earlier
     }
 
     private void sleep() throws IOException {
         long millis = Clock.ceil(Math.min(nextTimer() - Clock.now(), MAX_SLEEP), MILLI);
+
+        // Set the flag before looking at the inbox, so that a concurrent submit is either seen or wakes the selector.
         sleeping.set(true);
         Thread.interrupted(); // an interrupt would end every select at once
-        if (millis > 0 && inbox.isEmpty() && firstReady == null) {
+        boolean idle = inbox.isEmpty() && firstReady == null;
+        if (idle && millis > 0) {
             selector.select(millis);
         } else {
             selector.selectNow();
@@ -189,36 +214,47 @@ final class Loop {
         sleeping.set(false);
     }
 
+    /** Runs all that is ready, and only then writes, so that the requests of many calls share one write. */
     private void drain() {
         do {
             runReady();
-            for (Runnable action = inbox.peek(); action != null; action = inbox.peek()) {
-                try {
-                    action.run();
-                } catch (RuntimeException | LinkageError e) {
-                    fault = e; // unlike a shortage, this would happen again
-                }
-                inbox.remove();
-            }
+            runSubmitted();
             runReady();
+
             engine.owners.discard();
             while (!unflushed.isEmpty()) {
-                unflushed.remove(unflushed.size() - 1).flush();
+                Link link = unflushed.remove(unflushed.size() - 1);
+                link.flush();
             }
         } while (firstReady != null);
+    }
+
+    /** An action leaves the inbox only after it has run, so that one that a shortage interrupts is repeated. */
+    private void runSubmitted() {
+        for (Runnable action = inbox.peek(); action != null; action = inbox.peek()) {
+            try {
+                action.run();
+            } catch (RuntimeException | LinkageError e) {
+                fault = e; // unlike a shortage, this would happen again
+            }
+            inbox.remove();
+        }
     }
 
     private void runReady() {
         while (firstReady != null) {
             Task task = firstReady;
             firstReady = task.nextReady;
-            lastReady = firstReady == null ? null : lastReady;
+            if (firstReady == null) {
+                lastReady = null;
+            }
             task.nextReady = null;
             task.ready = false;
+
             try {
                 step(task);
             } catch (VirtualMachineError e) {
-                wake(task);
+                wake(task); // its step is repeated once the loop has recovered
                 throw e;
             }
         }

@@ -16,20 +16,31 @@ final class Orphans extends Job<Void> {
     private static final long COMMIT_DELAY = 100 * MILLI;
     /** The pauses between the rounds that follow the end of the call. */
     private static final long[] LAST_PAUSES = {50 * MILLI, 200 * MILLI, SECOND, 3 * SECOND};
+    // A long-lived orphan would block its key for long, so its search goes on slowly until well after its wait.
+    private static final long LONG_LIVED_PAUSE = 15 * SECOND;
+    private static final long LONG_LIVED_MARGIN = 60 * SECOND;
 
     private final Key key;
     private final long lease;
+    /** Whether the wait or the lease is over 255 s. */
     private final boolean longLived;
+
+    // The attempts.
     private final List<Long> owners = new ArrayList<>();
     /** The attempts that may still be granted, and the leaders that received them. */
     private final Map<Long, Term> queued = new HashMap<>();
-    private final List<Call> round = new ArrayList<>();
     /** No attempt is queued after waitEnd, and none held the key at clearAt. */
     private long waitEnd = PAST;
     private long clearAt = PAST;
+
+    // The latest round: one query for each attempt, and the releases that they have led to.
+    private final List<Call> round = new ArrayList<>();
     private long roundAt = PAST;
+    /** Whether none of its queries has failed or found a grant. */
     private boolean roundClear;
     private boolean lastRound;
+
+    // The claim.
     private boolean calling = true;
     private int roundsAfterCall;
     private Task confirming;
@@ -71,8 +82,12 @@ final class Orphans extends Job<Void> {
         if (!round.stream().allMatch(call -> call.done)) {
             return;
         }
+
         round.clear();
-        clearAt = roundClear ? roundAt : clearAt;
+        if (roundClear) {
+            clearAt = roundAt;
+        }
+
         if (confirming != null && cleared()) {
             confirming.wake();
             succeed(null);
@@ -88,17 +103,26 @@ final class Orphans extends Job<Void> {
     private long nextRound() {
         if (calling) {
             long regular = queued.isEmpty() ? NEVER : roundAt + SECOND;
-            return confirming == null ? regular : Math.min(regular, Math.max(waitEnd, roundAt + COMMIT_DELAY));
+            if (confirming == null) {
+                return regular;
+            }
+
+            // Only a query that is sent after every wait has ended can confirm a timeout (attempt-timeout).
+            long conclusive = Math.max(waitEnd, roundAt + COMMIT_DELAY);
+            return Math.min(regular, conclusive);
         }
         if (engine.closing()) {
             return PAST;
         }
-        return roundAt + (roundsAfterCall < LAST_PAUSES.length ? LAST_PAUSES[roundsAfterCall] : 15 * SECOND);
+
+        long pause = roundsAfterCall < LAST_PAUSES.length ? LAST_PAUSES[roundsAfterCall] : LONG_LIVED_PAUSE;
+        return roundAt + pause;
     }
 
     private void startRound() {
         roundAt = Clock.now();
         roundClear = false;
+
         long until = roundAt + Math.max(Engine.TRANSPORT_TIMEOUT, lease);
         for (long holder : owners) {
             // Version 1 can ask only for the oldest holder.
@@ -108,10 +132,13 @@ final class Orphans extends Job<Void> {
             query.background = true;
             round.add(query.started(() -> queried(query, holder)));
         }
-        roundClear = true;
+        roundClear = true; // only now, because a round that a shortage has cut short proves nothing
+
         if (!calling) {
-            boolean exhausted = ++roundsAfterCall >= LAST_PAUSES.length;
-            lastRound = engine.closing() || exhausted && (!longLived || roundAt >= waitEnd + 60 * SECOND);
+            roundsAfterCall++;
+            boolean mayComeLater = longLived && roundAt < waitEnd + LONG_LIVED_MARGIN;
+            boolean exhausted = roundsAfterCall >= LAST_PAUSES.length && !mayComeLater;
+            lastRound = engine.closing() || exhausted;
         }
     }
 

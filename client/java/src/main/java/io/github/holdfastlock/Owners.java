@@ -28,6 +28,7 @@ final class Owners {
         if (!batch.hasRemaining()) {
             refill();
         }
+
         long owner = batch.getLong();
         return owner != 0 ? owner : next();
     }
@@ -42,8 +43,10 @@ final class Owners {
             batch.clear().put(seeds.generateSeed(Long.BYTES)).flip();
             return;
         }
+
         try {
-            if (device.readNBytes(batch.array(), 0, batch.capacity()) < batch.capacity()) {
+            int count = device.readNBytes(batch.array(), 0, batch.capacity());
+            if (count < batch.capacity()) {
                 throw new EOFException();
             }
             batch.clear();

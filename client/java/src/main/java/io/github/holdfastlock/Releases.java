@@ -57,6 +57,7 @@ final class Releases extends Task {
             }
         });
         inFlight.values().removeIf(call -> call.done);
+
         if (engine.closing()) {
             if (!engine.closed() && engine.sessions.leader() != null) { // an outage must not delay the exit
                 retryOldest();
@@ -69,7 +70,8 @@ final class Releases extends Task {
     }
 
     private void retryOldest() {
-        unanswered.keySet().stream().limit(MAX_IN_FLIGHT)
+        unanswered.keySet().stream()
+                .limit(MAX_IN_FLIGHT)
                 .forEach(grant -> inFlight.computeIfAbsent(grant, this::retry));
     }
 

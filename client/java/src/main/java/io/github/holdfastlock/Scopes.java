@@ -15,7 +15,8 @@ final class Scopes {
             throws E, InterruptedException {
         T result;
         try {
-            result = LazyResults.check(lock, work.run(lock));
+            result = work.run(lock);
+            LazyResults.check(lock, result);
         } catch (Throwable failure) {
             try {
                 lock.close();
@@ -24,6 +25,7 @@ final class Scopes {
             }
             throw failure;
         }
+
         lock.close();
         return result;
     }
@@ -31,9 +33,10 @@ final class Scopes {
     static <T> CompletableFuture<T> runAsync(Acquire call,
             Function<? super HeldLock, ? extends CompletionStage<T>> work) {
         return new AsyncCall<Hold, HeldLock, T>(call, call::deliver, (future, lock) -> {
-            if (future.isDone()) {
+            if (future.isDone()) { // the caller has given up, so the work must not start
                 return false;
             }
+
             new AsyncScope<>(lock, future).run(work);
             return true;
         }).start();
@@ -46,6 +49,7 @@ final class Scopes {
         private final Runnable subscribe = this::subscribe;
         private final Runnable release = this::release;
         private final Runnable complete = this::complete;
+
         private CompletionStage<T> stage;
         private CompletableFuture<Void> released;
         private T result;
@@ -77,11 +81,15 @@ final class Scopes {
             } catch (RuntimeException | Error e) {
                 failure = e;
             }
+
             Shortage.outlast(release);
         }
 
         private void release() {
-            released = released != null ? released : lock.releaseAsync();
+            if (released == null) { // this method is repeated after a shortage
+                released = lock.releaseAsync();
+            }
+
             released.whenComplete((none, error) -> {
                 releaseFailure = error;
                 Shortage.outlast(complete);
@@ -89,19 +97,30 @@ final class Scopes {
         }
 
         private void complete() {
-            Throwable loss = releaseFailure == null || HeldLock.excuse(releaseFailure)
-                    ? lock.hold.loss() : releaseFailure;
-            if (failure == null && loss == null) {
-                future.complete(result);
-            } else if (failure == null) {
+            Throwable loss = lockFailure();
+            if (failure != null && loss != null) {
+                boolean wrapped = failure instanceof CompletionException && failure.getCause() != null;
+                Throwable original = wrapped ? failure.getCause() : failure;
+                original.addSuppressed(loss);
+            }
+
+            if (failure != null) {
+                future.completeExceptionally(failure);
+            } else if (loss != null) {
                 future.completeExceptionally(loss);
             } else {
-                if (loss != null) {
-                    boolean wrapped = failure instanceof CompletionException && failure.getCause() != null;
-                    (wrapped ? failure.getCause() : failure).addSuppressed(loss);
-                }
-                future.completeExceptionally(failure);
+                future.complete(result);
             }
+        }
+
+        /** Returns the loss of the lock, the failure of its release, or null. An unanswered release is only logged. */
+        private Throwable lockFailure() {
+            if (HeldLock.isUnanswered(releaseFailure)) {
+                HeldLock.logUnanswered(releaseFailure);
+            } else if (releaseFailure != null) {
+                return releaseFailure;
+            }
+            return lock.hold.loss();
         }
     }
 }

@@ -18,12 +18,13 @@ final class Sessions {
 
     /** Returns the session in use, even if its ping is overdue, or null. */
     Link leader() {
-        return latest != null && latest.promoted && !latest.retired ? latest : null;
+        boolean inUse = latest != null && latest.promoted && !latest.retired;
+        return inUse ? latest : null;
     }
 
     /** Returns the sessions on which an announcement can be expected. */
     List<Link> standbys() {
-        return open.stream().filter(link -> !link.promoted && !link.retired && !link.suspect()).toList();
+        return open.stream().filter(each -> !each.promoted && !each.retired && !each.suspect()).toList();
     }
 
     /** Reports whether a leader was ever reached. */
@@ -38,11 +39,13 @@ final class Sessions {
     }
 
     /** Makes a connection its node's standby session, or closes it. */
-    void keep(Link link) {
-        boolean eligible = link.error == null && link.subscribed && link.peer.joined()
-                && (accepted(link) || !engine.connector.verifier.cluster.joined());
-        Link twin = twin(link);
-        if (eligible && (twin == null || twin.suspect())) {
+    void keepAsStandby(Link link) {
+        boolean ownCluster = link.peer.joined() && !engine.connector.verifier.replaces(link.peer);
+        boolean canStandBy = link.error == null && link.subscribed && ownCluster;
+        Link existing = withSameNode(link);
+        boolean needed = existing == null || existing.suspect();
+
+        if (canStandBy && needed) {
             add(link);
             updateRole(link);
         } else {
@@ -55,6 +58,7 @@ final class Sessions {
         if (!open.contains(link)) {
             return; // the dialer examines its state after the handshake
         }
+
         reportSpread(link);
         updateRole(link);
 
@@ -62,21 +66,24 @@ final class Sessions {
         if (reply instanceof Reply.View view && leader() != null && latest.term.before(view.epoch())) {
             latest.ping();
         }
-        if (link.moved != null) {
+        if (!link.leads()) {
             engine.connector.redirected(link, reply);
         }
     }
 
     /** Passes on the voters that the node has listed, once the link is a session with the accepted cluster. */
     void reportMembers(Link link) {
-        if (link.members != null && open.contains(link) && link.peer.joined() && accepted(link)) {
+        boolean trusted = open.contains(link) && link.peer.joined() && accepted(link);
+        if (trusted && link.members != null) {
             engine.connector.recordMembers(link);
         }
     }
 
     void closed(Link link, boolean broken) {
         demote(link, link.error);
-        if (open.remove(link)) {
+
+        boolean wasOpen = open.remove(link);
+        if (wasOpen) {
             engine.connector.sessionEnded(link, broken);
         }
     }
@@ -84,14 +91,18 @@ final class Sessions {
     /** Returns how long a background renewal waits for a slow leader, or for the announcement of the next one. */
     long renewalPatience(long left) {
         long spread = engine.connector.finder.spread();
-        return spread == 0 || standbys().isEmpty() ? 0 : Math.min(2 * spread, left / 3);
+        if (spread == 0 || standbys().isEmpty()) {
+            return 0;
+        }
+        return Math.min(2 * spread, left / 3);
     }
 
     private boolean accepted(Link link) {
         return link.peer.id().equals(engine.connector.verifier.cluster.id());
     }
 
-    private Link twin(Link link) {
+    /** Returns the session that is kept with the same node, or null. */
+    private Link withSameNode(Link link) {
         for (Link other : open) {
             if (other.term.node() == link.term.node() && !other.retired) {
                 return other;
@@ -101,10 +112,11 @@ final class Sessions {
     }
 
     private void add(Link link) {
-        Link twin = twin(link);
-        if (twin != null) {
-            twin.retire();
+        Link existing = withSameNode(link);
+        if (existing != null) {
+            existing.retire();
         }
+
         open.add(link);
         link.watcher = new Monitor(engine, link);
         reportSpread(link);
@@ -112,26 +124,36 @@ final class Sessions {
     }
 
     private void reportSpread(Link link) {
-        if (link.subscribed && link.moved == null) {
+        if (link.subscribed && link.leads()) {
             engine.connector.finder.leaderView(link.spread);
         }
     }
 
     private void updateRole(Link link) {
-        if (link.moved != null) {
+        if (!link.leads()) {
             demote(link, new UnavailableException("the node no longer leads"));
-        } else if (!link.promoted && !link.retired) {
-            if (!accepted(link)) { // only a search compares a new identity with the endpoints
-                link.retire();
-            } else if (leader() == null || latest.suspect() || !latest.term.supersedes(link.term)) {
-                promote(link);
-            }
+            return;
+        }
+        if (link.promoted || link.retired) {
+            return;
+        }
+        if (!accepted(link)) { // only a search compares a new identity with the endpoints
+            link.retire();
+            return;
+        }
+
+        // A deposed leader may not have noticed yet, so its claim does not displace a later one that responds.
+        Link current = leader();
+        boolean superseded = current != null && !current.suspect() && current.term.supersedes(link.term);
+        if (!superseded) {
+            promote(link);
         }
     }
 
     private void promote(Link link) {
         Link old = leader();
-        if (old != null && old.subscribed && link.term.supersedes(old.term)) {
+        boolean oldStandsBy = old != null && old.subscribed && link.term.supersedes(old.term);
+        if (oldStandsBy) {
             demote(old, new UnavailableException("another node has become the leader"));
             if (old.hasCalls()) {
                 old.ping(); // the node redirects them, or the session is closed once the ping is overdue
@@ -139,10 +161,12 @@ final class Sessions {
         } else if (old != null) {
             old.retire();
         }
+
         latest = link;
         engine.events.post(hooks -> hooks.connected(link.address.toString()));
         link.promoted = true;
         link.served = false;
+
         open.forEach(each -> each.watcher.wake());
         engine.connector.promoted(link);
     }

@@ -41,6 +41,8 @@ final class Shortage {
         } catch (ClassNotFoundException e) {
             throw new IllegalStateException(e);
         }
+
+        // These calls are made only for the classes and the call sites that they initialize.
         LockSupport.parkNanos(0);
         new AtomicReference<>().compareAndSet(null, null); // its first call allocates
         Stream.of(Text.quote("\0"), Text.duration(Clock.jitter(SECOND))).anyMatch(String::isEmpty);

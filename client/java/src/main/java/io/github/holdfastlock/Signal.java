@@ -12,6 +12,7 @@ final class Signal {
     private final CountDownLatch decided = new CountDownLatch(1);
     private final List<Runnable> callbacks = new ArrayList<>();
     private boolean raised;
+    // The numbers of callbacks.
     private int started;
     private int returned;
 
@@ -25,6 +26,8 @@ final class Signal {
             raised = happened;
             decided.countDown();
         }
+
+        // A callback leaves the list only once it has started, so that a repeat after a shortage loses none.
         while (raised && !callbacks.isEmpty()) {
             workers.execute(callbacks.get(0));
             started++;
@@ -42,6 +45,7 @@ final class Signal {
             }
             started++;
         }
+
         workers.execute(counted);
     }
 
@@ -63,6 +67,7 @@ final class Signal {
                     return started > 0;
                 }
             }
+
             Thread.interrupted(); // it is taken to be a callback's, and would end every pause at once
             LockSupport.parkNanos(Clock.MILLI);
         }

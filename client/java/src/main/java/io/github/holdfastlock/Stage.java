@@ -9,6 +9,7 @@ import java.util.function.BooleanSupplier;
  * granted and renewed, but the stage that was to release it would never run.
  */
 final class Stage<T> extends CompletableFuture<T> {
+    /** The future that the call returned, or null if this is that one. */
     private final Stage<?> root;
     private final Runnable giveUp;
 
@@ -48,6 +49,7 @@ final class Stage<T> extends CompletableFuture<T> {
         if (isDone()) {
             return completion.getAsBoolean();
         }
+
         giveUp.run();
         try {
             return completion.getAsBoolean();

@@ -27,6 +27,7 @@ final class StillRenewedWarning extends Task {
             sleepUntil(NEVER);
             return;
         }
+
         long now = Clock.now();
         if (now >= dueAt) {
             engine.workers.log(Level.WARNING, "the lock on " + hold + " is still renewed " + (now - lostAt) / SECOND

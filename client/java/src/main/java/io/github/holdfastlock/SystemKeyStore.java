@@ -34,14 +34,20 @@ final class SystemKeyStore {
         if (path.isEmpty()) {
             return null;
         }
+
         String type = System.getProperty(PROPERTY + "Type", KeyStore.getDefaultType());
         String provider = System.getProperty(PROPERTY + "Provider", "");
         char[] password = System.getProperty(PROPERTY + "Password", "").toCharArray();
+
         try {
+            // As in JSSE, NONE names a store without a file, and a PKCS #11 token has no password for each key.
             KeyStore store = provider.isEmpty() ? KeyStore.getInstance(type) : KeyStore.getInstance(type, provider);
-            store.load("NONE".equals(path) ? null : new ByteArrayInputStream(read()), password);
+            var contents = "NONE".equals(path) ? null : new ByteArrayInputStream(read());
+            char[] keyPassword = "PKCS11".equalsIgnoreCase(type) ? null : password;
+            store.load(contents, password);
+
             var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
-            factory.init(store, "PKCS11".equalsIgnoreCase(type) ? null : password);
+            factory.init(store, keyPassword);
             loadedBefore = true;
             return factory.getKeyManagers();
         } catch (GeneralSecurityException | IOException e) {
@@ -49,6 +55,7 @@ final class SystemKeyStore {
             if (loadedBefore) {
                 throw new IllegalArgumentException(problem, e);
             }
+
             Workers.logNow(Level.WARNING, problem
                     + "; connecting without a client certificate. Check the path and " + PROPERTY + "Password", null);
             return null;

@@ -13,6 +13,8 @@ import java.lang.System.Logger.Level;
  */
 abstract class Task {
     final Engine engine;
+
+    // The loop's bookkeeping.
     final long id;
     long wakeAt = NEVER;
     boolean ready;

@@ -27,12 +27,18 @@ final class Text {
                 throw new IllegalArgumentException(name + " is not valid Unicode: lone surrogate at index " + i);
             }
         }
+
         byte[] bytes = text.getBytes(UTF_8);
         if (bytes.length < shortest || bytes.length > longest) {
             throw new IllegalArgumentException(
                     name + " has " + bytes.length + " bytes of UTF-8; use " + shortest + " to " + longest);
         }
         return bytes;
+    }
+
+    /** Checks a lease, and rounds it up to whole seconds. */
+    static long leaseSeconds(Duration lease) {
+        return Clock.ceil(nanos("lease", lease, SECOND), SECOND);
     }
 
     static long nanos(String name, Duration duration, long shortest) {
@@ -55,7 +61,12 @@ final class Text {
             switch (Character.getType(c)) {
                 case Character.CONTROL, Character.FORMAT, Character.LINE_SEPARATOR, Character.PARAGRAPH_SEPARATOR ->
                     quoted.append("\\u").append(HexFormat.of().toHexDigits(c));
-                default -> quoted.append(c == '"' || c == '\\' ? "\\" : "").append(c);
+                default -> {
+                    if (c == '"' || c == '\\') {
+                        quoted.append('\\');
+                    }
+                    quoted.append(c);
+                }
             }
         }
         return quoted.append('"').toString();

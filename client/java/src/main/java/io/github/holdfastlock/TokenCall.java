@@ -1,7 +1,5 @@
 package io.github.holdfastlock;
 
-import static io.github.holdfastlock.Clock.SECOND;
-
 import java.time.Duration;
 import java.util.List;
 import java.util.function.Function;
@@ -18,6 +16,7 @@ final class TokenCall extends Job<Void> {
         if (token == 0) {
             throw new IllegalArgumentException("0 is not a token; pass the result of HeldLock.token");
         }
+
         reportedAs(verb, List.of(key.text()));
         this.key = key;
         this.token = token;
@@ -25,7 +24,7 @@ final class TokenCall extends Job<Void> {
     }
 
     static TokenCall renew(Engine engine, Key key, long token, Duration lease) {
-        long seconds = Clock.ceil(Text.nanos("lease", lease, SECOND), SECOND);
+        long seconds = Text.leaseSeconds(lease);
         return new TokenCall(engine, "renew", key, token,
                 grant -> Call.keep(engine, grant, seconds, Clock.now() + Engine.TRANSPORT_TIMEOUT));
     }
@@ -33,21 +32,30 @@ final class TokenCall extends Job<Void> {
     static TokenCall release(Engine engine, Key key, long token, Duration delay) {
         long takenUntil = Text.nanos("delay", delay, 0) + Clock.now();
         var job = new TokenCall(engine, "release", key, token, grant -> {
-            for (Hold hold : List.copyOf(engine.holds)) {
-                if (hold.grants.stream().anyMatch(own -> own.token == token && own.key.text().equals(key.text()))) {
-                    hold.lose("it was released by its token");
-                }
-            }
+            loseOwnLock(engine, key, token);
             return Call.release(engine, grant, takenUntil);
         });
+
         job.cleanup = true;
         return job;
+    }
+
+    /** If this client holds the grant, its lock must end before the key can pass to another holder. */
+    private static void loseOwnLock(Engine engine, Key key, long token) {
+        for (Hold hold : List.copyOf(engine.holds)) {
+            boolean hasGrant = hold.grants.stream()
+                    .anyMatch(own -> own.token == token && own.key.text().equals(key.text()));
+            if (hasGrant) {
+                hold.lose("it was released by its token");
+            }
+        }
     }
 
     @Override
     void advance() {
         if (call == null) {
-            call = request.apply(new Grant(key, token, 0, engine.generation)).started(this::wake);
+            var grant = new Grant(key, token, 0, engine.generation);
+            call = request.apply(grant).started(this::wake);
         } else if (call.error != null) {
             throw call.error.during(operation + " " + key);
         } else if (call.done) {

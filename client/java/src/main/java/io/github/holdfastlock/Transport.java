@@ -39,12 +39,14 @@ final class Transport {
     /** Connects, with a time limit for each round trip. The context is null for a plain connection. */
     void open(Endpoint endpoint, InetSocketAddress ip, SSLContext context, int timeoutMillis) throws IOException {
         channel = SocketChannel.open();
-        if (closed) {
+        if (closed) { // close may have run before there was a channel
             channel.close();
             throw new ClosedChannelException();
         }
+
         channel.socket().connect(ip, timeoutMillis);
         accepted = true;
+
         channel.setOption(StandardSocketOptions.TCP_NODELAY, true);
         channel.setOption(StandardSocketOptions.SO_KEEPALIVE, true);
         for (SocketOption<?> option : channel.supportedOptions()) {
@@ -52,9 +54,11 @@ final class Transport {
                 tune(option, KEEPALIVE.get(option.name()));
             }
         }
+
         if (context != null) {
             channel.socket().setSoTimeout(timeoutMillis);
-            handshake(context.createSSLEngine(endpoint.host().replaceFirst("\\.$", ""), endpoint.port()));
+            String host = endpoint.host().replaceFirst("\\.$", ""); // a certificate's names have no final dot
+            handshake(context.createSSLEngine(host, endpoint.port()));
         }
         channel.configureBlocking(false);
     }
@@ -69,15 +73,18 @@ final class Transport {
         SSLParameters parameters = tls.getSSLParameters();
         parameters.setEndpointIdentificationAlgorithm("HTTPS"); // without it, JSSE accepts any host's certificate
         tls.setSSLParameters(parameters);
+
         encryptedIn = ByteBuffer.allocate(2 * tls.getSession().getPacketBufferSize()).flip();
         encryptedOut = ByteBuffer.allocate(2 * tls.getSession().getPacketBufferSize()).flip();
         var plain = ByteBuffer.allocate(tls.getSession().getApplicationBufferSize());
+
         tls.beginHandshake();
         while (true) {
             switch (tls.getHandshakeStatus()) {
                 case NEED_TASK -> tls.getDelegatedTask().run(); // the next wrap throws its failure
                 case NEED_WRAP -> {
-                    requireOpen(tls.wrap(ByteBuffer.allocate(0), encryptedOut.clear()).getStatus() == Status.OK);
+                    Status status = tls.wrap(ByteBuffer.allocate(0), encryptedOut.clear()).getStatus();
+                    requireOpen(status == Status.OK);
                     channel.write(encryptedOut.flip());
                 }
                 case NEED_UNWRAP -> {
@@ -95,12 +102,14 @@ final class Transport {
         }
     }
 
+    /** Reads from the socket's stream, because a read from the channel ignores the time limit. */
     private void readBlocking() throws IOException {
         int kept = encryptedIn.compact().position();
         int count = channel.socket().getInputStream().read(encryptedIn.array(), kept, encryptedIn.remaining());
         if (count <= 0) {
             throw new EOFException("the node closed the connection during the TLS handshake");
         }
+
         encryptedIn.position(kept + count).flip();
     }
 
@@ -115,9 +124,12 @@ final class Transport {
     /** Reads into a buffer that has room for a TLS record, and reports whether more may be available at once. */
     boolean read(ByteBuffer into) throws IOException {
         if (tls == null) {
-            requireOpen(channel.read(into) >= 0);
+            int count = channel.read(into);
+            requireOpen(count >= 0);
             return !into.hasRemaining();
         }
+
+        // Decrypt what has been buffered, and read from the socket only if that is not a whole record.
         SSLEngineResult result = tls.unwrap(encryptedIn, into);
         requireOpen(result.getStatus() != Status.CLOSED);
         if (result.bytesConsumed() > 0) {
@@ -126,6 +138,7 @@ final class Transport {
         if (result.getStatus() != Status.BUFFER_UNDERFLOW) {
             throw new SSLException("unexpected TLS state: " + result);
         }
+
         int count = channel.read(encryptedIn.compact());
         encryptedIn.flip();
         requireOpen(count >= 0);
@@ -138,14 +151,21 @@ final class Transport {
             channel.write(data);
             return !data.hasRemaining();
         }
+
         while (true) {
+            // A record must be written in full before the next one reuses its buffer.
             if (encryptedOut.hasRemaining()) {
                 channel.write(encryptedOut);
             }
-            if (encryptedOut.hasRemaining() || !data.hasRemaining()) {
-                return !encryptedOut.hasRemaining();
+            if (encryptedOut.hasRemaining()) {
+                return false;
             }
-            requireOpen(tls.wrap(data, encryptedOut.clear()).bytesProduced() > 0);
+            if (!data.hasRemaining()) {
+                return true;
+            }
+
+            SSLEngineResult result = tls.wrap(data, encryptedOut.clear());
+            requireOpen(result.bytesProduced() > 0);
             encryptedOut.flip();
         }
     }

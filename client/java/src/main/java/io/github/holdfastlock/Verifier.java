@@ -34,11 +34,14 @@ final class Verifier {
             referral.cluster = peer;
             referral.allowVersion1 = peer.oldest() == 1;
         } else {
-            referral.cluster = source == null || source.address.endpoint ? Identity.NONE : source.referral.cluster;
+            // A node with only version 1 presents no identity, so it passes on what was expected of itself.
+            boolean sourceWasReferred = source != null && !source.address.endpoint;
+            referral.cluster = sourceWasReferred ? source.referral.cluster : Identity.NONE;
             referral.allowVersion1 = engine.config.clusterName().isEmpty();
         }
     }
 
+    /** Returns the cluster that a node at the dialer's address must belong to, or NONE if any will do. */
     private Identity expectedAt(Dialer dialer) {
         if (dialer.address.endpoint) {
             return Identity.NONE;
@@ -46,30 +49,50 @@ final class Verifier {
         if (dialer.address.target.former()) {
             return cluster;
         }
+
         Identity referrer = dialer.referral.cluster;
         return cluster.joined() && !referrer.joined() ? cluster : referrer;
     }
 
     /** Throws unless a node at the dialer's address may present the identity (redirect-identity, cluster-name). */
     void check(Dialer dialer, Identity peer) {
-        String name = engine.config.clusterName();
         Identity expected = expectedAt(dialer);
-        boolean allowVersion1 = dialer.referral.allowVersion1;
-        if (!peer.version2()) {
-            if (!name.isEmpty() && !allowVersion1) {
-                throw new UnsupportedException("the node has only protocol version 1, so it cannot confirm that it "
-                        + "belongs to cluster " + Text.quote(name) + "; upgrade it, or connect without a cluster name");
-            }
-            if (expected.version2() && !allowVersion1) {
-                throw new WrongClusterException("the node has only protocol version 1, so it is not in " + expected);
-            }
-        } else if (expected.joined() && !peer.joined() && peer.name().equals(expected.name())) {
+        if (peer.version2()) {
+            checkVersion2(expected, peer);
+        } else if (!dialer.referral.allowVersion1) {
+            checkVersion1(expected);
+        }
+    }
+
+    /** Such a node presents no identity, so it passes only where none is expected. */
+    private void checkVersion1(Identity expected) {
+        String name = engine.config.clusterName();
+        if (!name.isEmpty()) {
+            throw new UnsupportedException("the node has only protocol version 1, so it cannot confirm that it "
+                    + "belongs to cluster " + Text.quote(name) + "; upgrade it, or connect without a cluster name");
+        }
+        if (expected.version2()) {
+            throw new WrongClusterException("the node has only protocol version 1, so it is not in " + expected);
+        }
+    }
+
+    private void checkVersion2(Identity expected, Identity peer) {
+        boolean sameName = peer.name().equals(expected.name());
+        boolean mayBeJoining = expected.joined() && !peer.joined() && sameName;
+        if (mayBeJoining) {
             throw new UnavailableException("the node has not joined a cluster yet");
-        } else if (expected.joined() ? !peer.id().equals(expected.id())
-                : expected.version2() && !peer.name().equals(expected.name())) {
+        }
+
+        // The name decides only if the referring node had no ID yet.
+        boolean wrongId = expected.joined() && !peer.id().equals(expected.id());
+        boolean wrongName = !expected.joined() && expected.version2() && !sameName;
+        if (wrongId || wrongName) {
             throw new WrongClusterException("the node belongs to " + peer + ", but a node of " + expected
                     + " redirected there; check --advertise-client-addr on each node");
-        } else if (!name.isEmpty() && !peer.name().equals(name)) {
+        }
+
+        String name = engine.config.clusterName();
+        if (!name.isEmpty() && !peer.name().equals(name)) {
             throw new WrongClusterException(
                     "the node belongs to " + peer + ", not to cluster " + Text.quote(name) + "; check the endpoints");
         }
@@ -78,17 +101,29 @@ final class Verifier {
     /** Returns until when a leader must wait for the other endpoints to present their identity (mixed-endpoints). */
     long admitAt(Identity peer, long answeredAt) {
         boolean familiar = !isNew(peer) && !isDowngrade(peer);
-        if (familiar || dialers.stream().allMatch(dialer -> !dialer.address.endpoint || dialer.tried)) {
+        if (familiar || !hasUntriedEndpoint()) {
             return PAST;
         }
+
+        // A change of cluster can end every lock, so each endpoint then gets its longest backoff and an attempt.
         long fullAttempt = Finder.INTERVAL + engine.config.connectTimeout();
-        return answeredAt + (isNew(peer) && cluster.joined() ? fullAttempt : AGREEMENT_TIMEOUT);
+        return answeredAt + (replaces(peer) ? fullAttempt : AGREEMENT_TIMEOUT);
     }
 
-    boolean isNew(Identity peer) {
+    private boolean hasUntriedEndpoint() {
+        return dialers.stream().anyMatch(dialer -> dialer.address.endpoint && !dialer.tried);
+    }
+
+    /** Reports whether the peer has another ID than the one that was accepted before. */
+    boolean replaces(Identity peer) {
+        return cluster.joined() && isNew(peer);
+    }
+
+    private boolean isNew(Identity peer) {
         return peer.joined() && !peer.id().equals(cluster.id());
     }
 
+    /** Reports whether the peer has only version 1, although the previous leader reported no such node. */
     private boolean isDowngrade(Identity peer) {
         return !peer.version2() && engine.sessions.reached() && engine.sessions.latest.peer.oldest() > 1;
     }
@@ -96,32 +131,49 @@ final class Verifier {
     /** Accepts a leader's identity, or throws if the endpoints disagree with it. */
     void admit(Link link) {
         Identity peer = link.peer;
-        List<Dialer> seen = dialers.stream().filter(dialer -> dialer.seen.joined()).toList();
-        if (isDowngrade(peer) && !seen.isEmpty() && seen.stream().allMatch(dialer -> dialer.seen.oldest() > 1)) {
-            throw new WrongClusterException(
-                    "the node has only protocol version 1, but " + seen.get(0).seen + " has no such member");
+        List<Dialer> identified = dialers.stream().filter(dialer -> dialer.seen.joined()).toList();
+        if (isDowngrade(peer)) {
+            checkDowngrade(identified);
         }
-        if (isNew(peer)) {
-            for (Link standby : engine.sessions.standbys()) {
-                if (!standby.peer.id().equals(peer.id())) { // its address may lead to the new cluster by now
-                    standby.retire();
-                }
+        if (!isNew(peer)) {
+            return;
+        }
+
+        for (Link standby : engine.sessions.standbys()) {
+            if (!standby.peer.id().equals(peer.id())) { // its address may lead to the new cluster by now
+                standby.retire();
             }
-            for (Dialer other : seen) {
-                if (!other.seen.id().equals(peer.id())) {
-                    throw new WrongClusterException("the node belongs to " + peer + ", but " + other.name
-                            + " belongs to " + other.seen + "; list the nodes of one cluster only");
-                }
+        }
+        checkAgreement(peer, identified);
+
+        if (cluster.joined()) {
+            String reason = "the endpoints belong to " + peer + ", which has replaced " + cluster;
+            boolean renamed = !peer.name().equals(cluster.name());
+            engine.replaceCluster(link, reason, renamed);
+        }
+        cluster = peer;
+    }
+
+    private static void checkDowngrade(List<Dialer> identified) {
+        boolean allUpgraded = identified.stream().allMatch(dialer -> dialer.seen.oldest() > 1);
+        if (!identified.isEmpty() && allUpgraded) {
+            throw new WrongClusterException(
+                    "the node has only protocol version 1, but " + identified.get(0).seen + " has no such member");
+        }
+    }
+
+    private void checkAgreement(Identity peer, List<Dialer> identified) {
+        for (Dialer other : identified) {
+            if (!other.seen.id().equals(peer.id())) {
+                throw new WrongClusterException("the node belongs to " + peer + ", but " + other.name
+                        + " belongs to " + other.seen + "; list the nodes of one cluster only");
             }
-            if (cluster.joined() && seen.isEmpty()) {
-                throw new WrongClusterException(
-                        "the node belongs to " + peer + ", but the endpoints belonged to " + cluster);
-            }
-            if (cluster.joined()) {
-                engine.replaceCluster(link, "the endpoints belong to " + peer + ", which has replaced " + cluster,
-                        !peer.name().equals(cluster.name()));
-            }
-            cluster = peer;
+        }
+
+        // Only an endpoint can move the client to another cluster.
+        if (cluster.joined() && identified.isEmpty()) {
+            throw new WrongClusterException(
+                    "the node belongs to " + peer + ", but the endpoints belonged to " + cluster);
         }
     }
 }

@@ -21,7 +21,9 @@ public final class Watch {
 
     /** Returns the holders: at once on the first call, and then when they differ from the previous result. */
     public Holders next() throws InterruptedException {
-        return seen(Calls.await(listing()));
+        Holders holders = Calls.await(listing());
+        markSeen(holders);
+        return holders;
     }
 
     /** Starts {@link #next}. Cancelling the future ends the wait, and loses no change. */
@@ -33,14 +35,13 @@ public final class Watch {
     private synchronized Listing listing() {
         Holders delivered = latest == null ? null : latest.exceptionally(error -> null).getNow(null);
         if (delivered != null) {
-            seen(delivered);
+            markSeen(delivered);
         }
         return new Listing(engine, key, true, version);
     }
 
-    private synchronized Holders seen(Holders holders) {
+    private synchronized void markSeen(Holders holders) {
         version = holders.version();
         latest = null;
-        return holders;
     }
 }

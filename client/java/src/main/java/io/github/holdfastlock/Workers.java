@@ -39,12 +39,13 @@ final class Workers implements Executor {
                 // It was idle, and the pool replaces it. The program's handler of uncaught errors might exit.
             }
         });
+
         threads.add(thread);
         return thread;
     }
 
     static Thread daemon(String name, Runnable task) {
-        var thread = new Thread(null, task, name, 0, false);
+        var thread = new Thread(null, task, name, 0, false); // it inherits none of the caller's thread locals
         thread.setDaemon(true);
         return thread;
     }
@@ -59,6 +60,7 @@ final class Workers implements Executor {
                 interrupted = true;
             }
         }
+
         if (interrupted) {
             Thread.currentThread().interrupt();
         }
@@ -108,30 +110,41 @@ final class Workers implements Executor {
 
     /** Sends a thread to the queue. If none can be started, the tasks wait for a busy one or for the next call. */
     void summon() {
-        if (!queue.isEmpty() && coming.compareAndSet(false, true)) {
-            try {
-                pool.execute(this::work);
-            } catch (RejectedExecutionException e) {
-                coming.set(false);
-                for (Runnable task = queue.poll(); task != null; task = queue.poll()) {
-                    run(task);
-                }
-            } catch (VirtualMachineError e) {
-                coming.set(false);
+        boolean claimed = claimQueue();
+        if (!claimed) {
+            return;
+        }
+
+        try {
+            pool.execute(this::work);
+        } catch (RejectedExecutionException e) { // the client is closed
+            coming.set(false);
+            for (Runnable task = queue.poll(); task != null; task = queue.poll()) {
+                run(task);
             }
+        } catch (VirtualMachineError e) {
+            coming.set(false);
         }
     }
 
+    /** Makes the caller responsible for the next task, unless there is none or a thread is already on its way. */
+    private boolean claimQueue() {
+        return !queue.isEmpty() && coming.compareAndSet(false, true);
+    }
+
     private void work() {
-        do {
+        boolean claimed = true;
+        while (claimed) {
             coming.set(false);
             Runnable task = queue.poll();
-            summon();
+            summon(); // this task may block, so the rest of the queue gets another thread
+
             if (task != null) {
                 run(task);
                 Thread.interrupted(); // a callback's interrupt must not reach the next one
             }
-        } while (!queue.isEmpty() && coming.compareAndSet(false, true));
+            claimed = claimQueue();
+        }
     }
 
     static void run(Runnable task) {
@@ -161,6 +174,7 @@ final class Workers implements Executor {
         others.forEach(thread -> join(thread, until));
         others.forEach(Thread::interrupt);
         others.forEach(thread -> join(thread, until + 2 * SECOND));
+
         if (others.stream().anyMatch(Thread::isAlive)) {
             logNow(Level.WARNING, "a callback ignores its interrupt and outlives the client", null);
         }

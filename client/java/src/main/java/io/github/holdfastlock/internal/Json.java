@@ -25,31 +25,51 @@ public final class Json {
 
     private Object value(int depth) {
         require(depth < MAX_DEPTH);
+
         if (skip("{")) {
-            var members = new HashMap<String, Object>();
-            while (!skip("}")) {
-                require((members.isEmpty() || skip(",")) && skip("\""));
-                String name = string();
-                require(skip(":"));
-                members.put(name, value(depth + 1));
-            }
-            return members;
+            return object(depth);
         }
         if (skip("[")) {
-            var elements = new ArrayList<Object>();
-            while (!skip("]")) {
-                require(elements.isEmpty() || skip(","));
-                elements.add(value(depth + 1));
-            }
-            return elements;
+            return array(depth);
         }
         if (skip("\"")) {
             return string();
         }
+        return literal();
+    }
+
+    private Object object(int depth) {
+        var members = new HashMap<String, Object>();
+        while (!skip("}")) {
+            if (!members.isEmpty()) {
+                expect(",");
+            }
+
+            expect("\"");
+            String name = string();
+            expect(":");
+            members.put(name, value(depth + 1));
+        }
+        return members;
+    }
+
+    private Object array(int depth) {
+        var elements = new ArrayList<Object>();
+        while (!skip("]")) {
+            if (!elements.isEmpty()) {
+                expect(",");
+            }
+            elements.add(value(depth + 1));
+        }
+        return elements;
+    }
+
+    private Object literal() {
         int start = at;
         while (at < text.length() && ",]} \t\r\n".indexOf(text.charAt(at)) < 0) {
             at++;
         }
+
         String word = text.substring(start, at);
         return switch (word) {
             case "true", "false" -> Boolean.valueOf(word);
@@ -69,8 +89,10 @@ public final class Json {
     private char escape() {
         char c = next();
         if (c == 'u') {
-            return (char) HexFormat.fromHexDigits(new String(new char[] {next(), next(), next(), next()}));
+            char[] digits = {next(), next(), next(), next()};
+            return (char) HexFormat.fromHexDigits(new String(digits));
         }
+
         int index = "\"\\/bfnrt".indexOf(c);
         require(index >= 0);
         return "\"\\/\b\f\n\r\t".charAt(index);
@@ -78,7 +100,9 @@ public final class Json {
 
     private char next() {
         require(at < text.length());
-        return text.charAt(at++);
+        char c = text.charAt(at);
+        at++;
+        return c;
     }
 
     /** Skips white space, and then the token if it follows. */
@@ -86,9 +110,17 @@ public final class Json {
         while (at < text.length() && Character.isWhitespace(text.charAt(at))) {
             at++;
         }
+
         boolean found = text.startsWith(token, at);
-        at += found ? token.length() : 0;
+        if (found) {
+            at += token.length();
+        }
         return found;
+    }
+
+    private void expect(String token) {
+        boolean found = skip(token);
+        require(found);
     }
 
     private void require(boolean valid) {
