@@ -14,7 +14,7 @@ final class Acquire extends Job<Hold> {
 
     final LockOptions options;
     /** No attempt is sent after this time. */
-    final long sendBy;
+    final long sendUntil;
     /** No reply is awaited, and no grant delivered, after this time. */
     final long deadline;
     /** The only thread that can release the lock, or null. */
@@ -44,7 +44,7 @@ final class Acquire extends Job<Hold> {
         this.options = options.validated();
 
         deadline = began + options.waitNanos() + Engine.TRANSPORT_TIMEOUT;
-        sendBy = options.waitNanos() > 0 ? began + options.waitNanos() : deadline;
+        sendUntil = options.waitNanos() > 0 ? began + options.waitNanos() : deadline;
 
         hold = new Hold(this);
         hold.observers.add(this);

@@ -7,25 +7,25 @@ import java.util.ArrayList;
 import java.util.List;
 
 /** Repeats a request that is safe to repeat after each timeout, until it is answered. */
-final class Call extends Job<Link.Request> {
+final class Call extends Job<Session.Request> {
     private static final int ANY_GENERATION = -1;
 
     /** Whether the request waits for a key, or no caller waits for it. */
     boolean background;
     /** Until then it is treated like a background request, and not repeated (patient-renewal). */
-    long patientUntil = Clock.PAST;
+    long toleratesDelayUntil = Clock.PAST;
 
     private final Encoder encoder;
     private long until;
     private final long timeout;
     private final int generation;
-    private final List<Link.Request> sent = new ArrayList<>(1);
-    private Link.Request latest;
+    private final List<Session.Request> sent = new ArrayList<>(1);
+    private Session.Request latest;
     private boolean answered;
 
     /** Encodes the request just before each attempt is written. */
     interface Encoder {
-        Frame encode(Link link, long owner);
+        Frame encode(Session session, long owner);
     }
 
     Call(Engine engine, long until, long timeout, Encoder encoder) {
@@ -47,11 +47,11 @@ final class Call extends Job<Link.Request> {
 
     /** Renews a grant, and tries until the given time. */
     static Call keep(Engine engine, Grant grant, long seconds, long until) {
-        return new Call(engine, until, keepTimeout(seconds), grant.generation, (link, owner) -> {
+        return new Call(engine, until, keepTimeout(seconds), grant.generation, (session, owner) -> {
             if (seconds <= Wire.MAX_SECONDS_V1) {
                 return Frame.keep(owner, grant.key, grant.token, seconds);
             }
-            link.requireVersion2("a lease over 255 s");
+            session.requireVersion2("a lease over 255 s");
             return Frame.keepExt(owner, grant.key, grant.token, seconds * 1000);
         });
     }
@@ -59,13 +59,13 @@ final class Call extends Job<Link.Request> {
     /** Releases a grant, but keeps its key taken until the given time. It tries for five seconds. */
     static Call release(Engine engine, Grant grant, long takenUntil) {
         long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
-        var call = new Call(engine, until, SECOND, grant.generation, (link, owner) -> {
+        var call = new Call(engine, until, SECOND, grant.generation, (session, owner) -> {
             // Each attempt sends what is left of the delay (delayed-release).
             long delay = takenUntil - Clock.now();
             if (delay <= 0) {
                 return Frame.release(owner, grant.key, grant.token);
             }
-            link.requireVersion2("a delayed release");
+            session.requireVersion2("a delayed release");
             return Frame.releaseAfter(owner, grant.key, grant.token, Clock.ceil(delay, MILLI));
         });
 
@@ -82,7 +82,7 @@ final class Call extends Job<Link.Request> {
     @Override
     void advance() {
         // The reply to any attempt will do, including one that has timed out.
-        for (Link.Request request : sent) {
+        for (Session.Request request : sent) {
             if (request.reply != null && !request.redirected()) {
                 answered(request);
                 return;
@@ -95,9 +95,9 @@ final class Call extends Job<Link.Request> {
                 return;
             }
             if (inFleet) { // a handshake from each client would make a slow leader slower
-                latest.link().ping();
+                latest.session().ping();
             } else {
-                latest.link().retire();
+                latest.session().drain();
             }
         }
 
@@ -106,12 +106,12 @@ final class Call extends Job<Link.Request> {
     }
 
     private void send(boolean inFleet) {
-        boolean patient = Clock.now() < patientUntil;
-        boolean prompt = !background && !patient;
-        Link link = engine.session(this, until, false, prompt);
-        if (link == null) {
-            if (patient) {
-                sleepUntil(patientUntil); // to make the search urgent then
+        boolean toleratesDelay = Clock.now() < toleratesDelayUntil;
+        boolean prompt = !background && !toleratesDelay;
+        Session session = engine.session(this, until, false, prompt);
+        if (session == null) {
+            if (toleratesDelay) {
+                sleepUntil(toleratesDelayUntil); // to make the search urgent then
             }
             return;
         }
@@ -121,8 +121,8 @@ final class Call extends Job<Link.Request> {
             throw new NotHeldException("the token belongs to a cluster that has been replaced");
         }
 
-        Frame frame = encoder.encode(link, engine.requestOwner());
-        latest = link.send(this, frame, patient || (background && inFleet));
+        Frame frame = encoder.encode(session, engine.requestOwner());
+        latest = session.send(this, frame, toleratesDelay || (background && inFleet));
         sent.add(latest);
         sleepUntil(retryAt());
     }
@@ -136,7 +136,7 @@ final class Call extends Job<Link.Request> {
     }
 
     private long retryAt() {
-        return Math.min(Math.max(latest.sentAt + timeout, patientUntil), until);
+        return Math.min(Math.max(latest.sentAt + timeout, toleratesDelayUntil), until);
     }
 
     /** Reports whether it has ended in a way that another attempt would not change. */
@@ -144,7 +144,7 @@ final class Call extends Job<Link.Request> {
         return done && (answered || error instanceof NotHeldException || error instanceof UnsupportedException);
     }
 
-    private void answered(Link.Request request) {
+    private void answered(Session.Request request) {
         answered = true;
         if (request.reply instanceof Reply.Refused refused) {
             throw refused.toException();
@@ -157,7 +157,7 @@ final class Call extends Job<Link.Request> {
         succeed(request);
     }
 
-    private boolean anotherMayHaveReleased(Link.Request answer) {
+    private boolean anotherMayHaveReleased(Session.Request answer) {
         return sent.stream().anyMatch(other -> other != answer && other.op.releases() && !other.redirected());
     }
 
@@ -175,7 +175,7 @@ final class Call extends Job<Link.Request> {
 
     @Override
     void ended() {
-        for (Link.Request request : sent) {
+        for (Session.Request request : sent) {
             if (request.waiting()) {
                 if (request.op == Op.HOLDERS) { // the leader would otherwise keep it until its wait ends
                     request.cancel();

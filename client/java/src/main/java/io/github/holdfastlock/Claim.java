@@ -31,7 +31,7 @@ final class Claim extends Job<Grant> {
     // The attempt in progress. It keeps its owner until a node may have executed it, and is never sent after that.
     private long owner;
     private boolean sentBefore;
-    private Link.Request request;
+    private Session.Request request;
     /** When the wait that was sent ends. */
     private long waitEnd;
     private boolean cancelSent;
@@ -90,16 +90,16 @@ final class Claim extends Job<Grant> {
 
         // The timeout of an immediate attempt would be taken to mean that the key is held. That attempt, and any
         // without a responsive leader, fails as unavailable when it asks for a session.
-        Link leader = engine.sessions.leader();
-        boolean waitEnded = options.waitNanos() > 0 && now >= call.sendBy;
-        if (waitEnded && leader != null && !leader.suspect()) {
+        Session leader = engine.sessions.leader();
+        boolean waitEnded = options.waitNanos() > 0 && now >= call.sendUntil;
+        if (waitEnded && leader != null && !leader.suspected()) {
             throw sentBefore ? timeout() : unsentTimeout();
         }
 
         boolean prompt = now - began < Connector.RECENT_CALL;
-        boolean pingFirst = call.sendBy - now > SHORT_WAIT;
-        Link link = engine.session(this, call.sendBy, pingFirst, prompt);
-        if (link == null) {
+        boolean pingFirst = call.sendUntil - now > SHORT_WAIT;
+        Session session = engine.session(this, call.sendUntil, pingFirst, prompt);
+        if (session == null) {
             return;
         }
 
@@ -107,8 +107,8 @@ final class Claim extends Job<Grant> {
         if (owner == 0) {
             owner = engine.owners.next();
         }
-        request = link.send(this, encode(link), !prompt);
-        link.flushBy(call.sendBy);
+        request = session.send(this, encode(session), !prompt);
+        session.flushBy(call.sendUntil);
 
         generation = engine.generation;
         sentBefore = true;
@@ -116,16 +116,16 @@ final class Claim extends Job<Grant> {
         await();
     }
 
-    private Frame encode(Link link) {
+    private Frame encode(Session session) {
         long now = Clock.now();
         // Send only the rest of the wait. It stays above 0 unless the caller's wait is 0 (wire-wait, wait-zero).
-        long left = Math.min(Math.max(call.sendBy - now, 1), options.waitNanos());
+        long left = Math.min(Math.max(call.sendUntil - now, 1), options.waitNanos());
 
         boolean extended = options.holderLimit() != 1 || options.valueBytes().length > 0 || longerThanVersion1();
         if (extended) {
-            link.requireVersion2("a limit, a shared lock, a value, or a wait or lease over 255 s");
+            session.requireVersion2("a limit, a shared lock, a value, or a wait or lease over 255 s");
         }
-        if (options.atLeastNanos() > 0 && link.peer.oldest() < 2) {
+        if (options.atLeastNanos() > 0 && session.peer.oldest() < 2) {
             throw new UnsupportedException("atLeast needs protocol version 2 on every node; upgrade the cluster");
         }
 
@@ -133,7 +133,7 @@ final class Claim extends Job<Grant> {
         // fractional wait would time out late.
         boolean late = left > 0 && (sentBefore || now - began >= KEEP_PLACE_AFTER);
         boolean fractional = options.waitNanos() % SECOND != 0;
-        boolean prefersExtended = link.peer.version2() && (late || fractional);
+        boolean prefersExtended = session.peer.version2() && (late || fractional);
         if (!extended && !prefersExtended) {
             long waitSeconds = Clock.ceil(left, SECOND);
             waitEnd = now + waitSeconds * SECOND;
@@ -150,14 +150,14 @@ final class Claim extends Job<Grant> {
     }
 
     private void await() {
-        Link link = request.link();
+        Session session = request.session();
         if (timedOut(call.deadline)) {
             // Only a reset keeps the request from arriving later (close-session).
-            link.close(new UnavailableException(link.address + " did not answer an acquire by its deadline"));
+            session.close(new UnavailableException(session.address + " did not answer an acquire by its deadline"));
             return;
         }
 
-        long cancelAt = options.waitNanos() > V1_LIMIT ? call.sendBy : NEVER; // the server's clock may lag
+        long cancelAt = options.waitNanos() > V1_LIMIT ? call.sendUntil : NEVER; // the server's clock may lag
         if (!cancelSent && (givenUp || timedOut(cancelAt))) {
             cancelSent = true;
             request.cancel();
@@ -168,7 +168,7 @@ final class Claim extends Job<Grant> {
     private void answered(Reply reply) {
         if (reply == null) { // the session has ended, and the acquire may have been executed (no-resend)
             addOrphan(waitEnd);
-            throw new IndeterminateException("sent but not answered: " + request.link().error.getMessage());
+            throw new IndeterminateException("sent but not answered: " + request.session().error.getMessage());
         }
 
         if (reply instanceof Reply.Granted granted) {
@@ -225,7 +225,7 @@ final class Claim extends Job<Grant> {
             search.start(null);
             orphans = search;
         }
-        orphans.add(owner, request.link().term, queuedUntil);
+        orphans.add(owner, request.session().term, queuedUntil);
     }
 
     private LockTimeoutException timeout() {
@@ -242,7 +242,7 @@ final class Claim extends Job<Grant> {
     @Override
     void fail(HoldfastException cause) {
         long now = Clock.now();
-        boolean expired = now >= call.sendBy;
+        boolean expired = now >= call.sendUntil;
         engine.stopWaiting(this);
 
         boolean definite = orphans == null;
@@ -277,7 +277,7 @@ final class Claim extends Job<Grant> {
 
         long pause = Math.min(FIRST_PAUSE << Math.min(attempts, 4), LAST_PAUSE);
         attempts++;
-        notBefore = Math.min(now + Clock.jitter(pause), call.sendBy);
+        notBefore = Math.min(now + Clock.jitter(pause), call.sendUntil);
         wake();
     }
 

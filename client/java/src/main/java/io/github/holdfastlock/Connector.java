@@ -47,7 +47,7 @@ final class Connector extends Task {
     }
 
     /** Starts a search, or adds a call to the one that is running. */
-    void beginSearch(boolean prompt, long sendBy) {
+    void beginSearch(boolean prompt, long sendUntil) {
         if (!finder.searching()) {
             dialers.values().forEach(Dialer::reset);
             searchBegan = Clock.now();
@@ -58,7 +58,7 @@ final class Connector extends Task {
         }
 
         urgent |= prompt;
-        deadline = Math.min(deadline, sendBy);
+        deadline = Math.min(deadline, sendUntil);
         wake();
     }
 
@@ -77,12 +77,12 @@ final class Connector extends Task {
             }
         }
 
-        var kept = new ArrayList<Link>();
+        var kept = new ArrayList<Session>();
         var described = new ArrayList<Finder.Session>();
-        for (Link link : engine.sessions.open) {
-            if (!link.retired) {
-                kept.add(link);
-                described.add(describe(link));
+        for (Session session : engine.sessions.open) {
+            if (!session.draining) {
+                kept.add(session);
+                described.add(describe(session));
             }
         }
         Plan plan = finder.plan(new Finder.Status(described, urgent, deadline), now);
@@ -102,18 +102,18 @@ final class Connector extends Task {
         sleepUntil(finder.searching() ? Math.min(plan.wakeAt, now + POLL) : plan.wakeAt);
     }
 
-    private static Finder.Session describe(Link link) {
-        boolean standby = !link.promoted;
-        long silentSince = link.suspect() ? link.overdueAt() : NEVER;
+    private static Finder.Session describe(Session session) {
+        boolean standby = !session.promoted;
+        long silentSince = session.suspected() ? session.overdueAt() : NEVER;
         return new Finder.Session(
-                link.target, link.term.node(), standby, link.pingUnanswered(), silentSince, link.roundTrip);
+                session.target, session.term.node(), standby, session.pingUnanswered(), silentSince, session.roundTrip);
     }
 
     /** Passes the result of a lookup to the finder and to the name's dialers (last-known-addresses). */
     void recordLookup(Resolver.Lookup lookup) {
         if (lookup.failure == null) {
             finder.resolved(lookup.name, lookup.ips, Clock.now());
-        } else if (verifier.cluster.joined()) {
+        } else if (verifier.cluster.hasId()) {
             // The JVM reports every failure as UnknownHostException, so each counts as NXDOMAIN.
             finder.notFound(lookup.name);
         }
@@ -157,11 +157,11 @@ final class Connector extends Task {
     }
 
     /** Handles a redirect, or a view from a node that does not lead, on an open session. */
-    void redirected(Link link, Reply reply) {
-        Dialer source = dialers.get(link.target);
+    void redirected(Session session, Reply reply) {
+        Dialer source = dialers.get(session.target);
         if (source != null) {
-            source.report(link.peer);
-            source.error = Diagnosis.notLeader(link);
+            source.recordAttempt(session.peer);
+            source.error = Diagnosis.notLeader(session);
         }
 
         if (reply instanceof Reply.View view) {
@@ -169,46 +169,46 @@ final class Connector extends Task {
             if (announced) {
                 announcedEpoch = view.epoch();
             }
-            finder.followerView(link.term.node(), announced, Clock.now());
+            finder.followerView(session.term.node(), announced, Clock.now());
         } else {
-            finder.failed(link.target, Clock.now());
+            finder.failed(session.target, Clock.now());
         }
 
-        follow(link);
+        recordRedirect(session);
     }
 
     /** Notes the leader that a node has named, if any. */
-    void follow(Link link) {
+    void recordRedirect(Session session) {
         wake();
-        if (link.moved.isEmpty()) {
+        if (session.moved.isEmpty()) {
             return;
         }
 
         Endpoint name;
         try {
-            name = Endpoint.parse(link.moved);
+            name = Endpoint.parse(session.moved);
         } catch (IllegalArgumentException e) {
-            engine.workers.log(Level.WARNING, link.address + " sent an invalid redirect: " + e.getMessage());
+            engine.workers.log(Level.WARNING, session.address + " sent an invalid redirect: " + e.getMessage());
             return;
         }
-        if (finder.isMember(link.target) && finder.isMember(new Target(name, 0))) {
+        if (finder.isMember(session.target) && finder.isMember(new Target(name, 0))) {
             return; // the leader's address remains a member address, for leaveMembers
         }
 
-        Dialer source = dialers.get(link.target); // first, because the new name may evict it
+        Dialer source = dialers.get(session.target); // first, because the new name may evict it
         finder.leaderNamed(name, Clock.now());
         syncDialers();
 
         Dialer named = dialers.get(new Target(name, 0));
-        if (named != null && !name.equals(link.address)) { // a redirect to itself is no referral
-            verifier.refer(named.referral, source, link.peer);
+        if (named != null && !name.equals(session.address)) { // a redirect to itself is no referral
+            verifier.refer(named.referral, source, session.peer);
         }
     }
 
     /** Notes the voters that the node of a session has listed. Each is trusted as if it had redirected there. */
-    void recordMembers(Link link) {
+    void recordMembers(Session session) {
         var names = new ArrayList<Endpoint>();
-        var list = new StringTokenizer(link.members);
+        var list = new StringTokenizer(session.members);
         while (list.hasMoreTokens()) {
             try {
                 names.add(Endpoint.parse(list.nextToken()));
@@ -221,7 +221,7 @@ final class Connector extends Task {
         syncDialers();
         for (Dialer dialer : dialers.values()) {
             if (dialer.address.member && !dialer.address.target.former()) {
-                verifier.refer(dialer.referral, dialers.get(link.target), link.peer);
+                verifier.refer(dialer.referral, dialers.get(session.target), session.peer);
             }
         }
         wake();
@@ -232,31 +232,31 @@ final class Connector extends Task {
      * cluster. A client that stayed there after a load balancer was moved would take keys from one cluster while new
      * processes take them from the other.
      */
-    void leaveMembers(Link link) {
+    void leaveMembers(Session session) {
         boolean atEndpoint = engine.sessions.open.stream().anyMatch(each -> finder.isEndpoint(each.target));
-        boolean moved = verifier.replaces(link.peer) && !atEndpoint;
-        finder.setMoved(link.target, moved);
+        boolean moved = verifier.replaces(session.peer) && !atEndpoint;
+        finder.setMoved(session.target, moved);
         if (moved) {
-            // Retiring would leave the acquires in the queues of the previous cluster.
-            for (Link each : sessionsAtMembers()) {
-                each.close(new UnavailableException("the endpoint " + link.address + " belongs to " + link.peer));
+            // Draining would leave the acquires in the queues of the previous cluster.
+            for (Session each : sessionsAtMembers()) {
+                each.close(new UnavailableException("the endpoint " + session.address + " belongs to " + session.peer));
             }
             return;
         }
 
-        for (Link each : sessionsAtMembers()) {
-            if (link.leads() && each.term.node() == link.term.node()) {
-                each.retire();
+        for (Session each : sessionsAtMembers()) {
+            if (session.leads() && each.term.node() == session.term.node()) {
+                each.drain();
             }
         }
     }
 
-    private List<Link> sessionsAtMembers() {
-        return engine.sessions.open.stream().filter(link -> finder.isMember(link.target)).toList();
+    private List<Session> sessionsAtMembers() {
+        return engine.sessions.open.stream().filter(session -> finder.isMember(session.target)).toList();
     }
 
     /** Ends the search, because the session takes calls now. */
-    void promoted(Link leader) {
+    void promoted(Session leader) {
         boolean upgradeIsOver = leader.peer.oldest() >= 2;
         if (upgradeIsOver) {
             for (Dialer dialer : dialers.values()) {
@@ -279,11 +279,11 @@ final class Connector extends Task {
         syncDialers();
     }
 
-    void sessionEnded(Link link, boolean broken) {
+    void sessionEnded(Session session, boolean broken) {
         finder.sessionEnded(Clock.now());
         if (broken) {
-            finder.failed(link.target, Clock.now());
-            Dialer dialer = dialers.get(link.target);
+            finder.failed(session.target, Clock.now());
+            Dialer dialer = dialers.get(session.target);
             if (dialer != null) {
                 dialer.route.failed = true;
             }

@@ -52,7 +52,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
                     wait = Wire.MAX_SECONDS_V1 * SECOND; // the long wait may be all that needs version 2
                 } catch (LockTimeoutException | BusyException | IndeterminateException | UnavailableException e) {
                     // Only a campaign outlasts settings that have never worked.
-                    boolean failedEarly = e instanceof UnavailableException && Clock.now() < call.sendBy;
+                    boolean failedEarly = e instanceof UnavailableException && Clock.now() < call.sendUntil;
                     boolean misconfigured = failedEarly && !engine.sessions.reached();
                     if (misconfigured && !call.scoped()) {
                         throw e;
@@ -111,7 +111,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
                 warnAt = now + FIRST_AFTER;
             } else if (now >= warnAt) {
                 engine.workers.log(Level.WARNING,
-                        "still waiting for " + key + ": " + engine.connector.diagnosis.failure().getMessage());
+                        "still waiting for " + key + ": " + engine.connector.diagnosis.whyNoLeader().getMessage());
                 warnAt = now + REPEAT_AFTER;
             }
 

@@ -13,9 +13,9 @@ final class Diagnosis {
         this.dialers = dialers;
     }
 
-    static UnavailableException notLeader(Link link) {
+    static UnavailableException notLeader(Session session) {
         return new UnavailableException(
-                link.moved.isEmpty() ? "knows no leader" : "not the leader, which is " + Text.quote(link.moved));
+                session.moved.isEmpty() ? "knows no leader" : "not the leader, which is " + Text.quote(session.moved));
     }
 
     /** Members need not be reachable from here, so their failures neither cause an error nor hide one. */
@@ -24,7 +24,7 @@ final class Diagnosis {
     }
 
     /** Returns the error for a call that has got no session. */
-    HoldfastException failure() {
+    HoldfastException whyNoLeader() {
         List<Dialer> failed = withoutMembers().filter(dialer -> dialer.error != null).toList();
         String detail = describe(failed);
 
@@ -35,7 +35,7 @@ final class Diagnosis {
             if (dialer.error instanceof UnsupportedException) {
                 return new UnsupportedException(detail);
             }
-            if (dialer.error instanceof RefusedException refusal && hopeless()) {
+            if (dialer.error instanceof RefusedException refusal && misconfigured()) {
                 return new RefusedException(detail, refusal.code());
             }
         }
@@ -57,7 +57,7 @@ final class Diagnosis {
      * Reports whether every name has failed in a way that waiting does not cure. Some of a name's addresses may accept
      * no connection, as the IPv6 address of localhost often does not.
      */
-    boolean hopeless() {
+    boolean misconfigured() {
         List<Endpoint> rejected = withoutMembers().filter(Dialer::rejected).map(dialer -> dialer.name).toList();
         return withoutMembers()
                 .allMatch(dialer -> rejected.contains(dialer.name) && (dialer.rejected() || dialer.unreachable));

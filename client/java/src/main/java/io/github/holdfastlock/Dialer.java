@@ -25,11 +25,11 @@ final class Dialer extends Task {
     boolean overloaded;
 
     // The attempt in progress.
-    private final Queue<Link.Request> unanswered = new ArrayDeque<>();
+    private final Queue<Session.Request> unanswered = new ArrayDeque<>();
     /** Whether it is a refill that goes to the last known IP, which by now may belong to another host. */
     private boolean skipsLookup;
     private long dialedAt;
-    private Link link;
+    private Session session;
     private int version = 2;
     private boolean helloSent;
     private boolean pingSent;
@@ -56,7 +56,7 @@ final class Dialer extends Task {
 
     @Override
     void step() {
-        if (link == null) {
+        if (session == null) {
             return;
         }
 
@@ -73,7 +73,7 @@ final class Dialer extends Task {
     }
 
     boolean dialing() {
-        return link != null;
+        return session != null;
     }
 
     /** Starts an attempt. */
@@ -90,8 +90,8 @@ final class Dialer extends Task {
         answered = false;
         unanswered.clear();
 
-        link = new Link(engine, address.target, this);
-        route.begin(link, skipsLookup);
+        session = new Session(engine, address.target, this);
+        route.begin(session, skipsLookup);
     }
 
     /** Advances the handshake, which ends with the answer to a ping (pong-first). */
@@ -106,12 +106,12 @@ final class Dialer extends Task {
             endHandshake();
             return;
         }
-        if (link.error != null) {
-            throw link.error;
+        if (session.error != null) {
+            throw session.error;
         }
 
-        route.advance(link);
-        if (!link.connected()) {
+        route.advance(session);
+        if (!session.connected()) {
             return;
         }
         if (unanswered.isEmpty()) {
@@ -128,15 +128,15 @@ final class Dialer extends Task {
 
     private void endHandshake() {
         // A leader has a cluster ID, so its welcome is out of date, and only a new connection brings one (zero-id).
-        if (link.leads() && version == 2 && !link.peer.joined()) {
+        if (session.leads() && version == 2 && !session.peer.hasId()) {
             throw new UnavailableException("the node has just joined a cluster");
         }
 
         answered = true;
         if (address.endpoint) {
-            engine.connector.leaveMembers(link);
+            engine.connector.leaveMembers(session);
         }
-        report(link.peer);
+        recordAttempt(session.peer);
     }
 
     /** Sends the hello, the secret and the ping, together unless the secret has to wait. */
@@ -148,13 +148,13 @@ final class Dialer extends Task {
             send(Frame.hello(owner, version, engine.config.label()));
 
             boolean checksIdentity = skipsLookup || !address.endpoint || !engine.config.clusterName().isEmpty();
-            if (link.secret != null && version == 2 && checksIdentity) {
+            if (session.secret != null && version == 2 && checksIdentity) {
                 return; // the rest follows once the welcome has been checked (withhold-secret)
             }
         }
 
-        if (link.secret != null) {
-            send(Frame.secret(engine.requestOwner(), link.secret));
+        if (session.secret != null) {
+            send(Frame.secret(engine.requestOwner(), session.secret));
         }
         send(Frame.ping(version == 2 ? probeOwner() : engine.requestOwner()));
         pingSent = true;
@@ -162,15 +162,15 @@ final class Dialer extends Task {
 
     /** Names the epoch of a silent leader. An older follower then holds the probe until it knows another. */
     private long probeOwner() {
-        Link leader = engine.sessions.leader();
-        if (leader == null || !leader.suspect()) {
+        Session leader = engine.sessions.leader();
+        if (leader == null || !leader.suspected()) {
             return Wire.PROBE_OWNER;
         }
         return Wire.PROBE_OWNER | (leader.term.epoch() & Wire.PROBE_EPOCH_MASK);
     }
 
     private void send(Frame frame) {
-        unanswered.add(link.send(this, frame));
+        unanswered.add(session.send(this, frame));
     }
 
     /** Checks one reply of the handshake. */
@@ -187,17 +187,17 @@ final class Dialer extends Task {
         }
 
         if (reply instanceof Reply.Welcome welcome) {
-            link.peer = welcome.peer();
+            session.peer = welcome.peer();
             Verifier verifier = engine.connector.verifier;
-            if (skipsLookup && !link.peer.id().equals(verifier.cluster.id())) {
-                throw new UnavailableException("the last known address now leads to " + link.peer);
+            if (skipsLookup && !session.peer.id().equals(verifier.cluster.id())) {
+                throw new UnavailableException("the last known address now leads to " + session.peer);
             }
-            verifier.check(this, link.peer);
+            verifier.check(this, session.peer);
         }
     }
 
     /** Notes that a handshake or a probe has finished, and wakes a leader's dialer that may be waiting for that. */
-    void report(Identity peer) {
+    void recordAttempt(Identity peer) {
         tried = true;
         seen = address.endpoint ? peer : Identity.NONE;
         engine.connector.wakeDialers();
@@ -209,51 +209,51 @@ final class Dialer extends Task {
 
         // A later search has forgotten the IDs that the endpoints presented.
         boolean sameSearch = connector.searchingSince(progressAt) && engine.needsLeader();
-        if (link.leads() && sameSearch) {
-            if (link.error != null) {
-                throw link.error;
+        if (session.leads() && sameSearch) {
+            if (session.error != null) {
+                throw session.error;
             }
 
-            long admitAt = connector.verifier.admitAt(link.peer, progressAt);
+            long admitAt = connector.verifier.admitAt(session.peer, progressAt);
             if (!timedOut(admitAt)) {
                 sleepUntil(admitAt);
                 return;
             }
 
-            connector.verifier.admit(link);
-            engine.sessions.adopt(link);
-        } else if (!link.leads() && address.member) {
-            link.close(new UnavailableException("a member gets no standby session"));
+            connector.verifier.admit(session);
+            engine.sessions.adopt(session);
+        } else if (!session.leads() && address.member) {
+            session.close(new UnavailableException("a member gets no standby session"));
         } else {
-            engine.sessions.keepAsStandby(link);
+            engine.sessions.keepAsStandby(session);
         }
 
-        error = link.leads() ? null : Diagnosis.notLeader(link);
+        error = session.leads() ? null : Diagnosis.notLeader(session);
         if (error != null) {
-            if (!link.retired) { // followers detect stranded clients by their probes, so a redial must delay none
-                connector.finder.followerView(link.term.node(), false, Clock.now());
+            if (!session.draining) { // followers detect stranded clients by their probes, so a redial must delay none
+                connector.finder.followerView(session.term.node(), false, Clock.now());
             }
-            connector.follow(link);
+            connector.recordRedirect(session);
         }
         finish();
     }
 
     private void finish() {
         long now = Clock.now();
-        unreachable = !link.accepted();
+        unreachable = !session.accepted();
         boolean failedSlowly = !answered && now - dialedAt >= SLOW_FAILURE;
         boolean stalled = failedSlowly && !unreachable && !rejected();
         // Only TLS handshakes queue, so without TLS a timeout means that the node is frozen.
-        overloaded = stalled && (link.secured() || now - dialedAt < engine.config.connectTimeout());
+        overloaded = stalled && (session.secured() || now - dialedAt < engine.config.connectTimeout());
         route.failed = error != null;
 
         Finder finder = engine.connector.finder;
         if (error != null && finder.searching()) {
             finder.failed(address.target, now);
         }
-        finder.dialEnded(address.target, link.term.node());
+        finder.dialEnded(address.target, session.term.node());
 
-        link = null;
+        session = null;
         engine.connector.wake();
     }
 
@@ -261,13 +261,13 @@ final class Dialer extends Task {
     boolean rejected() {
         if (error instanceof WrongClusterException) {
             // Once the client has reached its cluster, the settings are right and the address is stale.
-            return !engine.connector.verifier.cluster.joined();
+            return !engine.connector.verifier.cluster.hasId();
         }
         return error instanceof RefusedException || (error instanceof UnavailableException cause && cause.permanent());
     }
 
     private void failed(HoldfastException cause) {
-        link.close(cause);
+        session.close(cause);
         if (!answered) {
             engine.connector.finder.setMoved(address.target, false);
         }
@@ -293,11 +293,11 @@ final class Dialer extends Task {
         }
 
         if (!answered) {
-            report(Identity.NONE);
+            recordAttempt(Identity.NONE);
         }
         finish();
 
-        if (engine.connector.finder.searching() && engine.connector.diagnosis.hopeless()) {
+        if (engine.connector.finder.searching() && engine.connector.diagnosis.misconfigured()) {
             engine.failWaiters();
         }
     }

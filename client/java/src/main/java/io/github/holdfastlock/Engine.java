@@ -15,7 +15,7 @@ final class Engine {
     static final long TRANSPORT_TIMEOUT = 5 * SECOND;
     static final long CLOSE_TIMEOUT = 2 * SECOND;
     /** After this silence an acquire waits for a pong, because on a dead connection it would become indeterminate. */
-    private static final long IDLE_AFTER = SECOND;
+    private static final long PING_FIRST_AFTER = SECOND;
     /** Well below the number of unanswered requests at which the server stops reading a session. */
     private static final int MAX_PENDING = 8192;
 
@@ -30,7 +30,7 @@ final class Engine {
     final Set<Job<?>> jobs = new LinkedHashSet<>();
     final Set<Hold> holds = new HashSet<>();
     /** Every connection that has not been closed, including those in their handshake. */
-    final Set<Link> links = new HashSet<>();
+    final Set<Session> connections = new HashSet<>();
     /** Counts the clusters that were replaced under another name. A token is valid only in its generation. */
     int generation;
 
@@ -69,11 +69,11 @@ final class Engine {
             return false;
         }
 
-        Link leader = sessions.leader();
+        Session leader = sessions.leader();
         if (leader != null) {
-            return leader.suspect();
+            return leader.suspected();
         }
-        return !waiters.isEmpty() || sessions.open.stream().anyMatch(each -> each.suspect() && each.hasCalls());
+        return !waiters.isEmpty() || sessions.open.stream().anyMatch(each -> each.suspected() && each.hasCalls());
     }
 
     /**
@@ -83,17 +83,17 @@ final class Engine {
      * @param pingFirst whether a session that has been silent must first answer a ping
      * @param prompt whether a caller or a lease depends on a quick reply
      */
-    Link session(Job<?> job, long until, boolean pingFirst, boolean prompt) {
+    Session session(Job<?> job, long until, boolean pingFirst, boolean prompt) {
         long now = Clock.now();
         if (now >= until) {
-            throw connector.diagnosis.failure();
+            throw connector.diagnosis.whyNoLeader();
         }
 
-        Link current = sessions.leader();
+        Session current = sessions.leader();
         if (current != null && current.pending.size() >= MAX_PENDING) {
-            current.retire(); // otherwise a release could be stuck behind the acquires that wait for it
-        } else if (current != null && !current.congested && !current.suspect()) {
-            boolean needsPong = pingFirst && now - current.heardAt >= IDLE_AFTER;
+            current.drain(); // otherwise a release could be stuck behind the acquires that wait for it
+        } else if (current != null && !current.congested && !current.suspected()) {
+            boolean needsPong = pingFirst && now - current.lastRead >= PING_FIRST_AFTER;
             if (!needsPong) {
                 stopWaiting(job);
                 return current;
@@ -118,13 +118,13 @@ final class Engine {
     }
 
     void failWaiters() {
-        List.copyOf(waiters).forEach(job -> job.fail(connector.diagnosis.failure()));
+        List.copyOf(waiters).forEach(job -> job.fail(connector.diagnosis.whyNoLeader()));
     }
 
-    /** Closes every link after an error that may have interrupted its I/O. The tasks go on as after a failover. */
+    /** Closes every session after an error that may have interrupted its I/O. The tasks go on as after a failover. */
     void recover(Throwable cause) {
-        for (Link link : List.copyOf(links)) {
-            link.close(new UnavailableException("the client was interrupted by " + cause));
+        for (Session session : List.copyOf(connections)) {
+            session.close(new UnavailableException("the client was interrupted by " + cause));
         }
 
         connector.recovered();
@@ -133,7 +133,7 @@ final class Engine {
     }
 
     /** Under the same name the cluster may have been recovered with its grants, and the next renewal tells. */
-    void replaceCluster(Link newLeader, String reason, boolean renamed) {
+    void replaceCluster(Session newLeader, String reason, boolean renamed) {
         workers.log(Level.WARNING, reason);
         connector.clusterReplaced(newLeader.peer);
 
@@ -142,9 +142,9 @@ final class Engine {
             List.copyOf(holds).forEach(hold -> hold.lose(reason));
         }
 
-        for (Link link : List.copyOf(links)) {
-            if (link != newLeader) {
-                link.close(new UnavailableException(reason));
+        for (Session session : List.copyOf(connections)) {
+            if (session != newLeader) {
+                session.close(new UnavailableException(reason));
             }
         }
     }
@@ -214,7 +214,7 @@ final class Engine {
     void shutDown() {
         endCalls();
         List.copyOf(jobs).forEach(job -> job.fail(interruption()));
-        List.copyOf(links).forEach(link -> link.close(interruption()));
+        List.copyOf(connections).forEach(session -> session.close(interruption()));
         owners.close();
     }
 }

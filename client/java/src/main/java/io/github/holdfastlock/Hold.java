@@ -303,7 +303,7 @@ final class Hold extends Task {
         }
     }
 
-    private void endanger(Grant grant, HoldfastException why) {
+    private void enterJeopardy(Grant grant, HoldfastException why) {
         grant.inJeopardy = true;
         if (!inJeopardy && held()) {
             engine.workers.log(Level.WARNING, "the lock on " + grant.key + " is in jeopardy: " + why.getMessage());
@@ -332,7 +332,7 @@ final class Hold extends Task {
             if (!timedOut(grant.overdueAt)) {
                 return grant.overdueAt;
             }
-            endanger(grant, new UnavailableException("a renewal is overdue"));
+            enterJeopardy(grant, new UnavailableException("a renewal is overdue"));
         }
         if (!wantsRenewal(grant)) {
             return NEVER;
@@ -377,11 +377,11 @@ final class Hold extends Task {
         Call keep = Call.keep(engine, grant, grant.keepSeconds, until);
         keep.cleanup = call.outlastsClose();
         if (!grant.requested) { // no caller waits for it (patient-renewal)
-            keep.patientUntil = now + engine.sessions.renewalPatience(grant.validUntil - now);
+            keep.toleratesDelayUntil = now + engine.sessions.toleratedDelay(grant.validUntil - now);
         }
 
         grant.renewCall = keep.started(this::wake);
-        grant.overdueAt = Math.max(now + attemptTimeout(), keep.patientUntil);
+        grant.overdueAt = Math.max(now + attemptTimeout(), keep.toleratesDelayUntil);
     }
 
     private long attemptTimeout() {
@@ -405,7 +405,7 @@ final class Hold extends Task {
             return;
         }
 
-        endanger(grant, keep.error);
+        enterJeopardy(grant, keep.error);
         if (keep.error instanceof RefusedException && grant.requested) {
             refusal = keep.error;
             grant.requested = false;

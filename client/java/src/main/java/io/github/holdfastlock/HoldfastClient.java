@@ -79,7 +79,7 @@ public final class HoldfastClient implements AutoCloseable {
 
     void awaitLeader() {
         long timeout = Math.max(Engine.TRANSPORT_TIMEOUT, 4 * engine.config.connectTimeout());
-        Calls.awaitUninterruptibly(new Job<Link>(engine) {
+        Calls.awaitUninterruptibly(new Job<Session>(engine) {
             private final long until = Clock.now() + timeout;
             private long extension;
 
@@ -90,9 +90,9 @@ public final class HoldfastClient implements AutoCloseable {
                     extension = 3 * Engine.TRANSPORT_TIMEOUT;
                 }
 
-                Link link = engine.session(this, until + extension, false, true);
-                if (link != null) {
-                    succeed(link);
+                Session session = engine.session(this, until + extension, false, true);
+                if (session != null) {
+                    succeed(session);
                 }
             }
         });

@@ -14,12 +14,12 @@ record Identity(String name, String id, int oldest) {
         return oldest > 0;
     }
 
-    boolean joined() {
+    boolean hasId() {
         return !id.isEmpty();
     }
 
     @Override
     public String toString() {
-        return "cluster " + Text.quote(name) + (joined() ? " (ID " + id + ")" : "");
+        return "cluster " + Text.quote(name) + (hasId() ? " (ID " + id + ")" : "");
     }
 }

@@ -18,8 +18,8 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 
 /**
- * Runs tasks, one at a time, and the I/O of their links, on a thread of its own. Other threads use only submit, join
- * and the volatile fields.
+ * Runs tasks, one at a time, and the I/O of their sessions, on a thread of its own. Other threads use only submit,
+ * join and the volatile fields.
  */
 final class Loop {
     /** Timers stop while the machine is suspended, so the loop looks at the clock at least this often. */
@@ -28,14 +28,14 @@ final class Loop {
     final Selector selector;
     /** Asks for a step of every job and hold. Unlike submit, setting it needs neither heap nor stack. */
     volatile boolean rescan;
-    /** An error that has left the links in an unknown state. The loop recovers from it before it goes on. */
+    /** An error that has left the connections in an unknown state. The loop recovers from it before it goes on. */
     volatile Throwable fault;
 
     private final Thread thread = Workers.daemon("holdfast-io", this::run);
     private final Queue<Runnable> inbox = new ConcurrentLinkedQueue<>();
     private final AtomicBoolean sleeping = new AtomicBoolean();
     private final AtomicLong taskIds = new AtomicLong();
-    private final List<Link> unflushed = new ArrayList<>();
+    private final List<Session> unflushed = new ArrayList<>();
     private final TreeSet<Task> timers = new TreeSet<>(Loop::byWakeTime);
     private final Engine engine;
     /** Every reply that had arrived by this time has been read when a task runs. */
@@ -117,8 +117,8 @@ final class Loop {
         }
     }
 
-    void flushLater(Link link) {
-        unflushed.add(link);
+    void flushLater(Session session) {
+        unflushed.add(session);
     }
 
     /** Waits until the given time for the loop to stop, and reports whether it has. */
@@ -160,7 +160,7 @@ final class Loop {
     private synchronized void stop() {
         stopped = true;
         engine.shutDown();
-        drain();
+        runUntilIdle();
 
         engine.workers.shutDown();
         try {
@@ -180,7 +180,7 @@ final class Loop {
             polledAt = now;
         }
         for (SelectionKey key : selector.selectedKeys()) {
-            ((Link) key.attachment()).selected();
+            ((Session) key.attachment()).selected();
         }
         selector.selectedKeys().clear();
 
@@ -195,7 +195,7 @@ final class Loop {
             engine.holds.forEach(Task::wake);
         }
 
-        drain();
+        runUntilIdle();
         engine.workers.summon(); // in case no thread could be started earlier
     }
 
@@ -215,7 +215,7 @@ final class Loop {
     }
 
     /** Runs all that is ready, and only then writes, so that the requests of many calls share one write. */
-    private void drain() {
+    private void runUntilIdle() {
         do {
             runReady();
             runSubmitted();
@@ -223,8 +223,8 @@ final class Loop {
 
             engine.owners.discard();
             while (!unflushed.isEmpty()) {
-                Link link = unflushed.remove(unflushed.size() - 1);
-                link.flush();
+                Session session = unflushed.remove(unflushed.size() - 1);
+                session.flush();
             }
         } while (firstReady != null);
     }

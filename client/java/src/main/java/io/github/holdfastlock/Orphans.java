@@ -126,8 +126,8 @@ final class Orphans extends Job<Void> {
         long until = roundAt + Math.max(Engine.TRANSPORT_TIMEOUT, lease);
         for (long holder : owners) {
             // Version 1 can ask only for the oldest holder.
-            var query = new Call(engine, until, SECOND, (link, owner) ->
-                    link.peer.version2() ? Frame.find(owner, key, holder) : Frame.query(owner, key));
+            var query = new Call(engine, until, SECOND, (session, owner) ->
+                    session.peer.version2() ? Frame.find(owner, key, holder) : Frame.query(owner, key));
             query.cleanup = true;
             query.background = true;
             round.add(query.started(() -> queried(query, holder)));

@@ -35,10 +35,10 @@ final class Route {
         return !canBypassCache && lookupFailure == null;
     }
 
-    /** Connects the link of a new attempt, or starts the lookup for it. */
-    void begin(Link link, boolean skipLookup) {
+    /** Connects the session of a new attempt, or starts the lookup for it. */
+    void begin(Session session, boolean skipLookup) {
         if (skipLookup || address.target.former()) {
-            connect(link, address.ip);
+            connect(session, address.ip);
             return;
         }
 
@@ -47,21 +47,21 @@ final class Route {
         dialer.sleepUntil(awaited.fallbackAt);
     }
 
-    /** Connects the link once its lookup has ended or is slow. It throws if the name does not resolve. */
-    void advance(Link link) {
+    /** Connects the session once its lookup has ended or is slow. It throws if the name does not resolve. */
+    void advance(Session session) {
         if (awaited == null) {
             return;
         }
 
         if (awaited.done) {
-            connect(link, resolvedIp());
+            connect(session, resolvedIp());
         } else if (dialer.timedOut(awaited.fallbackAt)) {
             // Silence after a failure must not give a former address the trust of an endpoint again.
             if (lookupFailure != null) {
                 throw new UnavailableException(lookupFailure);
             }
             if (address.ip != null) {
-                connect(link, address.ip);
+                connect(session, address.ip);
             }
         }
     }
@@ -76,8 +76,8 @@ final class Route {
         return awaited.ips.get(address.target.index());
     }
 
-    private void connect(Link link, InetSocketAddress ip) {
-        link.connect(ip);
+    private void connect(Session session, InetSocketAddress ip) {
+        session.connect(ip);
         awaited = null;
     }
 }

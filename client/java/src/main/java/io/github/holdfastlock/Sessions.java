@@ -5,10 +5,10 @@ import java.util.List;
 
 /** The session with the leader, and one with each other node, on which that node announces its election (standby). */
 final class Sessions {
-    /** The links that are past the handshake. */
-    final List<Link> open = new ArrayList<>();
+    /** The connections that are past the handshake. */
+    final List<Session> open = new ArrayList<>();
     /** The latest session with a leader, even if it has ended. */
-    Link latest;
+    Session latest;
 
     private final Engine engine;
 
@@ -17,14 +17,14 @@ final class Sessions {
     }
 
     /** Returns the session in use, even if its ping is overdue, or null. */
-    Link leader() {
-        boolean inUse = latest != null && latest.promoted && !latest.retired;
+    Session leader() {
+        boolean inUse = latest != null && latest.promoted && !latest.draining;
         return inUse ? latest : null;
     }
 
     /** Returns the sessions on which an announcement can be expected. */
-    List<Link> standbys() {
-        return open.stream().filter(each -> !each.promoted && !each.retired && !each.suspect()).toList();
+    List<Session> standbys() {
+        return open.stream().filter(each -> !each.promoted && !each.draining && !each.suspected()).toList();
     }
 
     /** Reports whether a leader was ever reached. */
@@ -33,63 +33,63 @@ final class Sessions {
     }
 
     /** Uses a connection to a leader whose identity was accepted. */
-    void adopt(Link link) {
-        add(link);
-        promote(link);
+    void adopt(Session session) {
+        add(session);
+        promote(session);
     }
 
     /** Makes a connection its node's standby session, or closes it. */
-    void keepAsStandby(Link link) {
-        boolean ownCluster = link.peer.joined() && !engine.connector.verifier.replaces(link.peer);
-        boolean canStandBy = link.error == null && link.subscribed && ownCluster;
-        Link existing = withSameNode(link);
-        boolean needed = existing == null || existing.suspect();
+    void keepAsStandby(Session session) {
+        boolean ownCluster = session.peer.hasId() && !engine.connector.verifier.replaces(session.peer);
+        boolean canStandBy = session.error == null && session.subscribed && ownCluster;
+        Session existing = withSameNode(session);
+        boolean needed = existing == null || existing.suspected();
 
         if (canStandBy && needed) {
-            add(link);
-            updateRole(link);
+            add(session);
+            updateRole(session);
         } else {
-            link.close(new UnavailableException("the session is not needed"));
+            session.close(new UnavailableException("the session is not needed"));
         }
     }
 
     /** Handles a view, or the first redirect from the leader. */
-    void viewed(Link link, Reply reply) {
-        if (!open.contains(link)) {
+    void receiveLeadership(Session session, Reply reply) {
+        if (!open.contains(session)) {
             return; // the dialer examines its state after the handshake
         }
 
-        reportSpread(link);
-        updateRole(link);
+        reportSpread(session);
+        updateRole(session);
 
         // A later epoch suggests that the leader in use has been replaced.
         if (reply instanceof Reply.View view && leader() != null && latest.term.before(view.epoch())) {
             latest.ping();
         }
-        if (!link.leads()) {
-            engine.connector.redirected(link, reply);
+        if (!session.leads()) {
+            engine.connector.redirected(session, reply);
         }
     }
 
-    /** Passes on the voters that the node has listed, once the link is a session with the accepted cluster. */
-    void reportMembers(Link link) {
-        boolean trusted = open.contains(link) && link.peer.joined() && accepted(link);
-        if (trusted && link.members != null) {
-            engine.connector.recordMembers(link);
+    /** Passes on the voters that the node has listed, once its handshake has shown the accepted cluster. */
+    void reportMembers(Session session) {
+        boolean trusted = open.contains(session) && session.peer.hasId() && accepted(session);
+        if (trusted && session.members != null) {
+            engine.connector.recordMembers(session);
         }
     }
 
-    void closed(Link link, boolean broken) {
-        demote(link, link.error);
+    void closed(Session session, boolean broken) {
+        demote(session, session.error);
 
-        boolean wasOpen = open.remove(link);
+        boolean wasOpen = open.remove(session);
         if (wasOpen) {
-            engine.connector.sessionEnded(link, broken);
+            engine.connector.sessionEnded(session, broken);
         }
     }
 
     /** Returns how long a background renewal waits for a slow leader, or for the announcement of the next one. */
-    long renewalPatience(long left) {
+    long toleratedDelay(long left) {
         long spread = engine.connector.finder.spread();
         if (spread == 0 || standbys().isEmpty()) {
             return 0;
@@ -97,85 +97,85 @@ final class Sessions {
         return Math.min(2 * spread, left / 3);
     }
 
-    private boolean accepted(Link link) {
-        return link.peer.id().equals(engine.connector.verifier.cluster.id());
+    private boolean accepted(Session session) {
+        return session.peer.id().equals(engine.connector.verifier.cluster.id());
     }
 
     /** Returns the session that is kept with the same node, or null. */
-    private Link withSameNode(Link link) {
-        for (Link other : open) {
-            if (other.term.node() == link.term.node() && !other.retired) {
+    private Session withSameNode(Session session) {
+        for (Session other : open) {
+            if (other.term.node() == session.term.node() && !other.draining) {
                 return other;
             }
         }
         return null;
     }
 
-    private void add(Link link) {
-        Link existing = withSameNode(link);
+    private void add(Session session) {
+        Session existing = withSameNode(session);
         if (existing != null) {
-            existing.retire();
+            existing.drain();
         }
 
-        open.add(link);
-        link.watcher = new Monitor(engine, link);
-        reportSpread(link);
-        reportMembers(link);
+        open.add(session);
+        session.watcher = new HealthCheck(engine, session);
+        reportSpread(session);
+        reportMembers(session);
     }
 
-    private void reportSpread(Link link) {
-        if (link.subscribed && link.leads()) {
-            engine.connector.finder.leaderView(link.spread);
+    private void reportSpread(Session session) {
+        if (session.subscribed && session.leads()) {
+            engine.connector.finder.leaderView(session.spread);
         }
     }
 
-    private void updateRole(Link link) {
-        if (!link.leads()) {
-            demote(link, new UnavailableException("the node no longer leads"));
+    private void updateRole(Session session) {
+        if (!session.leads()) {
+            demote(session, new UnavailableException("the node no longer leads"));
             return;
         }
-        if (link.promoted || link.retired) {
+        if (session.promoted || session.draining) {
             return;
         }
-        if (!accepted(link)) { // only a search compares a new identity with the endpoints
-            link.retire();
+        if (!accepted(session)) { // only a search compares a new identity with the endpoints
+            session.drain();
             return;
         }
 
         // A deposed leader may not have noticed yet, so its claim does not displace a later one that responds.
-        Link current = leader();
-        boolean superseded = current != null && !current.suspect() && current.term.supersedes(link.term);
+        Session current = leader();
+        boolean superseded = current != null && !current.suspected() && current.term.supersedes(session.term);
         if (!superseded) {
-            promote(link);
+            promote(session);
         }
     }
 
-    private void promote(Link link) {
-        Link old = leader();
-        boolean oldStandsBy = old != null && old.subscribed && link.term.supersedes(old.term);
+    private void promote(Session session) {
+        Session old = leader();
+        boolean oldStandsBy = old != null && old.subscribed && session.term.supersedes(old.term);
         if (oldStandsBy) {
             demote(old, new UnavailableException("another node has become the leader"));
             if (old.hasCalls()) {
                 old.ping(); // the node redirects them, or the session is closed once the ping is overdue
             }
         } else if (old != null) {
-            old.retire();
+            old.drain();
         }
 
-        latest = link;
-        engine.events.post(hooks -> hooks.connected(link.address.toString()));
-        link.promoted = true;
-        link.served = false;
+        latest = session;
+        engine.events.post(hooks -> hooks.connected(session.address.toString()));
+        session.promoted = true;
+        session.served = false;
 
         open.forEach(each -> each.watcher.wake());
-        engine.connector.promoted(link);
+        engine.connector.promoted(session);
     }
 
-    private void demote(Link link, HoldfastException why) {
-        if (link.promoted) {
-            engine.events.post(hooks -> hooks.disconnected(link.address.toString(), why));
-            link.promoted = false;
-            link.watcher.wake();
+    private void demote(Session session, HoldfastException why) {
+        if (session.promoted) {
+            engine.events.post(hooks -> hooks.disconnected(session.address.toString(), why));
+            session.promoted = false;
+            session.watcher.wake();
         }
     }
 }

@@ -8,7 +8,7 @@ import java.lang.System.Logger.Level;
 /**
  * A state machine. Each step examines the whole state, so a needless wake-up is harmless.
  *
- * <p>Any allocation may throw OutOfMemoryError. The loop then closes every link and repeats the step, so a step must
+ * <p>Any allocation may throw OutOfMemoryError. The loop then closes every session and repeats the step, so a step must
  * record that something is done only after doing it.
  */
 abstract class Task {

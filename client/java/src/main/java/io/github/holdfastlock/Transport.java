@@ -117,8 +117,8 @@ final class Transport {
         return tls != null;
     }
 
-    SelectionKey register(Selector selector, Link link) throws IOException {
-        return channel.register(selector, SelectionKey.OP_READ, link);
+    SelectionKey register(Selector selector, Session session) throws IOException {
+        return channel.register(selector, SelectionKey.OP_READ, session);
     }
 
     /** Reads into a buffer that has room for a TLS record, and reports whether more may be available at once. */

@@ -42,7 +42,7 @@ final class Verifier {
     }
 
     /** Returns the cluster that a node at the dialer's address must belong to, or NONE if any will do. */
-    private Identity expectedAt(Dialer dialer) {
+    private Identity expectationFor(Dialer dialer) {
         if (dialer.address.endpoint) {
             return Identity.NONE;
         }
@@ -51,12 +51,12 @@ final class Verifier {
         }
 
         Identity referrer = dialer.referral.cluster;
-        return cluster.joined() && !referrer.joined() ? cluster : referrer;
+        return cluster.hasId() && !referrer.hasId() ? cluster : referrer;
     }
 
     /** Throws unless a node at the dialer's address may present the identity (redirect-identity, cluster-name). */
     void check(Dialer dialer, Identity peer) {
-        Identity expected = expectedAt(dialer);
+        Identity expected = expectationFor(dialer);
         if (peer.version2()) {
             checkVersion2(expected, peer);
         } else if (!dialer.referral.allowVersion1) {
@@ -78,14 +78,14 @@ final class Verifier {
 
     private void checkVersion2(Identity expected, Identity peer) {
         boolean sameName = peer.name().equals(expected.name());
-        boolean mayBeJoining = expected.joined() && !peer.joined() && sameName;
+        boolean mayBeJoining = expected.hasId() && !peer.hasId() && sameName;
         if (mayBeJoining) {
             throw new UnavailableException("the node has not joined a cluster yet");
         }
 
         // The name decides only if the referring node had no ID yet.
-        boolean wrongId = expected.joined() && !peer.id().equals(expected.id());
-        boolean wrongName = !expected.joined() && expected.version2() && !sameName;
+        boolean wrongId = expected.hasId() && !peer.id().equals(expected.id());
+        boolean wrongName = !expected.hasId() && expected.version2() && !sameName;
         if (wrongId || wrongName) {
             throw new WrongClusterException("the node belongs to " + peer + ", but a node of " + expected
                     + " redirected there; check --advertise-client-addr on each node");
@@ -116,11 +116,11 @@ final class Verifier {
 
     /** Reports whether the peer has another ID than the one that was accepted before. */
     boolean replaces(Identity peer) {
-        return cluster.joined() && isNew(peer);
+        return cluster.hasId() && isNew(peer);
     }
 
     private boolean isNew(Identity peer) {
-        return peer.joined() && !peer.id().equals(cluster.id());
+        return peer.hasId() && !peer.id().equals(cluster.id());
     }
 
     /** Reports whether the peer has only version 1, although the previous leader reported no such node. */
@@ -129,9 +129,9 @@ final class Verifier {
     }
 
     /** Accepts a leader's identity, or throws if the endpoints disagree with it. */
-    void admit(Link link) {
-        Identity peer = link.peer;
-        List<Dialer> identified = dialers.stream().filter(dialer -> dialer.seen.joined()).toList();
+    void admit(Session session) {
+        Identity peer = session.peer;
+        List<Dialer> identified = dialers.stream().filter(dialer -> dialer.seen.hasId()).toList();
         if (isDowngrade(peer)) {
             checkDowngrade(identified);
         }
@@ -139,17 +139,17 @@ final class Verifier {
             return;
         }
 
-        for (Link standby : engine.sessions.standbys()) {
+        for (Session standby : engine.sessions.standbys()) {
             if (!standby.peer.id().equals(peer.id())) { // its address may lead to the new cluster by now
-                standby.retire();
+                standby.drain();
             }
         }
         checkAgreement(peer, identified);
 
-        if (cluster.joined()) {
+        if (cluster.hasId()) {
             String reason = "the endpoints belong to " + peer + ", which has replaced " + cluster;
             boolean renamed = !peer.name().equals(cluster.name());
-            engine.replaceCluster(link, reason, renamed);
+            engine.replaceCluster(session, reason, renamed);
         }
         cluster = peer;
     }
@@ -171,7 +171,7 @@ final class Verifier {
         }
 
         // Only an endpoint can move the client to another cluster.
-        if (cluster.joined() && identified.isEmpty()) {
+        if (cluster.hasId() && identified.isEmpty()) {
             throw new WrongClusterException(
                     "the node belongs to " + peer + ", but the endpoints belonged to " + cluster);
         }

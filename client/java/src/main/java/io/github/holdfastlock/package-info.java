@@ -3,8 +3,8 @@
  *
  * <p>The implementation follows section 15 of wire/PROTOCOL.md, whose rule names appear in the comments.
  * {@code Loop} runs state machines, called tasks, one at a time, so they need no further locking. {@code Engine}
- * hands them a {@code Link} with the leader, which {@code Connector} opens as {@code Finder} plans, and which
- * {@code Monitor} watches. An {@code Acquire} runs one {@code Claim} for each key and collects the grants in a
+ * hands them a {@code Session} with the leader, which {@code Connector} opens as {@code Finder} plans, and which
+ * {@code HealthCheck} watches. An {@code Acquire} runs one {@code Claim} for each key and collects the grants in a
  * {@code Hold}, which renews them. Every other request is a {@code Call}, which is safe to repeat. Only {@code Op},
  * {@code Frame} and {@code Wire} know the protocol's letters and layouts; the rest reads a typed {@code Reply}.
  *

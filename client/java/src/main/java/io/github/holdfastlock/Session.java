@@ -16,12 +16,12 @@ import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLHandshakeException;
 
 /** One connection to a node, from its handshake on, and its unanswered requests. */
-final class Link {
+final class Session {
     // A ping is overdue after the minimum plus two round trips, and after the maximum at the latest.
-    private static final long MIN_PATIENCE = 100 * MILLI;
+    private static final long MIN_PING_TIMEOUT = 100 * MILLI;
     private static final long MAX_PING_TIMEOUT = SECOND;
     /** For the pong of a leader that is too old to identify itself, because its followers would have to be polled. */
-    private static final long POLLING_PATIENCE = 750 * MILLI;
+    private static final long LEGACY_PING_TIMEOUT = 750 * MILLI;
     /** Room for an incomplete reply and a TLS record. */
     private static final int READ_BUFFER = 40 << 10;
 
@@ -53,20 +53,20 @@ final class Link {
     /** Whether it has answered a call since its promotion. */
     boolean served;
     /** Whether it takes no new requests, and closes after the last reply. */
-    boolean retired;
+    boolean draining;
     /** Why it was closed, or null. */
     HoldfastException error;
 
     // For the health check.
     /** When the latest reply arrived. */
-    long heardAt;
+    long lastRead;
     /** When the first request was sent that a reply is due for. */
     long busySince;
     /** When the ping was sent since which nothing has arrived, or NEVER. */
-    long pingedAt = NEVER;
+    long pingAt = NEVER;
     long roundTrip;
     /** Whether nothing has arrived since a request that tolerates no delay. */
-    private boolean unheard;
+    private boolean expectsReply;
 
     // The connection.
     private final Transport transport = new Transport();
@@ -89,18 +89,18 @@ final class Link {
         final long sentAt = Clock.now();
         final Term sentTo = term;
         Reply reply;
-        private final boolean patient;
+        private final boolean toleratesDelay;
         private final Task task;
 
-        private Request(Frame frame, Task task, boolean patient) {
+        private Request(Frame frame, Task task, boolean toleratesDelay) {
             op = frame.op;
             owner = frame.owner;
             this.task = task;
-            this.patient = patient;
+            this.toleratesDelay = toleratesDelay;
         }
 
-        Link link() {
-            return Link.this;
+        Session session() {
+            return Session.this;
         }
 
         boolean waiting() {
@@ -124,12 +124,12 @@ final class Link {
         }
     }
 
-    Link(Engine engine, Target target, Task watcher) {
+    Session(Engine engine, Target target, Task watcher) {
         this.engine = engine;
         this.target = target;
         address = target.name();
         this.watcher = watcher;
-        engine.links.add(this);
+        engine.connections.add(this);
     }
 
     /** Starts to connect. TLS verifies the target's name, wherever the IP came from. */
@@ -206,9 +206,9 @@ final class Link {
     }
 
     /** Reports whether no prompt reply is expected, because every request waits for a key or tolerates a delay. */
-    boolean onlyWaits() {
-        return !unheard && pending.values().stream()
-                .allMatch(request -> request.patient || request.op.waitsForKey());
+    boolean onlyWaiting() {
+        return !expectsReply && pending.values().stream()
+                .allMatch(request -> request.toleratesDelay || request.op.waitsForKey());
     }
 
     void requireVersion2(String feature) {
@@ -218,19 +218,19 @@ final class Link {
         }
     }
 
-    /** Sends a request, and wakes the task when it is answered or the link is closed. */
+    /** Sends a request, and wakes the task when it is answered or the session is closed. */
     Request send(Task task, Frame frame) {
         return send(task, frame, false);
     }
 
     /** A request that tolerates a delay does not bring the next ping forward, because no caller is in a hurry. */
-    Request send(Task task, Frame frame, boolean patient) {
-        var request = new Request(frame, task, patient);
+    Request send(Task task, Frame frame, boolean toleratesDelay) {
+        var request = new Request(frame, task, toleratesDelay);
 
         // Further requests must not restart the silence, or a steady flow of them would put the ping off for ever.
-        boolean firstPromptRequest = !unheard && !patient;
+        boolean firstPromptRequest = !expectsReply && !toleratesDelay;
         if (firstPromptRequest || pending.isEmpty()) {
-            unheard = !patient;
+            expectsReply = !toleratesDelay;
             busySince = request.sentAt;
         }
 
@@ -239,14 +239,14 @@ final class Link {
         return request;
     }
 
-    /** Closes the link if what has been buffered so far is still stuck at the given time (no-late-send). */
+    /** Closes the session if what has been buffered so far is still stuck at the given time (no-late-send). */
     void flushBy(long time) {
         flushBy = Math.min(flushBy, time);
     }
 
     /** Reports whether nothing has arrived since the latest ping. */
     boolean pingUnanswered() {
-        return pingedAt != NEVER;
+        return pingAt != NEVER;
     }
 
     void ping() {
@@ -260,30 +260,30 @@ final class Link {
             send(watcher, Frame.ping(owner));
         }
 
-        pingedAt = Clock.now();
+        pingAt = Clock.now();
         watcher.wake();
     }
 
     /** Returns when the unanswered ping is overdue (slow-leader). */
     long overdueAt() {
-        return pingedAt + pingTimeout();
+        return pingAt + pingTimeout();
     }
 
     private long pingTimeout() {
         if (!term.known()) {
-            return POLLING_PATIENCE;
+            return LEGACY_PING_TIMEOUT;
         }
-        return Math.min(MIN_PATIENCE + 2 * roundTrip, MAX_PING_TIMEOUT);
+        return Math.min(MIN_PING_TIMEOUT + 2 * roundTrip, MAX_PING_TIMEOUT);
     }
 
     /** Reports whether a ping is overdue. New calls then avoid the session until the node responds. */
-    boolean suspect() {
+    boolean suspected() {
         return watcher.timedOut(overdueAt());
     }
 
     /** Keeps new calls away, and has the session closed after its last reply. */
-    void retire() {
-        retired = true;
+    void drain() {
+        draining = true;
         watcher.wake();
     }
 
@@ -366,11 +366,11 @@ final class Link {
 
     private void dispatch(Reply reply) throws Wire.InvalidReply {
         // Any reply shows that the node is alive, as a pong would.
-        heardAt = Clock.now();
+        lastRead = Clock.now();
         hasReplied = true;
-        unheard = false;
-        if (pingUnanswered() || retired) {
-            pingedAt = NEVER;
+        expectsReply = false;
+        if (pingUnanswered() || draining) {
+            pingAt = NEVER;
             watcher.wake();
         }
 
@@ -425,13 +425,13 @@ final class Link {
             receiveView(view);
         } else if (request.op == Op.HELLO || reply instanceof Reply.Pong) {
             // The estimate falls by at most half, so that one quick reply does not make a slow node's next overdue.
-            roundTrip = Math.max(heardAt - request.sentAt, roundTrip / 2);
+            roundTrip = Math.max(lastRead - request.sentAt, roundTrip / 2);
         } else if (reply instanceof Reply.Moved redirect && leads()) {
             moved = redirect.leader();
             if (!subscribed) { // it cannot become a standby session
-                retired = true;
+                draining = true;
             }
-            engine.sessions.viewed(this, reply);
+            engine.sessions.receiveLeadership(this, reply);
         }
     }
 
@@ -443,7 +443,7 @@ final class Link {
         peer = new Identity(peer.name(), peer.id(), view.oldest());
         moved = view.isLeader() ? null : view.address();
 
-        engine.sessions.viewed(this, view);
+        engine.sessions.receiveLeadership(this, view);
     }
 
     private void failed(Throwable cause) {
@@ -461,15 +461,15 @@ final class Link {
     }
 
     void close(HoldfastException reason) {
-        if (!engine.links.contains(this)) {
+        if (!engine.connections.contains(this)) {
             return;
         }
 
         if (error == null) {
             error = reason;
         }
-        boolean broken = !retired;
-        retire();
+        boolean broken = !draining;
+        drain();
 
         if (key != null) {
             key.cancel();
@@ -480,6 +480,6 @@ final class Link {
         pending.values().forEach(request -> request.task.wake());
         pending.clear();
         engine.sessions.closed(this, broken);
-        engine.links.remove(this); // last, so that a close that a shortage interrupts is repeated
+        engine.connections.remove(this); // last, so that a close that a shortage interrupts is repeated
     }
 }

@@ -7,7 +7,7 @@ import static io.github.holdfastlock.Clock.NEVER;
  * Detects an unresponsive node, and closes a draining session after its last reply. A silent session is first pinged,
  * then suspected, and at last closed (unresponsive).
  */
-final class Monitor extends Task {
+final class HealthCheck extends Task {
     /** How long a session with unanswered requests may be silent before it is pinged. */
     private static final long PING_AFTER = 250 * MILLI;
     /** Applies while the calls only wait for keys, and a standby session would announce a leader (idle-waiter). */
@@ -19,62 +19,62 @@ final class Monitor extends Task {
     /** How often a suspected session is examined. */
     private static final long POLL = 50 * MILLI;
 
-    private final Link link;
+    private final Session session;
     private final Sessions sessions = engine.sessions;
     private boolean wasUsable;
 
-    Monitor(Engine engine, Link link) {
+    HealthCheck(Engine engine, Session session) {
         super(engine);
-        this.link = link;
+        this.session = session;
     }
 
     @Override
     void step() {
-        if (link.retired && link.pending.isEmpty()) {
-            link.close(new UnavailableException("the session is no longer needed"));
+        if (session.draining && session.pending.isEmpty()) {
+            session.close(new UnavailableException("the session is no longer needed"));
         }
 
         // A call that waits for a session may now be able to use this one, or have to look for another.
-        boolean usable = link.promoted && !link.suspect();
-        if (link.retired || !link.pingUnanswered() || usable != wasUsable) {
+        boolean usable = session.promoted && !session.suspected();
+        if (session.draining || !session.pingUnanswered() || usable != wasUsable) {
             engine.wakeWaiters();
         }
         wasUsable = usable;
 
         long now = Clock.now();
-        if (link.error != null) {
+        if (session.error != null) {
             sleepUntil(NEVER);
-        } else if (link.pending.isEmpty()) { // a new request does not wake this task, which keeps requests cheap
-            sleepUntil(link.promoted ? now + PING_AFTER : NEVER);
-        } else if (!link.pingUnanswered()) {
+        } else if (session.pending.isEmpty()) { // a new request does not wake this task, which keeps requests cheap
+            sleepUntil(session.promoted ? now + PING_AFTER : NEVER);
+        } else if (!session.pingUnanswered()) {
             pingIfSilent(now);
-        } else if (!link.suspect()) {
-            sleepUntil(link.overdueAt());
+        } else if (!session.suspected()) {
+            sleepUntil(session.overdueAt());
         } else {
             handleOverduePing(now);
         }
     }
 
     private void pingIfSilent(long now) {
-        long silenceStart = Math.max(link.heardAt, link.busySince);
+        long silenceStart = Math.max(session.lastRead, session.busySince);
         long dueAt = silenceStart + allowedSilence();
         if (now >= dueAt) {
-            link.ping();
+            session.ping();
         }
 
         sleepUntil(Math.min(dueAt, now + PING_AFTER)); // a new request may shorten the allowed silence
     }
 
     private void handleOverduePing(long now) {
-        Link leader = sessions.leader();
-        boolean leaderIsSilent = leader != null && now >= leader.heardAt + PING_AFTER;
+        Session leader = sessions.leader();
+        boolean leaderIsSilent = leader != null && now >= leader.lastRead + PING_AFTER;
 
         if (timedOut(closeAt())) {
-            link.close(new UnavailableException(link.address + " does not respond"));
+            session.close(new UnavailableException(session.address + " does not respond"));
         } else if (engine.needsLeader()) {
-            boolean prompt = link.hasCallsSince(now - Connector.RECENT_CALL);
+            boolean prompt = session.hasCallsSince(now - Connector.RECENT_CALL);
             engine.connector.beginSearch(prompt, NEVER);
-        } else if (link.hasCalls() && leaderIsSilent) {
+        } else if (session.hasCalls() && leaderIsSilent) {
             leader.ping(); // that session keeps the search from running, and may be idle
         }
 
@@ -83,7 +83,7 @@ final class Monitor extends Task {
 
     /** Calls that can wait allow a longer silence, because the pings of a whole fleet would take the nodes' CPU. */
     private long allowedSilence() {
-        if (link != sessions.leader() || !link.onlyWaits()) {
+        if (session != sessions.leader() || !session.onlyWaiting()) {
             return PING_AFTER;
         }
 
@@ -96,19 +96,19 @@ final class Monitor extends Task {
      * another node leads (evidence).
      */
     private long closeAt() {
-        long deadAt = link.pingedAt + DEAD_TIMEOUT;
-        Link leader = sessions.leader();
-        boolean idleStandby = !link.promoted && !link.hasCalls(); // no call would gain from an early close
+        long deadAt = session.pingAt + DEAD_TIMEOUT;
+        Session leader = sessions.leader();
+        boolean idleStandby = !session.promoted && !session.hasCalls(); // no call would gain from an early close
         if (idleStandby || leader == null) {
             return deadAt;
         }
 
-        boolean bothIdentified = leader.term.known() && link.term.known();
+        boolean bothIdentified = leader.term.known() && session.term.known();
         if (bothIdentified) {
-            return leader.term.supersedes(link.term) ? link.overdueAt() : deadAt;
+            return leader.term.supersedes(session.term) ? session.overdueAt() : deadAt;
         }
 
-        boolean replaced = !leader.address.equals(link.address);
-        return replaced ? link.pingedAt + REPLACED_TIMEOUT : deadAt;
+        boolean replaced = !leader.address.equals(session.address);
+        return replaced ? session.pingAt + REPLACED_TIMEOUT : deadAt;
     }
 }
