@@ -127,12 +127,21 @@ final class AddressBook {
         }
 
         for (Endpoint name : names.subList(0, Math.min(names.size(), MAX_MEMBERS))) {
-            var target = new Target(name, 0);
-            if (find(target) == null) {
-                var address = new Address(target, false);
-                address.member = true;
-                all.add(address);
-            }
+            addMember(name);
+        }
+    }
+
+    /** Adds a name as a member address, unless it is known or there are as many as a cluster can have. */
+    void addMember(Endpoint name) {
+        long members = all.stream()
+                .filter(each -> each.member && !each.target.former() && each.target.index() == 0)
+                .count();
+
+        var target = new Target(name, 0);
+        if (members < MAX_MEMBERS && find(target) == null) {
+            var address = new Address(target, false);
+            address.member = true;
+            all.add(address);
         }
     }
 

@@ -191,6 +191,12 @@ final class Connector extends Task {
             engine.workers.log(Level.WARNING, session.address + " sent an invalid redirect: " + e.getMessage());
             return;
         }
+
+        // The client would stay at an ordinary address even after the missing name has returned with another cluster.
+        if (session.target.former()) {
+            finder.memberNamed(name);
+            syncDialers();
+        }
         if (finder.isMember(session.target) && finder.isMember(new Target(name, 0))) {
             return; // the leader's address remains a member address, for leaveMembers
         }

@@ -252,6 +252,11 @@ final class Finder {
         addresses.all.forEach(address -> address.moved = false);
     }
 
+    /** A node at a former address has named the leader. The list of voters may be out of date, or missing. */
+    void memberNamed(Endpoint name) {
+        addresses.addMember(name);
+    }
+
     /** A node that does not lead has sent a view, as an announcement or as the answer to a probe. */
     void followerView(long node, boolean announced, long now) {
         if (search == null) {

@@ -111,6 +111,20 @@ class ResolverTest extends NodeTestBase {
     }
 
     @Test
+    void aLeaderThatIsNamedAtAFormerAddressIsAMember() throws Exception {
+        connect("node.test");
+        CompletableFuture.runAsync(() -> {
+            for (boolean former : List.of(true, false)) {
+                var target = new Target(engine.sessions.latest.address, 0, former);
+                var follower = new Session(engine, target, engine.connector);
+                follower.moved = "unlisted.test";
+                engine.connector.recordRedirect(follower);
+                assertEquals(former, engine.connector.finder.isMember(new Target(Endpoint.parse(follower.moved), 0)));
+            }
+        }, engine.loop::submit).join();
+    }
+
+    @Test
     void aRefillBypassesTheCacheOrLeavesItAlone() throws Exception {
         for (String name : List.of("node.test", "n1")) {
             connect(name);
