@@ -1,6 +1,7 @@
 """The rule last-valid-files, and which CA files are accepted."""
 
 import pickle
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -12,7 +13,7 @@ from conftest import BINARY, start_node
 from test_env import reconnect
 
 import holdfast
-from holdfast import Client
+from holdfast import Client, _tls
 
 FILES = ["ca.pem", "app.pem", "app-key.pem"]
 DAMAGE = {
@@ -62,8 +63,12 @@ def test_an_unusable_file_causes_one_warning_each_time(client: Client, tmp_path:
     assert ["last valid" in message and str(path) in message for message in caplog.messages] == [True, True]
 
 
-def test_a_new_ca_replaces_the_old_one_beside_a_kept_key_pair(client: Client, secured: dict[str, str], foreign: Path,
-                                                              tmp_path: Path) -> None:
+@pytest.mark.parametrize("memfd", [True, False])
+def test_a_new_ca_replaces_the_old_one_beside_a_kept_key_pair(
+        client: Client, secured: dict[str, str], foreign: Path, tmp_path: Path, memfd: bool,
+        monkeypatch: pytest.MonkeyPatch) -> None:
+    if not memfd:
+        monkeypatch.delattr("os.memfd_create", raising=False)
     shutil.copy(foreign / "app.pem", tmp_path)  # renewed without its key
     reconnect(client)
     shutil.copy(foreign / "ca.pem", tmp_path)
@@ -72,6 +77,11 @@ def test_a_new_ca_replaces_the_old_one_beside_a_kept_key_pair(client: Client, se
     (tmp_path / "app-key.pem").unlink()
     shutil.copy(secured["HOLDFAST_TLS_CA"], tmp_path)
     reconnect(client)
+
+
+def test_a_kept_file_that_overflows_a_pipe_does_not_block() -> None:
+    with pytest.raises(ValueError, match="too large"), _tls._as_pipe(bytes(1 << 21)):
+        pass
 
 
 def test_a_refused_key_pair_is_named_and_can_be_replaced_beside_a_kept_ca(
@@ -99,6 +109,11 @@ def test_a_bundle_that_is_cut_off_from_the_start_is_accepted(variables: dict[str
 
 def test_a_pickle_contains_no_key(client: Client) -> None:
     assert b"PRIVATE KEY" not in pickle.dumps(client)
+
+
+def test_a_pickle_names_no_module_that_earlier_releases_lack(client: Client) -> None:
+    modules = set(re.findall(rb"(?m)choldfast\.(\S+)$", pickle.dumps(client, protocol=0)))
+    assert modules - {b"_threads", b"_hooks"} == {b"_settings"}
 
 
 def test_an_issuing_ca_is_enough(tmp_path: Path) -> None:

@@ -64,6 +64,8 @@ class _Part:
 class TLSFiles:
     """The PEM files of a TLS context, which is built again when they change. Safe for concurrent use."""
 
+    __module__ = "holdfast._settings"  # pickles name the module, and earlier releases have the class there
+
     def __init__(self, ca: str, cert: str = "", key: str = "") -> None:
         if not ca:
             raise ValueError(f'{_CA} is not set: a client certificate also needs a CA file, or "system"')
@@ -155,14 +157,31 @@ def _is_cut_off(pem: bytes) -> bool:
 
 @contextmanager
 def _as_file(text: bytes, path: str) -> Iterator[str]:
-    """Python takes a key only from a file. Where possible, give it a converted or kept text in a file in memory."""
+    """Python takes a key only from a path. Where possible, give it a converted or kept text without using a disk."""
     on_disk = None
+    kept = True
     with suppress(OSError, ValueError):
         on_disk = read_file(path)
-    if text == on_disk or not hasattr(os, "memfd_create"):
-        yield path
-        return
+        kept = text != plain_text(on_disk)
 
-    with open(os.memfd_create("holdfast"), "wb", buffering=0) as file:
-        file.write(text)
-        yield f"/proc/self/fd/{file.fileno()}"
+    if text != on_disk and hasattr(os, "memfd_create"):
+        with open(os.memfd_create("holdfast"), "wb", buffering=0) as file:
+            file.write(text)
+            yield f"/proc/self/fd/{file.fileno()}"
+    elif kept and os.name == "posix":
+        with _as_pipe(text) as pipe:
+            yield pipe
+    else:
+        yield path
+
+
+@contextmanager
+def _as_pipe(text: bytes) -> Iterator[str]:
+    read_end, write_end = os.pipe()
+    with open(read_end, "rb"):
+        with open(write_end, "wb", buffering=0) as writer:
+            os.set_blocking(write_end, False)  # nothing reads yet, so a full pipe would block for ever
+            written = writer.write(text)
+        if written != len(text):
+            raise ValueError("their last valid version is too large to load again")
+        yield f"/dev/fd/{read_end}"
