@@ -49,7 +49,7 @@ RACED = client internal cmd/holdfast/internal/redisgateway cmd/holdfast/supervis
 test-processes-race: build
 	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
 test-conformance: build
-	$(INTEGRATION) -skip '$(SELF_TESTS)|TestJobs' ./client/conformance
+	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
 test-python: build
 	cd client/python && $(PYTHON) -m pytest -q -rs
 test-typescript: build
