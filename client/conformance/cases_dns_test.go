@@ -55,6 +55,15 @@ var dnsCases = []testCase{
 		c.sent(next, a)
 		c.disconnected(old)
 	}},
+	{"last-known-addresses:name-returns-after-a-redirect", func(c *trial) {
+		old, a := c.waitingAtFormerAddress()
+		unlisted := c.node(subscribable, term(2, 0xb))
+		old.Restart(follows(unlisted))
+		c.sent(unlisted, a)
+		next := c.moveName(old, otherID, term(1, 0xc))
+		c.sent(next, a)
+		c.disconnected(unlisted)
+	}},
 	{"last-known-addresses:fresh-answer-wins", func(c *trial) {
 		old, a := c.waitingAtFormerAddress()
 		next := c.moveName(old, term(2, 0xb))
