@@ -130,9 +130,7 @@ func rollOntoNewIPs(b *testbed) {
 // moveAllNodes follows the clients' first lookups so closely that a cached answer outlasts the lease.
 func moveAllNodes(b *testbed) {
 	b.stopNodes((*clustertest.Node).Kill, b.cluster.Nodes...)
-	time.Sleep(moveTime)
-	b.moveNodes(b.cluster.Nodes...)
-	b.updateDNS()
+	returnAtNewIPs(b)
 }
 
 // moveAllNodesSilently leaves addresses behind that drop packets. It waits for the cached answers to expire first, so that
@@ -145,9 +143,18 @@ func moveAllNodesSilently(b *testbed) {
 			h.dropPackets(r)
 		}
 	}
+	returnAtNewIPs(b)
+}
+
+// returnAtNewIPs starts all nodes with shorter Raft timeouts than the harness's, which would add seconds to the outage.
+func returnAtNewIPs(b *testbed) {
+	down := time.Now()
 	time.Sleep(moveTime)
+	b.cluster.Flags = []string{"--heartbeat-timeout", "500ms", "--election-timeout", "500ms", "--leader-lease-timeout", "500ms"}
 	b.moveNodes(b.cluster.Nodes...)
 	b.updateDNS()
+	b.waitReady()
+	b.t.Logf("the outage lasted %.1f s", time.Since(down).Seconds())
 }
 
 // deposing requires that a fault ends the leader's term.

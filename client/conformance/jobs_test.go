@@ -59,8 +59,9 @@ func jobClients(t *testing.T) []jobClient {
 	return slices.DeleteFunc(selected, func(c jobClient) bool { return !canRun(t, c.name+" adapter", c.adapter) })
 }
 
-// rowSlots limits the number of rows that run at once.
-var rowSlots = make(chan struct{}, 8)
+// rowSlots limits the number of rows that run at once. Each has about 20 processes, and a JVM that lacks CPU
+// cannot finish a TLS handshake within the default time limit.
+var rowSlots = make(chan struct{}, 4)
 
 // TestJobs checks "One job at a time" in docs/guarantees.md for all clients side by side, and prints a table.
 func TestJobs(t *testing.T) {
