@@ -75,17 +75,22 @@ func TestCorruptByteInBoltIsDetectedOrHarmless(t *testing.T) {
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := readAll(d.Dir); err != nil {
+		switch err := readAll(d.Dir); {
+		case errors.Is(err, errUndetected):
+			t.Errorf("byte %d: %v", at, err)
+		case err != nil:
 			detected++
-			continue
+		default:
+			harmless++
 		}
-		harmless++
 	}
 	t.Logf("%d bytes: %d detected, %d in unused space", detected+harmless, detected, harmless)
 	if detected == 0 {
 		t.Error("no corruption was detected")
 	}
 }
+
+var errUndetected = errors.New("the store returned wrong data without an error")
 
 // readAll opens the store as a node would and reads everything in it.
 func readAll(dir string) error {
@@ -113,7 +118,7 @@ func readAll(dir string) error {
 		}
 		if l.Type == raft.LogCommand {
 			if res := tab.Apply(l.Index, l.Data); res.Err != nil {
-				return fmt.Errorf("undetected: %w", res.Err)
+				return fmt.Errorf("%w: %w", errUndetected, res.Err)
 			}
 		}
 	}
@@ -124,7 +129,7 @@ func readAll(dir string) error {
 		}
 	}
 	if tab.Len() != usedLocks {
-		return fmt.Errorf("a grant is missing: the table has %d", tab.Len())
+		return fmt.Errorf("%w: the table has %d grants", errUndetected, tab.Len())
 	}
 	return nil
 }
