@@ -11,7 +11,7 @@ import type { Runtime } from "./runtime";
 import type { Session } from "./session";
 import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
-import { isShort, MAX_SHORT_MS } from "./wire";
+import { isShort, MAX_SHORT_MS, ReplyOp, RequestOp } from "./wire";
 import type { Request } from "./wire";
 
 /** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
@@ -114,21 +114,21 @@ export class Acquire {
       const { outcome } = exchange;
       ({ owner } = exchange);
       switch (outcome?.op) {
-        case "A":
-        case "G":
+        case ReplyOp.Acquired:
+        case ReplyOp.Granted:
           return this.#deliver(exchange, this.#grantOf(exchange, outcome));
-        case "T":
+        case ReplyOp.Timeout:
           aborted(this.signals)?.throwIfAborted();
           throw this.#timeout();
-        case "B":
+        case ReplyOp.Busy:
           throw new BusyError(`${this.#name}: ${outcome.reason ?? "the queue or the server is full"}; try again later`);
-        case "E":
+        case ReplyOp.Refused:
           throw refusal(this.#name, outcome);
         case "unknown":
           this.#addOrphan(exchange, waitEnd(exchange));
           throw this.#indeterminate(outcome.cause.message, outcome.cause);
         default: // redirected or unsent
-          this.#resent ||= outcome?.op === "M";
+          this.#resent ||= outcome?.op === ReplyOp.Moved;
       }
     }
   }
@@ -154,9 +154,9 @@ export class Acquire {
     // A whole number of seconds leaves a fraction once earlier keys have used a part of it.
     const fractional = waitSeconds * 1000 - waitMs >= NEGLIGIBLE_MS;
     if (session.peer && (late || fractional || limit !== 1 || value || !isShort(leaseMs) || !isShort(terms.waitMs))) {
-      return { op: "X", waitMs, leaseMs, limit, queuedMs: late ? Math.floor(elapsed) : 0, key, value };
+      return { op: RequestOp.AcquireExt, waitMs, leaseMs, limit, queuedMs: late ? Math.floor(elapsed) : 0, key, value };
     }
-    return { op: "A", wait: waitSeconds, lease: leaseMs / 1000, key };
+    return { op: RequestOp.Acquire, wait: waitSeconds, lease: leaseMs / 1000, key };
   }
 
   /** Waits for the reply once the wait has ended or the caller has given up. It returns only with an outcome. */
@@ -183,7 +183,7 @@ export class Acquire {
     await until(exchange.settled, this.#deadline);
     if (!exchange.outcome) exchange.session.close(new Error("a cancelled acquire was not answered by its deadline"));
     const outcome = await exchange.settled;
-    if (outcome.op === "A" || outcome.op === "G") await this.runtime.backlog.discard(this.#grantOf(exchange, outcome));
+    if (outcome.op === ReplyOp.Acquired || outcome.op === ReplyOp.Granted) await this.runtime.backlog.discard(this.#grantOf(exchange, outcome));
     if (outcome.op !== "unknown") return;
     const orphans = new Orphans(this.runtime, this.key, this.terms);
     orphans.add(exchange, waitEnd(exchange));
@@ -216,6 +216,6 @@ export class Acquire {
 
 /** Returns when the wait that was sent ends on the server, not counting the time in flight. */
 function waitEnd({ request, sentAt }: Exchange): number {
-  if (request?.op === "X") return sentAt + request.waitMs;
-  return sentAt + (request?.op === "A" ? request.wait * 1000 : 0);
+  if (request?.op === RequestOp.AcquireExt) return sentAt + request.waitMs;
+  return sentAt + (request?.op === RequestOp.Acquire ? request.wait * 1000 : 0);
 }

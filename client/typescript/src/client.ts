@@ -17,7 +17,7 @@ import { call, keep, release, TRANSPORT_MS } from "./requests";
 import { Runtime } from "./runtime";
 import { aborted, backoff, now, onAbort, sleep } from "./time";
 import type { Signals } from "./time";
-import { MAX_SHORT_MS } from "./wire";
+import { MAX_SHORT_MS, RequestOp } from "./wire";
 
 const OUTAGE_WARNING_AFTER_MS = 3000;
 const OUTAGE_WARNING_EVERY_MS = 60_000;
@@ -59,7 +59,7 @@ export class Client {
     checkOptions(options, ["signal"]);
     const runtime = this.#runtime;
     await runtime.keepAlive(runtime.observer.time("ping", "", () => call(runtime.cluster, {
-      name: () => "ping", deadline: now() + TRANSPORT_MS, signals: runtime.signals(options.signal), build: () => ({ op: "P" }),
+      name: () => "ping", deadline: now() + TRANSPORT_MS, signals: runtime.signals(options.signal), build: () => ({ op: RequestOp.Ping }),
     })));
   }
 

@@ -18,7 +18,7 @@ import type { Session } from "./session";
 import { Sessions } from "./sessions";
 import { aborted, at, now, onAbort, until } from "./time";
 import type { Cancel, Signals } from "./time";
-import { STANDBY_OWNER, WrongPortError } from "./wire";
+import { ReplyOp, STANDBY_OWNER, WrongPortError } from "./wire";
 import type { Reply } from "./wire";
 
 const AGREEMENT_MS = 200;
@@ -204,9 +204,9 @@ export class Cluster {
   #changed(session: Session, view?: Reply): void {
     const { target } = session.route;
     if (session.error) this.#finder.sessionEnded(now());
-    if (session.broken || view?.op === "M") this.#finder.failed(target, now());
+    if (session.broken || view?.op === ReplyOp.Moved) this.#finder.failed(target, now());
     if (view && session.moved !== undefined) {
-      if (view.op === "V") this.#finder.followerView(view.node, view.owner === STANDBY_OWNER, now());
+      if (view.op === ReplyOp.View) this.#finder.followerView(view.node, view.owner === STANDBY_OWNER, now());
       const host = this.#hostOf(target);
       if (host) host.outcomes[target.index] = { peer: session.peer, error: notLeader(session) };
       this.#follow(session);

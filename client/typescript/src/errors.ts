@@ -1,3 +1,7 @@
+// The errors that callers see, and the helpers for their messages.
+
+import { RefusalCode } from "./wire";
+
 /** The base class of every error that the client reports. `code` is stable; the message is not. */
 export abstract class HoldfastError extends Error {
   abstract readonly code: string;
@@ -73,9 +77,9 @@ export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Returns the error for an `E` reply to the named operation. */
+/** Returns the error for a refusal of the named operation. */
 export function refusal(operation: string, reply: { code: number; text: string }): RefusedError {
-  const Kind = reply.code === 15 ? UnsupportedError : RefusedError;
+  const Kind = reply.code === RefusalCode.Unsupported ? UnsupportedError : RefusedError;
   return new Kind(`${operation}: refused with code ${reply.code}: ${printable(reply.text)}`);
 }
 

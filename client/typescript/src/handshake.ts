@@ -8,11 +8,8 @@ import type { Expectation } from "./identity";
 import { Session } from "./session";
 import type { Route } from "./session";
 import { at, now, onAbort } from "./time";
-import { PROBE_OWNER, STANDBY_OWNER } from "./wire";
+import { PROBE_OWNER, RefusalCode, ReplyOp, RequestOp, STANDBY_OWNER } from "./wire";
 import type { Reply } from "./wire";
-
-const BAD_VERSION = 6;
-const SESSION_LIMIT = 16;
 
 /** One attempt to connect to a node. */
 export class Handshake {
@@ -32,7 +29,7 @@ export class Handshake {
       return await this.#attempt(2, PROBE_OWNER | (silentEpoch & 0xffffn));
     } catch (error) {
       // Only a refusal shows that a node lacks version 2: a tunnel may hang up at any time.
-      if (this.session?.refusalCode !== BAD_VERSION) throw error;
+      if (this.session?.refusalCode !== RefusalCode.BadVersion) throw error;
     }
     checkIdentity(this.expected, undefined);
     return this.#attempt(1);
@@ -83,15 +80,15 @@ export class Handshake {
     const { label } = this.config;
     const secret = this.config.secret();
     const sendRest = () => ({
-      known: secret === undefined ? undefined : session.send(() => ({ op: "U", secret })),
-      pong: session.send(() => ({ op: "P" }), probe),
+      known: secret === undefined ? undefined : session.send(() => ({ op: RequestOp.Secret, secret })),
+      pong: session.send(() => ({ op: RequestOp.Ping }), probe),
     });
-    const hello = session.send(() => ({ op: "H", version, label }), version === 2 ? STANDBY_OWNER : undefined);
+    const hello = session.send(() => ({ op: RequestOp.Hello, version, label }), version === 2 ? STANDBY_OWNER : undefined);
     const holdSecret = secret !== undefined && (this.expected.name !== "" || this.expected.cluster !== undefined);
     const early = holdSecret ? undefined : sendRest();
 
     const welcome = await this.#step(replyTo(hello));
-    if (welcome.op === "I") {
+    if (welcome.op === ReplyOp.Welcome) {
       if (version === 1) throw new Error("invalid reply: I does not answer a hello of version 1");
       session.peer = { name: welcome.name, id: welcome.id, oldest: welcome.oldest };
     }
@@ -106,10 +103,10 @@ export class Handshake {
 async function replyTo({ settled, session }: Exchange): Promise<Reply> {
   const outcome = await settled;
   if (outcome.op === "unsent" || outcome.op === "unknown") throw session.error;
-  if (outcome.op === "E") {
+  if (outcome.op === ReplyOp.Refused) {
     session.refusalCode = outcome.code;
     const refused = refusal("connect", outcome);
-    throw outcome.code === SESSION_LIMIT ? new Error(refused.message) : refused; // a limit passes
+    throw outcome.code === RefusalCode.SessionLimit ? new Error(refused.message) : refused; // a limit passes
   }
   return outcome;
 }

@@ -6,6 +6,7 @@ import { needsVersion2, quote, UnavailableError } from "./errors";
 import { call, TRANSPORT_MS } from "./requests";
 import { now } from "./time";
 import type { Signals } from "./time";
+import { ReplyOp, RequestOp } from "./wire";
 
 const LONG_POLL_MS = 30_000;
 /** How often a list of several pages is read before one that changed meanwhile is accepted. */
@@ -32,9 +33,9 @@ export async function listHolders(cluster: Cluster, key: string, known: bigint, 
       check(session) {
         if (!session.peer) throw needsVersion2("listing or watching holders");
       },
-      build: () => ({ op: "W", waitMs, version, after, key }),
+      build: () => ({ op: RequestOp.Holders, waitMs, version, after, key }),
     });
-    if (reply.op !== "O" || (reply.next !== 0n && reply.next <= after)) throw new UnavailableError(`${name()}: the list does not advance`);
+    if (reply.op !== ReplyOp.Page || (reply.next !== 0n && reply.next <= after)) throw new UnavailableError(`${name()}: the list does not advance`);
     return reply;
   };
 

@@ -8,7 +8,7 @@ import type { Exchange } from "./exchange";
 import type { Session, Term } from "./session";
 import { aborted, now, until } from "./time";
 import type { Signals } from "./time";
-import { isShort } from "./wire";
+import { isShort, ReplyOp, RequestOp } from "./wire";
 import type { Reply, Request } from "./wire";
 
 /** The time that a request gets to reach the leader and be answered. */
@@ -52,7 +52,7 @@ const isOpen = ({ request, outcome }: Exchange) => request !== undefined && (!ou
 /** Returns the first definitive reply to any attempt, since an earlier one may just have been slow. */
 function findAnswer(attempts: Exchange[]): Answer | undefined {
   for (const { outcome, sentAt, session } of attempts) {
-    if (outcome && "owner" in outcome && outcome.op !== "M") {
+    if (outcome && "owner" in outcome && outcome.op !== ReplyOp.Moved) {
       return { reply: outcome, sentAt, generation: session.generation, repeated: attempts.some(isOpen) };
     }
   }
@@ -79,7 +79,7 @@ export async function call(cluster: Cluster, c: Call): Promise<Answer> {
       await until(settled, Math.min(deadline, Math.max(now() + patienceMs, patientUntil)), signals);
       session.withdraw(attempt);
       answer = findAnswer(attempts);
-      if (attempt.request?.op === "W") session.cancel(attempt);
+      if (attempt.request?.op === RequestOp.Holders) session.cancel(attempt);
       if (!answer && !attempt.outcome && !aborted(signals)) session.doubt();
     }
   } catch (cause) {
@@ -89,8 +89,8 @@ export async function call(cluster: Cluster, c: Call): Promise<Answer> {
     }
   }
   answer ??= findAnswer(attempts) as Answer;
-  if (answer.reply.op === "E") throw refusal(c.name(), answer.reply);
-  if (answer.reply.op === "B") {
+  if (answer.reply.op === ReplyOp.Refused) throw refusal(c.name(), answer.reply);
+  if (answer.reply.op === ReplyOp.Busy) {
     throw new BusyError(`${c.name()}: ${answer.reply.reason ?? "the server is at its limit"}; try again later`);
   }
   return answer;
@@ -116,9 +116,9 @@ export async function release(cluster: Cluster, grant: GrantRef, holdUntil = 0, 
       checkGeneration(grant, session);
       if (!session.peer && holdUntil > now()) throw needsVersion2("a delayed release");
     },
-    build: (time) => (holdUntil > time ? { op: "D", delayMs: Math.ceil(holdUntil - time), token, key } : { op: "R", token, key }),
+    build: (time) => (holdUntil > time ? { op: RequestOp.ReleaseAfter, delayMs: Math.ceil(holdUntil - time), token, key } : { op: RequestOp.Release, token, key }),
   });
-  if (reply.op === "N" && !repeated) throw notHeld(name(), token);
+  if (reply.op === ReplyOp.NotHeld && !repeated) throw notHeld(name(), token);
 }
 
 /** Returns how long one attempt of a renewal may go unanswered. */
@@ -138,9 +138,9 @@ export async function keep(
       checkGeneration(grant, session);
       if (!session.peer && !isShort(leaseMs)) throw needsVersion2(`a lease of ${leaseMs} ms`);
     },
-    build: () => (isShort(leaseMs) ? { op: "K", lease: leaseMs / 1000, token, key } : { op: "L", leaseMs, token, key }),
+    build: () => (isShort(leaseMs) ? { op: RequestOp.Keep, lease: leaseMs / 1000, token, key } : { op: RequestOp.KeepExt, leaseMs, token, key }),
   });
-  if (reply.op === "N") throw notHeld(name(), token);
+  if (reply.op === ReplyOp.NotHeld) throw notHeld(name(), token);
   return sentAt;
 }
 
@@ -153,8 +153,8 @@ export async function find(
     name: () => `query ${quote(key)}`, deadline, signals, background: true,
     build(_, session) {
       asked.push(session.term);
-      return session.peer ? { op: "F", holder, key } : { op: "Q", key };
+      return session.peer ? { op: RequestOp.Find, holder, key } : { op: RequestOp.Query, key };
     },
   });
-  return reply.op === "S" && reply.token !== 0n && reply.holder === holder ? { grant: { key, token: reply.token, generation }, asked } : { asked };
+  return reply.op === ReplyOp.State && reply.token !== 0n && reply.holder === holder ? { grant: { key, token: reply.token, generation }, asked } : { asked };
 }

@@ -11,7 +11,7 @@ import { freshOwners, nextOwner } from "./owner";
 import { afterMicrotasks } from "./realtime";
 import { at, now } from "./time";
 import type { Cancel } from "./time";
-import { ANSWERS, Decoder, encode, MEMBERS_OWNER, PROBE_OWNER, STANDBY_OWNER, WrongPortError } from "./wire";
+import { answers, Decoder, encode, MEMBERS_OWNER, PROBE_OWNER, ReplyOp, RequestOp, STANDBY_OWNER, waitsForKey, WrongPortError } from "./wire";
 import type { Reply } from "./wire";
 
 export const PING_AFTER_MS = 250;
@@ -190,7 +190,7 @@ export class Session {
 
   /** Asks the server to end an acquire or a watch that is still unanswered. */
   cancel(exchange: Exchange): void {
-    if (this.#pending.get(exchange.owner) === exchange) this.#stream.write(encode({ op: "C" }, exchange.owner));
+    if (this.#pending.get(exchange.owner) === exchange) this.#stream.write(encode({ op: RequestOp.Cancel }, exchange.owner));
   }
 
   /** Makes the client look for another leader until this one is heard from again. */
@@ -212,7 +212,7 @@ export class Session {
   ping(): void {
     this.#pingedAt ??= now();
     const probe = this.subscribed && !this.promoted; // a pong would not give the epoch
-    if (!this.#ping || this.#ping.outcome) this.#ping = this.send(() => ({ op: "P" }), probe ? PROBE_OWNER : undefined);
+    if (!this.#ping || this.#ping.outcome) this.#ping = this.send(() => ({ op: RequestOp.Ping }), probe ? PROBE_OWNER : undefined);
   }
 
   checkHealthSoon(): void {
@@ -281,7 +281,7 @@ export class Session {
   }
 
   #dispatch(reply: Reply): void {
-    if (reply.op === "V" && reply.owner === MEMBERS_OWNER) {
+    if (reply.op === ReplyOp.View && reply.owner === MEMBERS_OWNER) {
       this.members = reply.address.split(" ");
       this.supervisor?.changed(this);
       return;
@@ -289,24 +289,25 @@ export class Session {
 
     const exchange = this.#pending.get(reply.owner);
     if (!exchange?.request) {
-      if (reply.op === "E" && reply.owner === 0n) {
+      if (reply.op === ReplyOp.Refused && reply.owner === 0n) {
         this.refusalCode = reply.code;
         this.close(refusal("connect", reply));
       }
-      if (reply.op === "E" && reply.owner === STANDBY_OWNER) this.#limit = reply.text;
-      if (reply.op === "V" && this.subscribed) this.#hear(reply, now());
+      if (reply.op === ReplyOp.Refused && reply.owner === STANDBY_OWNER) this.#limit = reply.text;
+      if (reply.op === ReplyOp.View && this.subscribed) this.#hear(reply, now());
       return;
     }
-    if (!ANSWERS[exchange.request.op].includes(reply.op)) throw new Error(`${reply.op} does not answer ${exchange.request.op}`);
+    if (!answers(reply, exchange.request)) throw new Error(`${reply.op} does not answer ${exchange.request.op}`);
     this.#pending.delete(reply.owner);
-    if (reply.op === "B") reply.reason = this.#limit;
+    if (reply.op === ReplyOp.Busy) reply.reason = this.#limit;
     exchange.settle(reply);
-    if ("HIP".includes(reply.op)) this.roundTrip = Math.max(exchange.settledAt - exchange.sentAt, this.roundTrip / 2);
-    if (exchange.request.op === "P" && this.#probing) {
+    const answeredAtOnce = reply.op === ReplyOp.HelloOk || reply.op === ReplyOp.Welcome || reply.op === ReplyOp.Pong;
+    if (answeredAtOnce) this.roundTrip = Math.max(exchange.settledAt - exchange.sentAt, this.roundTrip / 2);
+    if (exchange.request.op === RequestOp.Ping && this.#probing) {
       this.#probing = false;
       this.#flushSoon();
     }
-    if (this.promoted && !this.#served && exchange !== this.#ping && reply.op !== "M") {
+    if (this.promoted && !this.#served && exchange !== this.#ping && reply.op !== ReplyOp.Moved) {
       this.#served = true;
       this.supervisor?.served();
     }
@@ -316,16 +317,16 @@ export class Session {
   /** Records what a reply says about the node. */
   #hear(reply: Reply, time: number): void {
     const recovered = this.suspect;
-    const isView = reply.op === "V" || (reply.op === "M" && this.moved === undefined);
+    const isView = reply.op === ReplyOp.View || (reply.op === ReplyOp.Moved && this.moved === undefined);
     this.heardAt = time;
     this.#unheard = false;
     this.#pingedAt = this.silentSince = undefined;
-    if (reply.op === "L") {
+    if (reply.op === ReplyOp.Leader) {
       this.term = reply;
-    } else if (reply.op === "M") {
+    } else if (reply.op === ReplyOp.Moved) {
       this.moved = reply.address;
       this.#retired ||= !this.subscribed;
-    } else if (reply.op === "V") {
+    } else if (reply.op === ReplyOp.View) {
       this.subscribed = true;
       this.spreadMs = reply.spreadMs;
       this.moved = reply.leads ? undefined : reply.address;
@@ -338,7 +339,7 @@ export class Session {
   get #allowedSilence(): number {
     if (this.#unheard || !this.usable || !this.supervisor) return PING_AFTER_MS;
     for (const { request, patient } of this.#pending.values()) {
-      if (request && !patient && !"AXW".includes(request.op)) return PING_AFTER_MS;
+      if (request && !patient && !waitsForKey(request)) return PING_AFTER_MS;
     }
     return this.supervisor.idleSilenceMs;
   }

@@ -6,6 +6,7 @@ import type { Identity } from "./identity";
 import type { Observer } from "./observer";
 import { PING_AFTER_MS, supersedes } from "./session";
 import type { Session, Supervisor } from "./session";
+import { ReplyOp } from "./wire";
 import type { Reply } from "./wire";
 
 const IDLE_PING_AFTER_MS = 6000;
@@ -88,7 +89,7 @@ export class Sessions implements Supervisor {
       else if (!this.leader || !supersedes(this.leader.term, session.term)) this.#promote(session);
     }
     const epoch = this.leader?.term.epoch;
-    if (view?.op === "V" && epoch && epoch < view.epoch) this.leader?.doubt(); // its answer shows whether it was elected again
+    if (view?.op === ReplyOp.View && epoch && epoch < view.epoch) this.leader?.doubt(); // its answer shows whether it was elected again
     this.onChange(session, view);
   }
 

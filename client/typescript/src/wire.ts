@@ -1,4 +1,5 @@
-// The frames of wire/PROTOCOL.md. This file does no I/O, and expects requests to have been validated.
+// The frames of wire/PROTOCOL.md. Only this file knows their letters and the positions of their fields. It does no I/O,
+// and expects requests to have been validated.
 
 import { Buffer } from "./node";
 
@@ -9,23 +10,75 @@ export const MAX_SHORT_MS = 255_000;
 export const PROBE_OWNER = 0x6c65616465720000n;
 /** The owner of a hello that subscribes, and of the announcements that follow. It spells "standby". */
 export const STANDBY_OWNER = 0x7374616e64627900n;
-/** The owner of a `V` whose address lists the voters. It spells "members". */
+/** The owner of a view whose address lists the voters. It spells "members". */
 export const MEMBERS_OWNER = 0x6d656d6265727300n;
 const NEWLINE = 0x0a;
 
+// The ops have the names of the Go package wire. Those with Ext take milliseconds, and need version 2.
+export enum RequestOp {
+  Acquire = "A",
+  AcquireExt = "X",
+  Release = "R",
+  ReleaseAfter = "D",
+  Keep = "K",
+  KeepExt = "L",
+  Query = "Q",
+  Find = "F",
+  Holders = "W",
+  Hello = "H",
+  Secret = "U",
+  Cancel = "C",
+  Ping = "P",
+}
+
+export enum ReplyOp {
+  Acquired = "A",
+  Granted = "G",
+  Timeout = "T",
+  Busy = "B",
+  Released = "R",
+  Kept = "K",
+  NotHeld = "N",
+  State = "S",
+  Page = "O",
+  HelloOk = "H",
+  Welcome = "I",
+  Known = "U",
+  Pong = "P",
+  Leader = "L",
+  View = "V",
+  Moved = "M",
+  Refused = "E",
+}
+
+/** The codes of the refusals that the client treats specially. */
+export enum RefusalCode {
+  BadVersion = 6,
+  Unsupported = 15,
+  SessionLimit = 16,
+}
+
 export type Request =
-  | { op: "A"; wait: number; lease: number; key: string }
-  | { op: "X"; waitMs: number; leaseMs: number; limit: number; queuedMs: number; key: string; value: string }
-  | { op: "R"; token: bigint; key: string }
-  | { op: "D"; delayMs: number; token: bigint; key: string }
-  | { op: "K"; lease: number; token: bigint; key: string }
-  | { op: "L"; leaseMs: number; token: bigint; key: string }
-  | { op: "Q"; key: string }
-  | { op: "F"; holder: bigint; key: string }
-  | { op: "W"; waitMs: number; version: bigint; after: bigint; key: string }
-  | { op: "H"; version: number; label: string }
-  | { op: "U"; secret: string }
-  | { op: "C" | "P" };
+  | { op: RequestOp.Acquire; wait: number; lease: number; key: string }
+  | {
+    op: RequestOp.AcquireExt;
+    waitMs: number;
+    leaseMs: number;
+    limit: number;
+    queuedMs: number;
+    key: string;
+    value: string;
+  }
+  | { op: RequestOp.Release; token: bigint; key: string }
+  | { op: RequestOp.ReleaseAfter; delayMs: number; token: bigint; key: string }
+  | { op: RequestOp.Keep; lease: number; token: bigint; key: string }
+  | { op: RequestOp.KeepExt; leaseMs: number; token: bigint; key: string }
+  | { op: RequestOp.Query; key: string }
+  | { op: RequestOp.Find; holder: bigint; key: string }
+  | { op: RequestOp.Holders; waitMs: number; version: bigint; after: bigint; key: string }
+  | { op: RequestOp.Hello; version: number; label: string }
+  | { op: RequestOp.Secret; secret: string }
+  | { op: RequestOp.Cancel | RequestOp.Ping };
 
 /** One grant of a key. */
 export interface Holder {
@@ -43,24 +96,74 @@ export interface Holder {
   value: string;
 }
 
+export interface GrantReply {
+  op: ReplyOp.Acquired | ReplyOp.Granted;
+  token: bigint;
+  waitedMs: number;
+  slot: number;
+}
+
+/** Tells a subscribed session which node leads. */
+export interface ViewReply {
+  op: ReplyOp.View;
+  epoch: bigint;
+  node: bigint;
+  spreadMs: number;
+  oldest: number;
+  leads: boolean;
+  address: string;
+}
+
+/** A part of a key's holders. */
+export interface PageReply {
+  op: ReplyOp.Page;
+  version: bigint;
+  count: number;
+  waiters: number;
+  /** What to send as `after` for the next page, or 0 on the last one. */
+  next: bigint;
+  holders: Holder[];
+}
+
 export type Reply = { owner: bigint } & (
-  | { op: "A" | "G"; token: bigint; waitedMs: number; slot: number }
-  | { op: "B"; reason?: string }
-  | { op: "T" | "R" | "K" | "N" | "P" | "H" | "U" }
-  | { op: "S"; token: bigint; holder: bigint; remainingMs: number; waiters: number }
-  | { op: "L"; epoch: bigint; node: bigint }
-  | { op: "V"; epoch: bigint; node: bigint; spreadMs: number; oldest: number; leads: boolean; address: string }
-  | { op: "M"; address: string }
-  | { op: "E"; code: number; text: string }
-  | { op: "I"; id: string; oldest: number; name: string } // id is hexadecimal, and empty if it is zero
-  | { op: "O"; version: bigint; count: number; waiters: number; next: bigint; holders: Holder[] }
+  | GrantReply
+  | ViewReply
+  | PageReply
+  | { op: ReplyOp.Busy; reason?: string }
+  | { op: ReplyOp.Timeout | ReplyOp.Released | ReplyOp.Kept | ReplyOp.NotHeld }
+  | { op: ReplyOp.Pong | ReplyOp.HelloOk | ReplyOp.Known }
+  | { op: ReplyOp.State; token: bigint; holder: bigint; remainingMs: number; waiters: number }
+  | { op: ReplyOp.Leader; epoch: bigint; node: bigint }
+  | { op: ReplyOp.Moved; address: string }
+  | { op: ReplyOp.Refused; code: number; text: string }
+  | { op: ReplyOp.Welcome; id: string; oldest: number; name: string } // id is hexadecimal, and empty if it is zero
 );
 
 /** The ops of the replies that may answer each request. */
-export const ANSWERS: Record<Request["op"], string> = {
-  A: "ATBME", X: "GTBME", R: "RNME", D: "RNME", K: "KNME", L: "KNME",
-  Q: "SME", F: "SME", W: "OTBME", H: "HIE", U: "UE", P: "PLVM", C: "",
+const ANSWERS: Record<RequestOp, readonly ReplyOp[]> = {
+  [RequestOp.Acquire]: [ReplyOp.Acquired, ReplyOp.Timeout, ReplyOp.Busy, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.AcquireExt]: [ReplyOp.Granted, ReplyOp.Timeout, ReplyOp.Busy, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Release]: [ReplyOp.Released, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.ReleaseAfter]: [ReplyOp.Released, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Keep]: [ReplyOp.Kept, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.KeepExt]: [ReplyOp.Kept, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Query]: [ReplyOp.State, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Find]: [ReplyOp.State, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Holders]: [ReplyOp.Page, ReplyOp.Timeout, ReplyOp.Busy, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Hello]: [ReplyOp.HelloOk, ReplyOp.Welcome, ReplyOp.Refused],
+  [RequestOp.Secret]: [ReplyOp.Known, ReplyOp.Refused],
+  [RequestOp.Ping]: [ReplyOp.Pong, ReplyOp.Leader, ReplyOp.View, ReplyOp.Moved],
+  [RequestOp.Cancel]: [],
 };
+
+export function answers(reply: Reply, request: Request): boolean {
+  return ANSWERS[request.op].includes(reply.op);
+}
+
+/** Reports whether the server may keep the request waiting for its key. */
+export function waitsForKey({ op }: Request): boolean {
+  return op === RequestOp.Acquire || op === RequestOp.AcquireExt || op === RequestOp.Holders;
+}
 
 /** Reports whether version 1 can express the duration. */
 export function isShort(ms: number): boolean {
@@ -70,23 +173,39 @@ export function isShort(ms: number): boolean {
 /** A header field: a bigint has eight bytes, and a number comes with its size. */
 type Field = bigint | readonly [size: 1 | 2 | 4, value: number];
 
-function layout(r: Request, owner: bigint): [header: Field[], text: string] {
-  switch (r.op) {
-    case "A": return [[[1, r.wait], [1, r.lease], owner], r.key];
-    case "X": return [
-      [[4, r.waitMs], [4, r.leaseMs], [4, r.limit], [4, r.queuedMs], owner, [2, Buffer.byteLength(r.key)]],
-      r.key + r.value,
-    ];
-    case "R": return [[owner, r.token], r.key];
-    case "D": return [[[4, r.delayMs], owner, r.token], r.key];
-    case "K": return [[[1, r.lease], owner, r.token], r.key];
-    case "L": return [[[4, r.leaseMs], owner, r.token], r.key];
-    case "Q": return [[owner], r.key];
-    case "F": return [[owner, r.holder], r.key];
-    case "W": return [[[4, r.waitMs], owner, r.version, r.after], r.key];
-    case "H": return [[[1, r.version], owner], r.label];
-    case "U": return [[owner], r.secret];
-    default: return [[owner], ""];
+const uint8 = (value: number): Field => [1, value];
+const uint16 = (value: number): Field => [2, value];
+const uint32 = (value: number): Field => [4, value];
+
+function layout(request: Request, owner: bigint): [header: Field[], text: string] {
+  switch (request.op) {
+    case RequestOp.Acquire:
+      return [[uint8(request.wait), uint8(request.lease), owner], request.key];
+    case RequestOp.AcquireExt: {
+      const { waitMs, leaseMs, limit, queuedMs, key, value } = request;
+      const keySize = Buffer.byteLength(key);
+      return [[uint32(waitMs), uint32(leaseMs), uint32(limit), uint32(queuedMs), owner, uint16(keySize)], key + value];
+    }
+    case RequestOp.Release:
+      return [[owner, request.token], request.key];
+    case RequestOp.ReleaseAfter:
+      return [[uint32(request.delayMs), owner, request.token], request.key];
+    case RequestOp.Keep:
+      return [[uint8(request.lease), owner, request.token], request.key];
+    case RequestOp.KeepExt:
+      return [[uint32(request.leaseMs), owner, request.token], request.key];
+    case RequestOp.Query:
+      return [[owner], request.key];
+    case RequestOp.Find:
+      return [[owner, request.holder], request.key];
+    case RequestOp.Holders:
+      return [[uint32(request.waitMs), owner, request.version, request.after], request.key];
+    case RequestOp.Hello:
+      return [[uint8(request.version), owner], request.label];
+    case RequestOp.Secret:
+      return [[owner], request.secret];
+    default:
+      return [[owner], ""];
   }
 }
 
@@ -103,20 +222,38 @@ export function encode(request: Request, owner: bigint): Uint8Array {
       scratchView.setBigUint64(size, field);
       size += 8;
     } else {
-      for (let byte = field[0] - 1; byte >= 0; byte--) scratch[size++] = field[1] >>> (8 * byte);
+      const [width, value] = field;
+      for (let byte = width - 1; byte >= 0; byte--) scratch[size++] = value >>> (8 * byte);
     }
   }
+
   size += encoder.encodeInto(text, scratch.subarray(size)).written ?? 0;
   scratch[size++] = NEWLINE;
+
   const frame = Buffer.allocUnsafe(size);
   frame.set(scratch.subarray(0, size));
   return frame;
 }
 
 /** For each reply, the size of its op and header, and the longest text. */
-const SIZES: Record<string, readonly [number, number] | undefined> = {
-  A: [21, 0], G: [25, 0], T: [9, 0], B: [9, 0], R: [9, 0], K: [9, 0], N: [9, 0], P: [9, 0], U: [9, 0],
-  H: [10, 0], S: [33, 0], L: [25, 0], M: [9, 512], E: [10, 512], I: [26, 255], O: [33, 16384], V: [31, 512],
+const SIZES: Record<ReplyOp, { header: number; maxText: number }> = {
+  [ReplyOp.Acquired]: { header: 21, maxText: 0 },
+  [ReplyOp.Granted]: { header: 25, maxText: 0 },
+  [ReplyOp.Timeout]: { header: 9, maxText: 0 },
+  [ReplyOp.Busy]: { header: 9, maxText: 0 },
+  [ReplyOp.Released]: { header: 9, maxText: 0 },
+  [ReplyOp.Kept]: { header: 9, maxText: 0 },
+  [ReplyOp.NotHeld]: { header: 9, maxText: 0 },
+  [ReplyOp.State]: { header: 33, maxText: 0 },
+  [ReplyOp.Page]: { header: 33, maxText: 16384 },
+  [ReplyOp.HelloOk]: { header: 10, maxText: 0 },
+  [ReplyOp.Welcome]: { header: 26, maxText: 255 },
+  [ReplyOp.Known]: { header: 9, maxText: 0 },
+  [ReplyOp.Pong]: { header: 9, maxText: 0 },
+  [ReplyOp.Leader]: { header: 25, maxText: 0 },
+  [ReplyOp.View]: { header: 31, maxText: 512 },
+  [ReplyOp.Moved]: { header: 9, maxText: 512 },
+  [ReplyOp.Refused]: { header: 10, maxText: 512 },
 };
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -128,11 +265,12 @@ function expect(condition: boolean, problem: string): asserts condition {
 /** The server answered in HTTP. */
 export class WrongPortError extends Error {
   constructor() {
-    super("this port speaks HTTP, so it is probably the admin port or the HTTP API: use the client port (7420 by default)");
+    super("this port speaks HTTP, so it is probably the admin port or the HTTP API: "
+      + "use the client port (7420 by default)");
   }
 }
 
-/** No valid reply starts like this, because the version in an `H` is 1. */
+/** No valid reply starts like this, because the version in a HelloOk is 1. */
 const HTTP = new TextEncoder().encode("HTTP/");
 
 /** Splits a byte stream into replies. */
@@ -143,77 +281,111 @@ export class Decoder {
   push(chunk: Uint8Array, deliver: (reply: Reply) => void): void {
     const data = this.#rest ? Buffer.concat([this.#rest, chunk]) : chunk;
     if (HTTP.every((byte, i) => data[i] === byte)) throw new WrongPortError();
+
     let start = 0;
     while (start < data.length) {
-      const op = String.fromCharCode(data[start] ?? 0);
+      const op = String.fromCharCode(data[start] ?? 0) as ReplyOp;
       const sizes = SIZES[op];
       if (!sizes) throw new Error(`unknown op 0x${op.charCodeAt(0).toString(16)}; is this a holdfast client port?`);
+
       // The header may contain newlines, so the search starts behind it.
-      const textStart = start + sizes[0];
+      const textStart = start + sizes.header;
       const end = data.indexOf(NEWLINE, textStart);
-      expect((end < 0 ? data.length : end) - textStart <= sizes[1], "a frame lacks its newline");
+      const textEnd = end < 0 ? data.length : end;
+      expect(textEnd - textStart <= sizes.maxText, "a frame lacks its newline");
       if (end < 0) break;
+
       const text = end > textStart ? utf8.decode(data.subarray(textStart, end)) : "";
-      deliver(parse(op, new DataView(data.buffer, data.byteOffset + start, sizes[0]), text));
+      const header = new DataView(data.buffer, data.byteOffset + start, sizes.header);
+      deliver(parse(op, header, text));
       start = end + 1;
     }
     this.#rest = start < data.length ? data.subarray(start) : undefined;
   }
 }
 
-function parse(op: string, header: DataView, text: string): Reply {
+function parse(op: ReplyOp, header: DataView, text: string): Reply {
   const u64 = (offset: number) => header.getBigUint64(offset);
   const u32 = (offset: number) => header.getUint32(offset);
+  const u8 = (offset: number) => header.getUint8(offset);
+
   switch (op) {
-    case "A":
-    case "G":
+    case ReplyOp.Acquired:
+    case ReplyOp.Granted: {
       expect(u64(9) !== 0n, "a grant has token 0");
-      return { op, owner: u64(1), token: u64(9), waitedMs: u32(17), slot: op === "G" ? u32(21) : 0 };
-    case "S":
-      return { op, owner: u64(1), token: u64(9), holder: u64(17), remainingMs: u32(25), waiters: u32(29) };
-    case "L":
-      return { op, owner: u64(1), epoch: u64(9), node: u64(17) };
-    case "V":
-      expect(header.getUint8(29) !== 0, "a view has oldest version 0");
-      return {
-        op, owner: u64(1), epoch: u64(9), node: u64(17), spreadMs: u32(25), oldest: header.getUint8(29),
-        leads: header.getUint8(30) === 1, address: text,
-      };
-    case "M":
-      return { op, owner: u64(1), address: text };
-    case "E":
-      expect(header.getUint8(1) !== 0, "a refusal has code 0");
-      return { op, owner: u64(2), code: header.getUint8(1), text };
-    case "H":
-      expect(header.getUint8(1) === 1, "a hello has a version other than 1");
-      return { op, owner: u64(2) };
-    case "I": {
-      expect(header.getUint8(25) !== 0, "a welcome has oldest version 0");
-      const id = (u64(9) << 64n) | u64(17);
-      return { op, owner: u64(1), id: id ? id.toString(16).padStart(32, "0") : "", oldest: header.getUint8(25), name: text };
+      const slot = op === ReplyOp.Granted ? u32(21) : 0;
+      return { op, owner: u64(1), token: u64(9), waitedMs: u32(17), slot };
     }
-    case "O":
+    case ReplyOp.State:
+      return { op, owner: u64(1), token: u64(9), holder: u64(17), remainingMs: u32(25), waiters: u32(29) };
+    case ReplyOp.Leader:
+      return { op, owner: u64(1), epoch: u64(9), node: u64(17) };
+    case ReplyOp.View:
+      expect(u8(29) !== 0, "a view has oldest version 0");
+      return {
+        op,
+        owner: u64(1),
+        epoch: u64(9),
+        node: u64(17),
+        spreadMs: u32(25),
+        oldest: u8(29),
+        leads: u8(30) === 1,
+        address: text,
+      };
+    case ReplyOp.Moved:
+      return { op, owner: u64(1), address: text };
+    case ReplyOp.Refused:
+      expect(u8(1) !== 0, "a refusal has code 0");
+      return { op, owner: u64(2), code: u8(1), text };
+    case ReplyOp.HelloOk:
+      expect(u8(1) === 1, "a hello has a version other than 1");
+      return { op, owner: u64(2) };
+    case ReplyOp.Welcome: {
+      expect(u8(25) !== 0, "a welcome has oldest version 0");
+      const id = (u64(9) << 64n) | u64(17);
+      return { op, owner: u64(1), id: id ? id.toString(16).padStart(32, "0") : "", oldest: u8(25), name: text };
+    }
+    case ReplyOp.Page:
       expect(u64(9) !== 0n, "a list of holders has version 0");
-      return { op, owner: u64(1), version: u64(9), count: u32(17), waiters: u32(21), next: u64(25), holders: parsePage(text) };
+      return {
+        op,
+        owner: u64(1),
+        version: u64(9),
+        count: u32(17),
+        waiters: u32(21),
+        next: u64(25),
+        holders: parsePage(text),
+      };
     default:
-      return { op: op as "T", owner: u64(1) };
+      return { op, owner: u64(1) };
   }
 }
 
 function parsePage(text: string): Holder[] {
   const page: unknown = JSON.parse(text);
   expect(Array.isArray(page), "a page of holders is not an array");
-  const isDecimal = (v: unknown): v is string => typeof v === "string" && /^\d{1,20}$/.test(v);
-  return page.map((entry: Record<string, unknown>) => {
-    const { token, owner, slot, limit, remaining_ms: remainingMs, released, label, value } = entry;
-    expect(
-      isDecimal(token) && isDecimal(owner) && typeof slot === "number" && typeof limit === "number" &&
-        typeof remainingMs === "number" && typeof released === "boolean" && typeof label === "string" && typeof value === "string",
-      "a page has an invalid holder",
-    );
-    return {
-      token: BigInt(token), owner: BigInt(owner), slot, limit: limit === UNLIMITED ? Infinity : limit,
-      remainingMs, released, label, value,
-    };
-  });
+  return page.map(parseHolder);
+}
+
+function isDecimal(value: unknown): value is string {
+  return typeof value === "string" && /^\d{1,20}$/.test(value);
+}
+
+function parseHolder(entry: Record<string, unknown>): Holder {
+  const { token, owner, slot, limit, remaining_ms: remainingMs, released, label, value } = entry;
+  const problem = "a page has an invalid holder";
+  expect(isDecimal(token) && isDecimal(owner), problem);
+  expect(typeof slot === "number" && typeof limit === "number" && typeof remainingMs === "number", problem);
+  expect(typeof released === "boolean" && typeof label === "string" && typeof value === "string", problem);
+
+  return {
+    token: BigInt(token),
+    owner: BigInt(owner),
+    slot,
+    limit: limit === UNLIMITED ? Infinity : limit,
+    remainingMs,
+    released,
+    label,
+    value,
+  };
 }
