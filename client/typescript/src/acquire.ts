@@ -1,11 +1,11 @@
 // The acquire of one key (wire/PROTOCOL.md, section 15). It is never sent again once it may have been sent.
 
-import { RECENT_CALL_MS } from "./cluster";
+import { RECENT_CALL_MS } from "./connector";
 import { BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError } from "./errors";
 import type { Exchange } from "./exchange";
-import type { Terms } from "./input";
+import type { LockSettings } from "./input";
 import { Orphans } from "./orphans";
-import { keep, TRANSPORT_MS } from "./requests";
+import { keep, TRANSPORT_TIMEOUT_MS } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
 import type { Session } from "./session";
@@ -15,9 +15,9 @@ import { isShort, MAX_SHORT_MS, ReplyOp, RequestOp } from "./wire";
 import type { Request } from "./wire";
 
 /** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
-const CANCEL_MS = 500;
+const CANCEL_GRACE_MS = 500;
 /** A shorter delay before sending is no reason for a frame in milliseconds. */
-const NEGLIGIBLE_MS = 20;
+const NOTICEABLE_DELAY_MS = 20;
 
 export interface Grant extends GrantRef {
   slot: number;
@@ -42,12 +42,12 @@ export class Acquire {
   constructor(
     private readonly runtime: Runtime,
     private readonly key: string,
-    private readonly terms: Terms,
+    private readonly settings: LockSettings,
     private readonly signals: Signals,
     since: number,
   ) {
-    this.#deadline = since + terms.waitMs + TRANSPORT_MS;
-    this.#sendDeadline = terms.waitMs > 0 ? since + terms.waitMs : this.#deadline;
+    this.#deadline = since + settings.waitMs + TRANSPORT_TIMEOUT_MS;
+    this.#sendDeadline = settings.waitMs > 0 ? since + settings.waitMs : this.#deadline;
   }
 
   async run(): Promise<Grant> {
@@ -57,7 +57,7 @@ export class Acquire {
           return await this.#attempt();
         } catch (error) {
           if (!(error instanceof IndeterminateError)) throw await this.#conclude(error);
-          if (!this.terms.retry || this.terms.waitMs === 0 || aborted(this.signals) || now() >= this.#sendDeadline) throw error;
+          if (!this.settings.retry || this.settings.waitMs === 0 || aborted(this.signals) || now() >= this.#sendDeadline) throw error;
         }
         this.#resent = true;
         await until(undefined, Math.min(now() + backoff(failures, 500), this.#sendDeadline), this.signals);
@@ -76,11 +76,11 @@ export class Acquire {
   }
 
   #timeout(): TimeoutError {
-    return new TimeoutError(`${this.#name}: the key was not free within ${this.terms.waitMs} ms`);
+    return new TimeoutError(`${this.#name}: the key was not free within ${this.settings.waitMs} ms`);
   }
 
   #addOrphan(attempt: Exchange, queuedUntil: number): void {
-    this.#orphans ??= new Orphans(this.runtime, this.key, this.terms);
+    this.#orphans ??= new Orphans(this.runtime, this.key, this.settings);
     this.#orphans.add(attempt, queuedUntil);
   }
 
@@ -93,20 +93,20 @@ export class Acquire {
 
   /** Makes one attempt, with one owner. */
   async #attempt(): Promise<Grant> {
-    const { cluster } = this.runtime;
+    const { connector } = this.runtime;
     let owner = 0n; // until it is first written, or a memory image of a waiting call would repeat it
     for (let first = true; ; first = false) {
       aborted(this.signals)?.throwIfAborted();
       if (now() >= this.#sendDeadline) {
         // Callers take the timeout of an immediate attempt to mean that the key is held.
-        if (first && this.terms.waitMs > 0) throw this.#timeout();
+        if (first && this.settings.waitMs > 0) throw this.#timeout();
         throw new UnavailableError(`${this.#name}: no leader took the request in time`);
       }
       const prompt = now() - this.#start < RECENT_CALL_MS;
-      const session = cluster.session ?? await cluster.leader(this.#sendDeadline, this.signals, prompt ? 0 : Infinity);
+      const session = connector.session ?? await connector.awaitLeader(this.#sendDeadline, this.signals, prompt ? 0 : Infinity);
       this.#checkSupport(session);
       const exchange = session.sendAcquire((time) => this.#build(session, time), owner, this.#sendDeadline);
-      exchange.patient = !prompt;
+      exchange.toleratesDelay = !prompt;
       await until(exchange.settled, this.#sendDeadline, this.signals);
       session.withdraw(exchange);
       if (!exchange.outcome) await this.#awaitLateReply(exchange);
@@ -134,7 +134,7 @@ export class Acquire {
   }
 
   #checkSupport({ peer }: Session): void {
-    const { waitMs, leaseMs, limit, value, atLeastMs } = this.terms;
+    const { waitMs, leaseMs, limit, value, atLeastMs } = this.settings;
     if (atLeastMs > 0 && (peer?.oldest ?? 1) < 2) throw needsVersion2("atLeastMs");
     if (peer) return;
     if (limit !== 1) throw needsVersion2("a lock with several holders");
@@ -145,15 +145,15 @@ export class Acquire {
 
   #build(session: Session, time: number): Request | undefined {
     if (time >= this.#sendDeadline || aborted(this.signals)) return undefined;
-    const { key, terms } = this;
-    const { leaseMs, limit, value } = terms;
-    const waitMs = terms.waitMs && Math.min(Math.ceil(this.#sendDeadline - time), terms.waitMs);
+    const { key, settings } = this;
+    const { leaseMs, limit, value } = settings;
+    const waitMs = settings.waitMs && Math.min(Math.ceil(this.#sendDeadline - time), settings.waitMs);
     const elapsed = time - this.#start;
-    const late = waitMs > 0 && (this.#resent || elapsed >= NEGLIGIBLE_MS);
+    const late = waitMs > 0 && (this.#resent || elapsed >= NOTICEABLE_DELAY_MS);
     const waitSeconds = Math.ceil(waitMs / 1000);
     // A whole number of seconds leaves a fraction once earlier keys have used a part of it.
-    const fractional = waitSeconds * 1000 - waitMs >= NEGLIGIBLE_MS;
-    if (session.peer && (late || fractional || limit !== 1 || value || !isShort(leaseMs) || !isShort(terms.waitMs))) {
+    const fractional = waitSeconds * 1000 - waitMs >= NOTICEABLE_DELAY_MS;
+    if (session.peer && (late || fractional || limit !== 1 || value || !isShort(leaseMs) || !isShort(settings.waitMs))) {
       return { op: RequestOp.AcquireExt, waitMs, leaseMs, limit, queuedMs: late ? Math.floor(elapsed) : 0, key, value };
     }
     return { op: RequestOp.Acquire, wait: waitSeconds, lease: leaseMs / 1000, key };
@@ -163,12 +163,12 @@ export class Acquire {
   async #awaitLateReply(exchange: Exchange): Promise<void> {
     const { session } = exchange;
     if (!aborted(this.signals)) {
-      if (this.terms.waitMs > MAX_SHORT_MS) session.cancel(exchange); // the server's clock may have drifted
+      if (this.settings.waitMs > MAX_SHORT_MS) session.cancel(exchange); // the server's clock may have drifted
       await until(exchange.settled, this.#deadline, this.signals);
     }
     if (!exchange.outcome && now() < this.#deadline) {
       session.cancel(exchange);
-      await until(exchange.settled, Math.min(now() + CANCEL_MS, this.#deadline));
+      await until(exchange.settled, Math.min(now() + CANCEL_GRACE_MS, this.#deadline));
     }
     if (exchange.outcome) return;
     if (now() < this.#deadline) {
@@ -183,9 +183,9 @@ export class Acquire {
     await until(exchange.settled, this.#deadline);
     if (!exchange.outcome) exchange.session.close(new Error("a cancelled acquire was not answered by its deadline"));
     const outcome = await exchange.settled;
-    if (outcome.op === ReplyOp.Acquired || outcome.op === ReplyOp.Granted) await this.runtime.backlog.discard(this.#grantOf(exchange, outcome));
+    if (outcome.op === ReplyOp.Acquired || outcome.op === ReplyOp.Granted) await this.runtime.releaser.discard(this.#grantOf(exchange, outcome));
     if (outcome.op !== "unknown") return;
-    const orphans = new Orphans(this.runtime, this.key, this.terms);
+    const orphans = new Orphans(this.runtime, this.key, this.settings);
     orphans.add(exchange, waitEnd(exchange));
     orphans.finish();
   }
@@ -199,16 +199,16 @@ export class Acquire {
 
   /** The final validity check. A grant that fails it is released. */
   async #deliver(exchange: Exchange, grant: Grant): Promise<Grant> {
-    const { runtime: { backlog, cluster }, signals, terms } = this;
+    const { runtime: { releaser, connector }, signals, settings } = this;
     if (grant.receivedAt - exchange.sentAt > MAX_SHORT_MS) {
       // The clocks may have drifted apart by more than the margin.
-      grant.leaseStart = await keep(cluster, grant, terms.leaseMs, this.#deadline, signals).catch(() => -Infinity);
+      grant.leaseStart = await keep(connector, grant, settings.leaseMs, this.#deadline, signals).catch(() => -Infinity);
     }
     const gaveUp = aborted(signals);
-    const deadline = Math.min(this.#deadline, leaseDeadline(grant.leaseStart, terms.leaseMs));
-    if (!gaveUp && now() < deadline && grant.generation === cluster.generation) return grant;
+    const deadline = Math.min(this.#deadline, leaseDeadline(grant.leaseStart, settings.leaseMs));
+    if (!gaveUp && now() < deadline && grant.generation === connector.generation) return grant;
 
-    const released = await confirmed(backlog.discard(grant), Math.min(now() + CANCEL_MS, this.#deadline));
+    const released = await confirmed(releaser.discard(grant), Math.min(now() + CANCEL_GRACE_MS, this.#deadline));
     if (!released) this.#addOrphan(exchange, grant.receivedAt);
     throw gaveUp && released ? gaveUp.reason : this.#indeterminate("the grant came too late to be used", gaveUp?.reason);
   }

@@ -7,13 +7,13 @@ import { ClosedError, LockLostError, messageOf, quote, RefusedError, Unavailable
 import { LockHandle, LockSetHandle } from "./handle";
 import { listHolders } from "./holders";
 import { checkCallback, checkDuration, checkKey, checkKeys, checkLockOptions, checkOptions, checkToken } from "./input";
-import type { Callback, Terms } from "./input";
+import type { Callback, LockSettings } from "./input";
 import { finishWork, isObservable } from "./lazy";
 import { releaseAfterWork } from "./lock";
 import type { HeldLock } from "./lock";
 import { acquireAll, acquireOne } from "./lockset";
 import type { HeldLockSet } from "./lockset";
-import { call, keep, release, TRANSPORT_MS } from "./requests";
+import { call, keep, release, TRANSPORT_TIMEOUT_MS } from "./requests";
 import { Runtime } from "./runtime";
 import { aborted, backoff, now, onAbort, sleep } from "./time";
 import type { Signals } from "./time";
@@ -44,13 +44,13 @@ export class Client {
     checkOptions(options, CLIENT_OPTIONS);
     const found = readEnv(env, options);
     const client = new Client(found.endpoints, found.options);
-    Object.assign(client.#runtime.cluster.config, found.credentials);
+    Object.assign(client.#runtime.connector.config, found.credentials);
     return client;
   }
 
   /** The name and ID of the cluster, once a node has presented them. */
   get cluster(): { name: string; id: string } | undefined {
-    const { identity } = this.#runtime.cluster;
+    const { identity } = this.#runtime.connector;
     return identity && { name: identity.name, id: identity.id };
   }
 
@@ -58,8 +58,8 @@ export class Client {
   async ping(options: CallOptions = {}): Promise<void> {
     checkOptions(options, ["signal"]);
     const runtime = this.#runtime;
-    await runtime.keepAlive(runtime.observer.time("ping", "", () => call(runtime.cluster, {
-      name: () => "ping", deadline: now() + TRANSPORT_MS, signals: runtime.signals(options.signal), build: () => ({ op: RequestOp.Ping }),
+    await runtime.keepAlive(runtime.observer.time("ping", "", () => call(runtime.connector, {
+      name: () => "ping", deadline: now() + TRANSPORT_TIMEOUT_MS, signals: runtime.signals(options.signal), build: () => ({ op: RequestOp.Ping }),
     })));
   }
 
@@ -108,14 +108,14 @@ export class Client {
   async campaign<T>(key: string, ...args: Callback<Lock, T>): Promise<T> {
     const [options, lead] = checkCallback(args);
     checkKey(key);
-    const terms = { ...checkLockOptions(options), waitMs: MAX_SHORT_MS, retry: true };
+    const settings = { ...checkLockOptions(options), waitMs: MAX_SHORT_MS, retry: true };
     const runtime = this.#runtime;
     const signals = runtime.signals(options.signal);
     let warned = "";
     for (;;) {
       const waiting = new AbortController();
       void this.#warnOfOutages(key, [waiting.signal]);
-      const lock = await this.#acquire(key, terms, options.signal).catch((error: unknown) => {
+      const lock = await this.#acquire(key, settings, options.signal).catch((error: unknown) => {
         waiting.abort();
         if (error instanceof RefusedError || error instanceof ClosedError) throw error;
         // A wrong address or certificate would otherwise keep the leader's work from running, in silence.
@@ -140,7 +140,7 @@ export class Client {
     checkOptions(options, ["signal"]);
     const runtime = this.#runtime;
     checkKey(key);
-    return runtime.keepAlive(runtime.observer.time("holders", key, () => listHolders(runtime.cluster, key, 0n, runtime.signals(options.signal))));
+    return runtime.keepAlive(runtime.observer.time("holders", key, () => listHolders(runtime.connector, key, 0n, runtime.signals(options.signal))));
   }
 
   /**
@@ -153,7 +153,7 @@ export class Client {
     const runtime = this.#runtime;
     const signals = runtime.signals(options.signal);
     let known = 0n;
-    const poll = () => listHolders(runtime.cluster, key, known, signals).catch(async (error: unknown) => {
+    const poll = () => listHolders(runtime.connector, key, known, signals).catch(async (error: unknown) => {
       if (!(error instanceof UnavailableError) || aborted(signals)) throw error;
       await sleep(backoff(4, 200), signals);
     });
@@ -169,14 +169,14 @@ export class Client {
   async release(key: string, token: bigint | string, options: ReleaseOptions & CallOptions = {}): Promise<void> {
     checkOptions(options, ["delayMs", "signal"]);
     const runtime = this.#runtime;
-    const grant = { key: checkKey(key), token: checkToken(token), generation: runtime.cluster.generation };
+    const grant = { key: checkKey(key), token: checkToken(token), generation: runtime.connector.generation };
     const delayMs = checkDuration("delayMs", options.delayMs ?? 0);
     const signals = runtime.signals(options.signal);
     aborted(signals)?.throwIfAborted();
     for (const lock of runtime.locks) {
       if (lock.token === grant.token && lock.key === key) lock.lose("it was released by its token");
     }
-    const send = () => release(runtime.cluster, grant, delayMs && now() + delayMs, options.signal && [options.signal]);
+    const send = () => release(runtime.connector, grant, delayMs && now() + delayMs, options.signal && [options.signal]);
     await runtime.keepAlive(runtime.observer.time("release", key, send));
   }
 
@@ -184,9 +184,9 @@ export class Client {
   async renew(key: string, token: bigint | string, options: { leaseMs: number } & CallOptions): Promise<void> {
     checkOptions(options, ["leaseMs", "signal"]);
     const runtime = this.#runtime;
-    const grant = { key: checkKey(key), token: checkToken(token), generation: runtime.cluster.generation };
+    const grant = { key: checkKey(key), token: checkToken(token), generation: runtime.connector.generation };
     const leaseMs = checkDuration("leaseMs", options.leaseMs, 1000);
-    const send = () => keep(runtime.cluster, grant, leaseMs, now() + TRANSPORT_MS, runtime.signals(options.signal));
+    const send = () => keep(runtime.connector, grant, leaseMs, now() + TRANSPORT_TIMEOUT_MS, runtime.signals(options.signal));
     await runtime.keepAlive(runtime.observer.time("renew", key, send));
   }
 
@@ -199,9 +199,9 @@ export class Client {
     return this.#runtime.close();
   }
 
-  #acquire(key: string, terms: Terms, signal: AbortSignal | undefined): Promise<HeldLock> {
+  #acquire(key: string, settings: LockSettings, signal: AbortSignal | undefined): Promise<HeldLock> {
     const runtime = this.#runtime;
-    return runtime.observer.time("acquire", key, () => runtime.queue(() => acquireOne(runtime, key, terms, runtime.signals(signal))));
+    return runtime.observer.time("acquire", key, () => runtime.queue(() => acquireOne(runtime, key, settings, runtime.signals(signal))));
   }
 
   #acquireAll(keys: readonly string[], options: LockOptions): Promise<HeldLockSet> {
@@ -211,10 +211,10 @@ export class Client {
 
   /** Warns while there is no leader, because a campaign reports that in no other way. */
   async #warnOfOutages(key: string, signals: Signals): Promise<void> {
-    const { cluster, observer } = this.#runtime;
+    const { connector, observer } = this.#runtime;
     for (await sleep(1000, signals); !aborted(signals); await sleep(1000, signals)) {
       try {
-        await cluster.leader(now() + OUTAGE_WARNING_AFTER_MS, signals);
+        await connector.awaitLeader(now() + OUTAGE_WARNING_AFTER_MS, signals);
       } catch (error) {
         if (!aborted(signals)) observer.warn(`still campaigning for ${quote(key)}: ${messageOf(error)}`);
         await sleep(OUTAGE_WARNING_EVERY_MS, signals);
@@ -224,18 +224,18 @@ export class Client {
 
   /** Calls `fn` under a lock, and then releases it. */
   #run<L extends HeldLock | HeldLockSet, T>(lock: L, options: LockOptions, fn: (lock: L) => T | PromiseLike<T>): Promise<T> {
-    return this.#runtime.scope(this.#runAndRelease(lock, options, fn));
+    return this.#runtime.trackJob(this.#runAndRelease(lock, options, fn));
   }
 
   async #runAndRelease<L extends HeldLock | HeldLockSet, T>(lock: L, options: LockOptions, fn: (lock: L) => T | PromiseLike<T>): Promise<T> {
     const runtime = this.#runtime;
     const { signal } = options;
-    lock.giveNotice();
+    lock.notifyNearExpiry();
     if (lock.lost || signal?.aborted) {
       await runtime.briefly(lock.discard());
       throw lock.lost ?? signal?.reason;
     }
-    lock.enterScope();
+    lock.guardJob();
     const unlink = signal && onAbort(signal, () => lock.interrupt(signal.reason));
     const [result] = await Promise.allSettled([(async () => finishWork(await fn(lock)))()]);
     unlink?.();

@@ -13,7 +13,7 @@ export class Exchange {
   /** Set when the request is written. From then on it may have been sent. */
   request?: Request;
   /** Whether no caller expects a prompt reply, so that it causes no ping. */
-  patient = false;
+  toleratesDelay = false;
   sentAt = 0;
   outcome?: Outcome;
   settledAt = 0;

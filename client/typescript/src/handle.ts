@@ -29,8 +29,8 @@ class Handle {
     return this.#target.release(options);
   }
 
-  enterScope(): void {
-    if (#target in this) this.#target.enterScope(); // a mocking library may inspect the prototype
+  guardJob(): void {
+    if (#target in this) this.#target.guardJob(); // a mocking library may inspect the prototype
   }
 
   dispose(): Promise<void> {
@@ -42,7 +42,7 @@ class Handle {
   }
 }
 
-onDispose(Handle, (handle) => handle.dispose(), (handle) => handle.enterScope());
+onDispose(Handle, (handle) => handle.dispose(), (handle) => handle.guardJob());
 
 export class LockHandle extends Handle implements Lock {
   readonly key: string;

@@ -1,14 +1,14 @@
 // Listing the holders of a key, page by page.
 
 import type { KeyState } from "./api";
-import type { Cluster } from "./cluster";
+import type { Connector } from "./connector";
 import { needsVersion2, quote, UnavailableError } from "./errors";
-import { call, TRANSPORT_MS } from "./requests";
+import { call, TRANSPORT_TIMEOUT_MS } from "./requests";
 import { now } from "./time";
 import type { Signals } from "./time";
 import { ReplyOp, RequestOp } from "./wire";
 
-const LONG_POLL_MS = 30_000;
+const WATCH_WAIT_MS = 30_000;
 /** How often a list of several pages is read before one that changed meanwhile is accepted. */
 const MAX_LISTINGS = 3;
 
@@ -24,12 +24,12 @@ function serializable(state: KeyState): KeyState {
 }
 
 /** Reads the state of a key. Unless `known` is 0, it first waits for another version, and may return that one. */
-export async function listHolders(cluster: Cluster, key: string, known: bigint, signals: Signals): Promise<KeyState> {
+export async function listHolders(connector: Connector, key: string, known: bigint, signals: Signals): Promise<KeyState> {
   const name = () => `list the holders of ${quote(key)}`;
   const readPage = async (version: bigint, after: bigint) => {
-    const waitMs = version === 0n ? 0 : LONG_POLL_MS;
-    const { reply } = await call(cluster, {
-      name, signals, deadline: now() + waitMs + TRANSPORT_MS, patienceMs: waitMs + 1000, background: waitMs > 0,
+    const waitMs = version === 0n ? 0 : WATCH_WAIT_MS;
+    const { reply } = await call(connector, {
+      name, signals, deadline: now() + waitMs + TRANSPORT_TIMEOUT_MS, attemptTimeoutMs: waitMs + 1000, background: waitMs > 0,
       check(session) {
         if (!session.peer) throw needsVersion2("listing or watching holders");
       },

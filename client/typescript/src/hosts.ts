@@ -7,7 +7,7 @@ import { dns, isIP } from "./node";
 import { now, until } from "./time";
 
 const MAX_IPS = 32;
-const DNS_FALLBACK_MS = 300;
+const DNS_FALLBACK_DELAY_MS = 300;
 
 /** The pending lookup of Host.resolveInTurn, for all clients of the process. It never rejects. */
 let currentTurn: Promise<void> | undefined;
@@ -39,7 +39,7 @@ export class Host {
   outcomes: Outcome[] = [];
   /** Set while DNS has yet to answer. */
   lookup?: Promise<void>;
-  /** Whether the latest lookup has taken more than DNS_FALLBACK_MS. */
+  /** Whether the latest lookup has taken more than DNS_FALLBACK_DELAY_MS. */
   slow = false;
   /** How long the latest attempt to connect has taken, with its lookup. */
   dialMs = 0;
@@ -62,7 +62,7 @@ export class Host {
     });
 
     const { lookup } = this;
-    await until(lookup, now() + DNS_FALLBACK_MS);
+    await until(lookup, now() + DNS_FALLBACK_DELAY_MS);
     if (this.lookup === lookup) this.slow = true;
     if (this.ips.length === 0) await lookup;
   }
@@ -110,12 +110,12 @@ export function referralBy(peer: Identity): Host["referral"] {
 }
 
 /** Returns the error of a search that has failed, with each node's answer. */
-export function explain(polls: Poll[], hopeless: boolean): Error {
+export function explain(polls: Poll[], misconfigured: boolean): Error {
   const answers = new Set(polls.map(({ host, outcome }) => `${host.address.name}: ${messageOf(outcome?.error ?? "no answer yet")}`));
   const has = (kind: typeof RefusedError | typeof WrongClusterError) => polls.some(({ outcome }) => outcome?.error instanceof kind);
   let Kind: new (message: string, options: ErrorOptions) => Error = UnavailableError;
   if (has(WrongClusterError)) Kind = WrongClusterError;
   else if (has(UnsupportedError)) Kind = UnsupportedError;
-  else if (has(RefusedError) && hopeless) Kind = RefusedError;
+  else if (has(RefusedError) && misconfigured) Kind = RefusedError;
   return new Kind(`no leader is available (${[...answers].join("; ") || "no node was tried in time"})`, { cause: polls[0]?.outcome?.error });
 }

@@ -92,11 +92,11 @@ function checkMaximumHold({ atMostMs = 0, atLeastMs = 0 }: LockOptions): number 
 }
 
 /** LockOptions with the defaults filled in. */
-export type Terms = Required<Omit<LockOptions, "shared" | "signal">>;
+export type LockSettings = Required<Omit<LockOptions, "shared" | "signal">>;
 
 const LOCK_OPTIONS = ["waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "atMostMs", "retry", "autoRenew", "signal"];
 
-export function checkLockOptions(options: LockOptions): Terms {
+export function checkLockOptions(options: LockOptions): LockSettings {
   checkOptions(options, LOCK_OPTIONS);
   const { waitMs = 30_000, leaseMs = 15_000, limit = 1, shared = false, value = "", atLeastMs = 0, retry = true, autoRenew = true } = options;
   if (!Number.isInteger(limit) || limit < 1 || limit > 65535) {

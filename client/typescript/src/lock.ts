@@ -6,8 +6,8 @@ import type { Lock, LockSet, ReleaseOptions } from "./api";
 import { onDispose } from "./dispose";
 import { LockLostError, messageOf, NotHeldError, quote, RefusedError, UnavailableError } from "./errors";
 import { checkDuration, checkOptions } from "./input";
-import type { Terms } from "./input";
-import { keep, renewalPatience, TRANSPORT_MS } from "./requests";
+import type { LockSettings } from "./input";
+import { keep, renewalAttemptTimeout, TRANSPORT_TIMEOUT_MS } from "./requests";
 import type { Runtime } from "./runtime";
 import { CheckedSignal } from "./signal";
 import { at, now, until } from "./time";
@@ -28,22 +28,22 @@ export class HeldLock implements Lock {
 
   readonly #runtime: Runtime;
   readonly #grant: Grant;
-  readonly #terms: Terms;
-  readonly #signal = new CheckedSignal(() => this.check());
-  #deadline: number;
-  #renewAt: number;
+  readonly #settings: LockSettings;
+  readonly #signal = new CheckedSignal(() => this.checkExpiry());
+  #validUntil: number;
+  #nextRenewal: number;
   /** Every lock is renewed until its call has all of its keys. */
   #autoRenew = true;
   /** The key stays taken until this time, however soon it is released. */
   #holdUntil = 0;
   /** The end of the maximum hold: the lock is lost then, and is not renewed even for a scope that still runs. */
-  #limitAt = Infinity;
+  #maximumHoldEnd = Infinity;
   /** Set while a renewal that reaches #holdUntil is due. It receives the outcome. */
-  #extended?: (refusal?: RefusedError) => void;
+  #minimumDue?: (refusal?: RefusedError) => void;
   /** How long before the deadline the signal aborts. */
-  #noticeMs = 0;
+  #warningLeadMs = 0;
   /** Whether the end of a function or block will release it. */
-  #scoped = false;
+  #guardsJob = false;
   #ended = false;
   #lost?: LockLostError;
   #renewalError?: unknown;
@@ -57,30 +57,30 @@ export class HeldLock implements Lock {
   #cancelTimer?: Cancel;
   #onLoss?: (error: LockLostError) => void;
 
-  constructor(runtime: Runtime, grant: Grant, terms: Terms) {
+  constructor(runtime: Runtime, grant: Grant, settings: LockSettings) {
     ({ key: this.key, token: this.token, slot: this.slot } = grant);
     this.#runtime = runtime;
     this.#grant = grant;
-    this.#terms = terms;
-    this.#deadline = leaseDeadline(grant.leaseStart, terms.leaseMs);
-    this.#renewAt = grant.leaseStart + this.#interval;
+    this.#settings = settings;
+    this.#validUntil = leaseDeadline(grant.leaseStart, settings.leaseMs);
+    this.#nextRenewal = grant.leaseStart + this.#renewalInterval;
     runtime.track(this);
     this.#arm();
   }
 
   get held(): boolean {
-    this.check();
+    this.checkExpiry();
     return !this.#ended;
   }
 
   get signal(): AbortSignal {
-    this.check();
+    this.checkExpiry();
     return this.#signal.signal;
   }
 
   /** Set once the lock is lost, or its holder has been told that it is about to be. */
   get lost(): LockLostError | undefined {
-    this.check();
+    this.checkExpiry();
     return this.#lost;
   }
 
@@ -106,8 +106,8 @@ export class HeldLock implements Lock {
   }
 
   /** The earliest time at which the lock can be lost for lack of a renewal. */
-  get deadline(): number {
-    return this.#deadline;
+  get validUntil(): number {
+    return this.#validUntil;
   }
 
   /**
@@ -116,34 +116,34 @@ export class HeldLock implements Lock {
    * with the answer, which is nothing or a refusal. It stays pending if the lock ends first.
    */
   start(last: HeldLock): Promise<RefusedError | undefined> | undefined {
-    const { atLeastMs, atMostMs, leaseMs, autoRenew } = this.#terms;
+    const { atLeastMs, atMostMs, leaseMs, autoRenew } = this.#settings;
     this.#autoRenew = autoRenew;
     this.#holdUntil = atLeastMs && last.#grant.receivedAt + atLeastMs;
     if (atMostMs > 0) {
-      this.#limitAt = last.#grant.receivedAt + atMostMs;
+      this.#maximumHoldEnd = last.#grant.receivedAt + atMostMs;
       this.#arm();
     }
-    const stale = !autoRenew && this.#deadline < last.#deadline - STALE_MS;
+    const stale = !autoRenew && this.#validUntil < last.#validUntil - STALE_MS;
     if (atLeastMs <= leaseMs && (this === last || !(atLeastMs || stale))) return undefined;
     return new Promise((resolve) => {
-      this.#extended = resolve;
-      if (this.#renewAt !== Infinity) this.#renewInBackground();
+      this.#minimumDue = resolve;
+      if (this.#nextRenewal !== Infinity) this.#startRenewal();
     });
   }
 
   /** Releases a lock under which no work was done, and resolves to whether it has certainly ended within 5 s. */
   discard(): Promise<boolean> {
     this.#end();
-    return this.#runtime.backlog.discard(this.#grant);
+    return this.#runtime.releaser.discard(this.#grant);
   }
 
-  enterScope(): void {
-    this.#scoped = true;
+  guardJob(): void {
+    this.#guardsJob = true;
   }
 
   /** Makes the signal abort early enough for a function under the lock to stop. */
-  giveNotice(): void {
-    this.#noticeMs = Math.min(this.#terms.leaseMs / 5, 2000);
+  notifyNearExpiry(): void {
+    this.#warningLeadMs = Math.min(this.#settings.leaseMs / 5, 2000);
     this.#arm();
   }
 
@@ -158,31 +158,31 @@ export class HeldLock implements Lock {
 
   /** Follows the loss of any key of its set. It lets this key expire, unless the end of a scope will release it. */
   loseWithSet(): void {
-    this.#watchOverrun();
-    if (this.#scoped) return;
+    this.#warnWhileRenewed();
+    if (this.#guardsJob) return;
     this.#autoRenew = false;
-    this.#extended = undefined;
+    this.#minimumDue = undefined;
   }
 
   /** Compares the clock with the deadline and the maximum hold. */
-  check(): void {
+  checkExpiry(): void {
     if (this.#ended) return;
     const time = now();
-    if (this.#limitAt <= Math.min(time, this.#deadline)) {
-      this.giveUp(`it has reached its maximum hold of ${this.#terms.atMostMs} ms`);
+    if (this.#maximumHoldEnd <= Math.min(time, this.#validUntil)) {
+      this.giveUp(`it has reached its maximum hold of ${this.#settings.atMostMs} ms`);
       return;
     }
-    const left = this.#deadline - time;
-    if (left > this.#noticeMs) return;
+    const left = this.#validUntil - time;
+    if (left > this.#warningLeadMs) return;
     const why = this.#renewalError ? `renewal failed: ${messageOf(this.#renewalError)}` : "its lease was not renewed in time";
-    if (left > 0) this.#notify(why);
+    if (left > 0) this.#signalLoss(why);
     else this.giveUp(why);
   }
 
   /** Ends the lock for its holder. The grant of a scope that still runs goes on being renewed. */
   giveUp(why: string): void {
     if (this.#ended) return;
-    if (this.#scoped && this.#autoRenew) void this.#renewAfterLoss(why);
+    if (this.#guardsJob && this.#autoRenew) void this.#renewAfterLoss(why);
     else this.lose(why);
   }
 
@@ -190,7 +190,7 @@ export class HeldLock implements Lock {
   lose(why: string): void {
     if (!this.#runtime.locks.has(this)) return;
     this.#ended = true; // before any listener runs
-    this.#notify(why);
+    this.#signalLoss(why);
     this.#end();
   }
 
@@ -203,9 +203,9 @@ export class HeldLock implements Lock {
   }
 
   /** Warns at doubling intervals about a scope that runs on after a loss, because it keeps the key until it ends. */
-  reportOverrun(): void {
+  warnIfStillRenewed(): void {
     const overrun = this.#overrun;
-    if (!overrun || !this.#autoRenew || now() < overrun.warnAt || now() >= this.#limitAt) return;
+    if (!overrun || !this.#autoRenew || now() < overrun.warnAt || now() >= this.#maximumHoldEnd) return;
     overrun.intervalMs = Math.min(2 * overrun.intervalMs, MAX_WARNING_INTERVAL_MS);
     overrun.warnAt = now() + overrun.intervalMs;
     const seconds = Math.round((now() - overrun.since) / 1000);
@@ -214,8 +214,8 @@ export class HeldLock implements Lock {
       + "stop this process, or run `holdfast break` on the key");
   }
 
-  #watchOverrun(): void {
-    const { leaseMs } = this.#terms;
+  #warnWhileRenewed(): void {
+    const { leaseMs } = this.#settings;
     this.#overrun ??= { since: now(), warnAt: now() + leaseMs, intervalMs: leaseMs };
   }
 
@@ -225,19 +225,19 @@ export class HeldLock implements Lock {
     return handle && "key" in handle ? handle : this;
   }
 
-  get #interval(): number {
-    return Math.min(this.#terms.leaseMs / 3, MAX_RENEWAL_INTERVAL_MS);
+  get #renewalInterval(): number {
+    return Math.min(this.#settings.leaseMs / 3, MAX_RENEWAL_INTERVAL_MS);
   }
 
-  get #renews(): boolean {
-    return this.#autoRenew || this.#extended !== undefined;
+  get #wantsRenewal(): boolean {
+    return this.#autoRenew || this.#minimumDue !== undefined;
   }
 
-  #notify(why: string): void {
+  #signalLoss(why: string): void {
     if (this.#lost) return;
     this.#lost = new LockLostError(`lost the lock on ${quote(this.key)}: ${why}`);
     const lost = this.#lost;
-    this.#watchOverrun();
+    this.#warnWhileRenewed();
     this.#runtime.observer.log("warn", () => lost.message);
     this.#runtime.observer.emit("lost", this.#subject, lost);
     this.interrupt(lost);
@@ -245,7 +245,7 @@ export class HeldLock implements Lock {
   }
 
   /** Reports the first trouble since the last renewal. */
-  #endanger(why: Error): void {
+  #enterJeopardy(why: Error): void {
     if (this.#inJeopardy || this.#ended || this.#lost) return;
     this.#inJeopardy = true;
     this.#runtime.observer.log("warn", () => `the lock on ${quote(this.key)} is in jeopardy: ${why.message}`);
@@ -274,43 +274,43 @@ export class HeldLock implements Lock {
   #arm(): void {
     this.#cancelTimer?.();
     if (this.#ended) return;
-    const next = Math.min(this.#renews ? this.#renewAt : Infinity, this.#deadline - (this.#lost ? 0 : this.#noticeMs));
-    this.#cancelTimer = at(Math.min(next, this.#limitAt), () => {
-      if (this.held && this.#renews && now() >= this.#renewAt) this.#renewInBackground();
+    const next = Math.min(this.#wantsRenewal ? this.#nextRenewal : Infinity, this.#validUntil - (this.#lost ? 0 : this.#warningLeadMs));
+    this.#cancelTimer = at(Math.min(next, this.#maximumHoldEnd), () => {
+      if (this.held && this.#wantsRenewal && now() >= this.#nextRenewal) this.#startRenewal();
       this.#arm();
     });
   }
 
-  #renewInBackground(): void {
-    this.#renewAt = Infinity;
-    this.#renew(this.#extended ? 0 : this.#runtime.cluster.patientUntil(this.#deadline)).catch(() => {
-      this.#renewAt = now() + Math.min(this.#interval / 3, 1000);
+  #startRenewal(): void {
+    this.#nextRenewal = Infinity;
+    this.#renew(this.#minimumDue ? 0 : this.#runtime.connector.toleratesDelayUntil(this.#validUntil)).catch(() => {
+      this.#nextRenewal = now() + Math.min(this.#renewalInterval / 3, 1000);
       this.#arm();
     });
   }
 
-  async #renew(patientUntil = 0): Promise<void> {
+  async #renew(toleratesDelayUntil = 0): Promise<void> {
     if (!this.held) throw this.#endedError();
-    const extended = this.#extended;
-    const rest = extended ? Math.min(Math.ceil((this.#holdUntil - now()) / 1000) * 1000, this.#terms.atLeastMs) : 0;
-    const leaseMs = Math.max(this.#terms.leaseMs, rest);
+    const minimumDue = this.#minimumDue;
+    const rest = minimumDue ? Math.min(Math.ceil((this.#holdUntil - now()) / 1000) * 1000, this.#settings.atLeastMs) : 0;
+    const leaseMs = Math.max(this.#settings.leaseMs, rest);
     this.#renewals ??= new AbortController();
-    const overdueAt = Math.max(now() + renewalPatience(this.#terms.leaseMs), patientUntil);
+    const overdueAt = Math.max(now() + renewalAttemptTimeout(this.#settings.leaseMs), toleratesDelayUntil);
     const cancelWatch = this.#runtime.observer.active
-      ? at(overdueAt, () => this.#endanger(new UnavailableError("a renewal is overdue")))
+      ? at(overdueAt, () => this.#enterJeopardy(new UnavailableError("a renewal is overdue")))
       : undefined;
     let start: number;
     try {
-      start = await keep(this.#runtime.cluster, this.#grant, leaseMs, this.#deadline, [this.#renewals.signal], patientUntil);
+      start = await keep(this.#runtime.connector, this.#grant, leaseMs, this.#validUntil, [this.#renewals.signal], toleratesDelayUntil);
     } catch (error) {
       this.#renewalError = error;
       if (error instanceof NotHeldError) this.lose(ENDED_BY_CLUSTER);
-      if (extended && error instanceof RefusedError) {
-        this.#extended = undefined;
-        extended(error);
+      if (minimumDue && error instanceof RefusedError) {
+        this.#minimumDue = undefined;
+        minimumDue(error);
       }
       if (!this.held) throw this.#endedError();
-      this.#endanger(error as Error);
+      this.#enterJeopardy(error as Error);
       throw error;
     } finally {
       cancelWatch?.();
@@ -318,36 +318,36 @@ export class HeldLock implements Lock {
     if (!this.held) throw this.#endedError(); // a late reply does not revive the lock
     this.#renewalError = undefined;
     this.#reportRenewal();
-    this.#deadline = Math.max(this.#deadline, leaseDeadline(start, leaseMs));
-    if (extended) this.#extended = undefined;
-    extended?.();
-    this.#renewAt = this.#extended ? 0 : start + this.#interval;
+    this.#validUntil = Math.max(this.#validUntil, leaseDeadline(start, leaseMs));
+    if (minimumDue) this.#minimumDue = undefined;
+    minimumDue?.();
+    this.#nextRenewal = this.#minimumDue ? 0 : start + this.#renewalInterval;
     this.#arm();
   }
 
   /** Signals the loss, but keeps others out while the scope still runs: the grant outlives an outage or a close. */
   async #renewAfterLoss(why: string): Promise<void> {
-    const { leaseMs } = this.#terms;
+    const { leaseMs } = this.#settings;
     this.#ended = true;
     this.#renewals?.abort(); // this loop takes over from a renewal in flight
     this.#renewals = new AbortController();
     const { signal } = this.#renewals;
-    this.#notify(why);
-    if (this.#renewAt !== Infinity) await until(undefined, this.#renewAt, [signal]);
+    this.#signalLoss(why);
+    if (this.#nextRenewal !== Infinity) await until(undefined, this.#nextRenewal, [signal]);
     const dropped = () => this.handle && !this.handle.deref();
     while (!signal.aborted && !dropped()) {
-      if (now() >= this.#limitAt) {
+      if (now() >= this.#maximumHoldEnd) {
         // Stay tracked while the grant may last, so that even a closed client releases it when the scope ends.
-        await until(undefined, this.#limitAt + leaseMs, [signal]);
+        await until(undefined, this.#maximumHoldEnd + leaseMs, [signal]);
         break;
       }
-      let next = now() + renewalPatience(leaseMs);
+      let next = now() + renewalAttemptTimeout(leaseMs);
       try {
         // A closed client does not keep the process alive. Only a search without a deadline lets it exit.
-        if (this.#runtime.closing) await this.#runtime.cluster.leader(Infinity, [signal], 0);
-        const deadline = Math.min(now() + TRANSPORT_MS, this.#limitAt);
-        const start = await keep(this.#runtime.cluster, this.#grant, leaseMs, deadline, [signal]);
-        next = start + this.#interval;
+        if (this.#runtime.closing) await this.#runtime.connector.awaitLeader(Infinity, [signal], 0);
+        const deadline = Math.min(now() + TRANSPORT_TIMEOUT_MS, this.#maximumHoldEnd);
+        const start = await keep(this.#runtime.connector, this.#grant, leaseMs, deadline, [signal]);
+        next = start + this.#renewalInterval;
       } catch (error) {
         if (error instanceof NotHeldError) break;
       }
@@ -357,11 +357,11 @@ export class HeldLock implements Lock {
   }
 
   async #release(delayMs: number): Promise<void> {
-    this.check();
+    this.checkExpiry();
     const lost = this.#ended ? this.#lost : undefined;
     const holdUntil = Math.max(delayMs && now() + delayMs, this.#holdUntil);
     this.#end();
-    const releasing = this.#runtime.backlog.release(this.#grant, holdUntil);
+    const releasing = this.#runtime.releaser.release(this.#grant, holdUntil);
     if (lost) {
       // The server's lease may still be running. The caller need not wait long for a cluster that may be gone.
       await this.#runtime.briefly(releasing);
@@ -372,7 +372,7 @@ export class HeldLock implements Lock {
     } catch (error) {
       if (error instanceof NotHeldError) {
         if (this.#releaseFailed) return; // the earlier release has gone on in the background
-        this.#notify(ENDED_BY_CLUSTER);
+        this.#signalLoss(ENDED_BY_CLUSTER);
         throw this.#endedError();
       }
       this.#releaseFailed ||= !(error instanceof RefusedError);

@@ -4,9 +4,9 @@ import { Acquire } from "./acquire";
 import type { LockSet, ReleaseOptions } from "./api";
 import { onDispose } from "./dispose";
 import { IndeterminateError, LockLostError, messageOf, quote, RefusedError } from "./errors";
-import type { Terms } from "./input";
+import type { LockSettings } from "./input";
 import { HeldLock } from "./lock";
-import { TRANSPORT_MS } from "./requests";
+import { TRANSPORT_TIMEOUT_MS } from "./requests";
 import type { Runtime } from "./runtime";
 import { CheckedSignal } from "./signal";
 import { aborted, now, until } from "./time";
@@ -15,7 +15,7 @@ import type { Signals } from "./time";
 export class HeldLockSet implements LockSet {
   readonly keys: readonly string[];
   readonly #locks: readonly HeldLock[];
-  readonly #signal = new CheckedSignal(() => this.#locks.forEach((lock) => lock.check()));
+  readonly #signal = new CheckedSignal(() => this.#locks.forEach((lock) => lock.checkExpiry()));
 
   constructor(locks: readonly HeldLock[]) {
     this.keys = locks.map((lock) => lock.key);
@@ -70,12 +70,12 @@ export class HeldLockSet implements LockSet {
     for (const lock of this.#locks) lock.handle = handle;
   }
 
-  enterScope(): void {
-    this.#locks.forEach((lock) => lock.enterScope());
+  guardJob(): void {
+    this.#locks.forEach((lock) => lock.guardJob());
   }
 
-  giveNotice(): void {
-    this.#locks.forEach((lock) => lock.giveNotice());
+  notifyNearExpiry(): void {
+    this.#locks.forEach((lock) => lock.notifyNearExpiry());
   }
 
   interrupt(reason: unknown): void {
@@ -109,22 +109,22 @@ async function startHolding(locks: readonly HeldLock[], deadline: number, signal
   const answered = Promise.all(extensions.map(async (extension) => {
     refusal = await extension ?? refusal;
   }));
-  const deliverBy = locks.reduce((time, lock) => Math.min(time, lock.deadline), deadline);
-  await until(answered, now() + Math.min((deliverBy - now()) / 2, TRANSPORT_MS), signals);
+  const deliverBy = locks.reduce((time, lock) => Math.min(time, lock.validUntil), deadline);
+  await until(answered, now() + Math.min((deliverBy - now()) / 2, TRANSPORT_TIMEOUT_MS), signals);
   aborted(signals)?.throwIfAborted();
   if (refusal) throw Object.assign(refusal, { message: `atLeastMs: ${refusal.message}` });
 }
 
 /** Acquires one key. */
-export async function acquireOne(runtime: Runtime, key: string, terms: Terms, signals: Signals): Promise<HeldLock> {
+export async function acquireOne(runtime: Runtime, key: string, settings: LockSettings, signals: Signals): Promise<HeldLock> {
   const since = now();
-  const lock = new HeldLock(runtime, await new Acquire(runtime, key, terms, signals, since).run(), terms);
-  if (terms.atLeastMs <= terms.leaseMs) {
+  const lock = new HeldLock(runtime, await new Acquire(runtime, key, settings, signals, since).run(), settings);
+  if (settings.atLeastMs <= settings.leaseMs) {
     void lock.start(lock);
     return lock;
   }
   try {
-    await startHolding([lock], since + terms.waitMs + TRANSPORT_MS, [...signals, lock.signal]);
+    await startHolding([lock], since + settings.waitMs + TRANSPORT_TIMEOUT_MS, [...signals, lock.signal]);
     if (lock.lost) throw lock.lost;
     return lock;
   } catch (cause) {
@@ -134,19 +134,19 @@ export async function acquireOne(runtime: Runtime, key: string, terms: Terms, si
 }
 
 /** Acquires all keys or none under one deadline. If one is lost during the wait, it starts over. */
-export async function acquireAll(runtime: Runtime, keys: string[], terms: Terms, signals: Signals): Promise<HeldLockSet> {
+export async function acquireAll(runtime: Runtime, keys: string[], settings: LockSettings, signals: Signals): Promise<HeldLockSet> {
   const since = now();
   for (;;) {
     const locks: HeldLock[] = [];
     const loss = new AbortController();
     try {
       for (const key of keys) {
-        const grant = await runtime.observer.time("acquire", key, () => new Acquire(runtime, key, terms, [...signals, loss.signal], since).run());
-        const lock = new HeldLock(runtime, grant, terms);
+        const grant = await runtime.observer.time("acquire", key, () => new Acquire(runtime, key, settings, [...signals, loss.signal], since).run());
+        const lock = new HeldLock(runtime, grant, settings);
         lock.onLoss((error) => loss.abort(error));
         locks.push(lock);
       }
-      await startHolding(locks, since + terms.waitMs + TRANSPORT_MS, [...signals, loss.signal]);
+      await startHolding(locks, since + settings.waitMs + TRANSPORT_TIMEOUT_MS, [...signals, loss.signal]);
       const set = new HeldLockSet(locks);
       if (set.lost) throw set.lost;
       return set;
@@ -154,7 +154,7 @@ export async function acquireAll(runtime: Runtime, keys: string[], terms: Terms,
       const released = await new HeldLockSet(locks).discard();
       const lost = cause instanceof LockLostError;
       if (released && !lost) throw cause;
-      if (!released || !terms.retry || aborted(signals) || now() >= since + terms.waitMs) {
+      if (!released || !settings.retry || aborted(signals) || now() >= since + settings.waitMs) {
         throw new IndeterminateError(`acquire ${keys.length} keys: some may still be taken: ${messageOf(cause)}`, { cause });
       }
     }

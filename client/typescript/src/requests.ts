@@ -1,6 +1,6 @@
 // The requests that are safe to repeat: release, keep, find and watch.
 
-import type { Cluster } from "./cluster";
+import type { Connector } from "./connector";
 import {
   BusyError, IndeterminateError, messageOf, needsVersion2, NotHeldError, quote, refusal, UnavailableError,
 } from "./errors";
@@ -12,7 +12,7 @@ import { isShort, ReplyOp, RequestOp } from "./wire";
 import type { Reply, Request } from "./wire";
 
 /** The time that a request gets to reach the leader and be answered. */
-export const TRANSPORT_MS = 5000;
+export const TRANSPORT_TIMEOUT_MS = 5000;
 
 /** Identifies a grant. */
 export interface GrantRef {
@@ -27,13 +27,13 @@ interface Call {
   deadline: number;
   signals?: Signals;
   /** How long to wait for a reply before trying elsewhere. */
-  patienceMs?: number;
+  attemptTimeoutMs?: number;
   /** Whether the request changes anything, so that a missing reply makes it indeterminate. */
   mutates?: boolean;
   /** Whether the request waits for a key, or no caller waits for it. */
   background?: boolean;
   /** Until then it is treated like a background request, and not repeated. */
-  patientUntil?: number;
+  toleratesDelayUntil?: number;
   /** Throws if the request cannot be sent on the session. */
   check?: (session: Session) => void;
   build: (time: number, session: Session) => Request;
@@ -44,7 +44,7 @@ interface Answer {
   sentAt: number;
   generation: number;
   /** Whether another attempt may have been executed too. */
-  repeated: boolean;
+  retried: boolean;
 }
 
 const isOpen = ({ request, outcome }: Exchange) => request !== undefined && (!outcome || outcome.op === "unknown");
@@ -53,34 +53,34 @@ const isOpen = ({ request, outcome }: Exchange) => request !== undefined && (!ou
 function findAnswer(attempts: Exchange[]): Answer | undefined {
   for (const { outcome, sentAt, session } of attempts) {
     if (outcome && "owner" in outcome && outcome.op !== ReplyOp.Moved) {
-      return { reply: outcome, sentAt, generation: session.generation, repeated: attempts.some(isOpen) };
+      return { reply: outcome, sentAt, generation: session.generation, retried: attempts.some(isOpen) };
     }
   }
   return undefined;
 }
 
 /** Sends a request, on other sessions if necessary, until it is answered. It throws for `E` and `B`. */
-export async function call(cluster: Cluster, c: Call): Promise<Answer> {
-  const { deadline, signals = [], patienceMs = 1000, patientUntil = 0 } = c;
-  const promptAt = c.background ? Infinity : patientUntil;
+export async function call(connector: Connector, c: Call): Promise<Answer> {
+  const { deadline, signals = [], attemptTimeoutMs = 1000, toleratesDelayUntil = 0 } = c;
+  const promptAt = c.background ? Infinity : toleratesDelayUntil;
   let attempts: Exchange[] = [];
   let answer: Answer | undefined;
   try {
     while (!answer) {
       aborted(signals)?.throwIfAborted();
-      const session = cluster.session ?? await cluster.leader(deadline, signals, promptAt);
+      const session = connector.session ?? await connector.awaitLeader(deadline, signals, promptAt);
       if (attempts.length > 0 && findAnswer(attempts)) break;
       if (now() >= deadline) throw new UnavailableError("the leader did not answer in time");
       c.check?.(session);
       const attempt = session.send((time) => (time < deadline && !aborted(signals) ? c.build(time, session) : undefined));
-      attempt.patient = cluster.inFleet && now() < promptAt;
+      attempt.toleratesDelay = connector.inFleet && now() < promptAt;
       attempts = [...attempts.filter(isOpen), attempt];
       const settled = attempts.length === 1 ? attempt.settled : Promise.race(attempts.filter((a) => !a.outcome).map((a) => a.settled));
-      await until(settled, Math.min(deadline, Math.max(now() + patienceMs, patientUntil)), signals);
+      await until(settled, Math.min(deadline, Math.max(now() + attemptTimeoutMs, toleratesDelayUntil)), signals);
       session.withdraw(attempt);
       answer = findAnswer(attempts);
       if (attempt.request?.op === RequestOp.Holders) session.cancel(attempt);
-      if (!answer && !attempt.outcome && !aborted(signals)) session.doubt();
+      if (!answer && !attempt.outcome && !aborted(signals)) session.suspect();
     }
   } catch (cause) {
     if (!findAnswer(attempts)) {
@@ -107,33 +107,33 @@ function notHeld(name: string, token: bigint): NotHeldError {
 }
 
 /** Releases a grant, and keeps its key taken until `holdUntil`. */
-export async function release(cluster: Cluster, grant: GrantRef, holdUntil = 0, signals?: Signals): Promise<void> {
+export async function release(connector: Connector, grant: GrantRef, holdUntil = 0, signals?: Signals): Promise<void> {
   const { key, token } = grant;
   const name = () => `release ${quote(key)}`;
-  const { reply, repeated } = await call(cluster, {
-    name, signals, deadline: now() + TRANSPORT_MS, mutates: true,
+  const { reply, retried } = await call(connector, {
+    name, signals, deadline: now() + TRANSPORT_TIMEOUT_MS, mutates: true,
     check(session) {
       checkGeneration(grant, session);
       if (!session.peer && holdUntil > now()) throw needsVersion2("a delayed release");
     },
     build: (time) => (holdUntil > time ? { op: RequestOp.ReleaseAfter, delayMs: Math.ceil(holdUntil - time), token, key } : { op: RequestOp.Release, token, key }),
   });
-  if (reply.op === ReplyOp.NotHeld && !repeated) throw notHeld(name(), token);
+  if (reply.op === ReplyOp.NotHeld && !retried) throw notHeld(name(), token);
 }
 
 /** Returns how long one attempt of a renewal may go unanswered. */
-export function renewalPatience(leaseMs: number): number {
+export function renewalAttemptTimeout(leaseMs: number): number {
   return Math.min(leaseMs / 6, 1000);
 }
 
 /** Renews a grant, and resolves to the time from which the new lease counts. */
 export async function keep(
-  cluster: Cluster, grant: GrantRef, leaseMs: number, deadline: number, signals: Signals, patientUntil = 0,
+  connector: Connector, grant: GrantRef, leaseMs: number, deadline: number, signals: Signals, toleratesDelayUntil = 0,
 ): Promise<number> {
   const { key, token } = grant;
   const name = () => `renew ${quote(key)}`;
-  const { reply, sentAt } = await call(cluster, {
-    name, signals, deadline, mutates: true, patienceMs: renewalPatience(leaseMs), patientUntil,
+  const { reply, sentAt } = await call(connector, {
+    name, signals, deadline, mutates: true, attemptTimeoutMs: renewalAttemptTimeout(leaseMs), toleratesDelayUntil,
     check(session) {
       checkGeneration(grant, session);
       if (!session.peer && !isShort(leaseMs)) throw needsVersion2(`a lease of ${leaseMs} ms`);
@@ -146,10 +146,10 @@ export async function keep(
 
 /** Resolves to the grant that the acquire with this owner got, if it has one, and to the leaders that were asked. */
 export async function find(
-  cluster: Cluster, key: string, holder: bigint, deadline: number, signals: Signals,
+  connector: Connector, key: string, holder: bigint, deadline: number, signals: Signals,
 ): Promise<{ grant?: GrantRef; asked: Term[] }> {
   const asked: Term[] = [];
-  const { reply, generation } = await call(cluster, {
+  const { reply, generation } = await call(connector, {
     name: () => `query ${quote(key)}`, deadline, signals, background: true,
     build(_, session) {
       asked.push(session.term);

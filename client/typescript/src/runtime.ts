@@ -1,8 +1,8 @@
 // What the calls and locks of one client share. Sockets and timers never keep the process alive; keepAlive does.
 
 import type { Timer } from "node:timers";
-import { Backlog } from "./backlog";
-import { Cluster } from "./cluster";
+import { Releaser } from "./release";
+import { Connector } from "./connector";
 import type { Config } from "./config";
 import { BusyError, ClosedError } from "./errors";
 import type { Observer } from "./observer";
@@ -12,27 +12,27 @@ import type { Signals } from "./time";
 
 /** The server stops reading a session that has 16,384 unanswered requests, which would block renewals. */
 const MAX_WAITING = 12_288;
-const CLOSE_MS = 2000;
+const CLOSE_TIMEOUT_MS = 2000;
 const TICK_MS = 250;
 
 /** What the client as a whole needs of a held lock. */
 interface Tracked {
   readonly key: string;
   readonly token: bigint;
-  readonly deadline: number;
+  readonly validUntil: number;
   /** Set if the caller, and not a scope, is to release it. */
   readonly handle?: object;
-  check(): void;
+  checkExpiry(): void;
   reportLeak(): void;
-  reportOverrun(): void;
+  warnIfStillRenewed(): void;
   giveUp(why: string): void;
   lose(why: string): void;
   release(): Promise<void>;
 }
 
 export class Runtime {
-  readonly cluster: Cluster;
-  readonly backlog: Backlog;
+  readonly connector: Connector;
+  readonly releaser: Releaser;
   readonly observer: Observer;
   /** Those that are held, or lost but still taken for a function or block. */
   readonly locks = new Set<Tracked>();
@@ -40,7 +40,7 @@ export class Runtime {
   readonly #closing = new AbortController();
   readonly #calls = new Set<Promise<unknown>>();
   /** The functions that run under a lock, each until its release has ended. */
-  readonly #scopes = new Set<Promise<unknown>>();
+  readonly #jobs = new Set<Promise<unknown>>();
   #waiting = 0;
   /** Checks all leases, because their own timers stop while the machine is suspended. */
   #ticker?: Timer;
@@ -48,8 +48,8 @@ export class Runtime {
 
   constructor(config: Config) {
     this.observer = config.observer;
-    this.cluster = new Cluster(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)));
-    this.backlog = new Backlog(this.cluster);
+    this.connector = new Connector(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)));
+    this.releaser = new Releaser(this.connector);
   }
 
   /** Whether `close` has been called. */
@@ -95,25 +95,25 @@ export class Runtime {
    * Keeps the connection open for a function under a lock, even after `close`, so that its key can be released. It
    * keeps the process alive only until `close`: from then on, the client has nothing left to tell the function.
    */
-  async scope<T>(work: Promise<T>): Promise<T> {
-    this.#scopes.add(work);
+  async trackJob<T>(work: Promise<T>): Promise<T> {
+    this.#jobs.add(work);
     if (!this.closing) this.#startTicker().ref();
     try {
       return await work;
     } finally {
-      this.#scopes.delete(work);
+      this.#jobs.delete(work);
       this.#allowExitIfIdle();
     }
   }
 
   /** Waits a moment for work whose result does not matter. */
   briefly(work: Promise<unknown>): Promise<void> {
-    return this.keepAlive(until(work, now() + (this.closing ? CLOSE_MS : 500))); // the process may be about to exit
+    return this.keepAlive(until(work, now() + (this.closing ? CLOSE_TIMEOUT_MS : 500))); // the process may be about to exit
   }
 
   /** Makes `close` and the exit of the process wait a moment for work that no caller awaits. The work goes on after that. */
   cleanUp(work: Promise<unknown>): void {
-    void this.keepAlive(until(work, now() + CLOSE_MS));
+    void this.keepAlive(until(work, now() + CLOSE_TIMEOUT_MS));
   }
 
   close(): Promise<void> {
@@ -125,30 +125,30 @@ export class Runtime {
     this.#closing.abort(new ClosedError("the client is closed"));
     const locks = [...this.locks];
     locks.forEach((lock) => lock.giveUp("the client was closed"));
-    if (this.cluster.config.releaseOnClose) locks.filter((lock) => lock.handle).forEach((lock) => this.cleanUp(lock.release()));
-    if (this.backlog.draining && this.cluster.session) this.cleanUp(this.backlog.draining);
-    const deadline = now() + CLOSE_MS;
-    const others = () => [...this.#calls, ...this.#scopes].filter((call) => call !== this.#closed);
+    if (this.connector.config.releaseOnClose) locks.filter((lock) => lock.handle).forEach((lock) => this.cleanUp(lock.release()));
+    if (this.releaser.draining && this.connector.session) this.cleanUp(this.releaser.draining);
+    const deadline = now() + CLOSE_TIMEOUT_MS;
+    const others = () => [...this.#calls, ...this.#jobs].filter((call) => call !== this.#closed);
     do {
       await until(Promise.allSettled(others()), deadline);
     } while (others().length > 0 && now() < deadline); // a call can leave a clean-up behind
-    if (this.#scopes.size === 0 && this.locks.size === 0) this.cluster.close();
-    else void this.#disconnectAfterScopes(locks);
+    if (this.#jobs.size === 0 && this.locks.size === 0) this.connector.close();
+    else void this.#disconnectAfterJobs(locks);
   }
 
   /** Keeps the sessions for as long as a function or block needs them to renew or release its key. */
-  async #disconnectAfterScopes(locks: Tracked[]): Promise<void> {
+  async #disconnectAfterJobs(locks: Tracked[]): Promise<void> {
     do {
       await sleep(TICK_MS, []);
     } while (this.locks.size > 0);
     // What remains are releases in flight, and functions whose keys are not renewed.
-    const leasesEnd = locks.reduce((time, lock) => Math.max(time, lock.deadline), now() + CLOSE_MS);
-    await until(Promise.allSettled([...this.#calls, ...this.#scopes]), leasesEnd);
-    this.cluster.close();
+    const leasesEnd = locks.reduce((time, lock) => Math.max(time, lock.validUntil), now() + CLOSE_TIMEOUT_MS);
+    await until(Promise.allSettled([...this.#calls, ...this.#jobs]), leasesEnd);
+    this.connector.close();
   }
 
   get #needsProcess(): boolean {
-    return this.#calls.size > 0 || (this.#scopes.size > 0 && !this.closing);
+    return this.#calls.size > 0 || (this.#jobs.size > 0 && !this.closing);
   }
 
   #allowExitIfIdle(): void {
@@ -158,9 +158,9 @@ export class Runtime {
   #startTicker(): Timer {
     this.#ticker ??= startTimer(() => {
       for (const lock of this.locks) {
-        lock.check();
+        lock.checkExpiry();
         lock.reportLeak();
-        lock.reportOverrun();
+        lock.warnIfStillRenewed();
       }
       if (this.locks.size > 0 || this.#needsProcess) this.#ticker?.refresh();
       else this.#ticker = undefined;

@@ -16,14 +16,14 @@ import type { Reply } from "./wire";
 
 export const PING_AFTER_MS = 250;
 /** A ping is overdue after this time plus two round trips, but no later than the maximum. */
-const MIN_PATIENCE_MS = 100;
-const MAX_PATIENCE_MS = 1000;
+const MIN_PING_TIMEOUT_MS = 100;
+const MAX_PING_TIMEOUT_MS = 1000;
 /** The patience with a leader that is too old to identify itself, because its followers would have to be polled. */
-const POLLING_PATIENCE_MS = 750;
+const LEGACY_PING_TIMEOUT_MS = 750;
 /** The time for a pong if another address leads and either node is too old to identify itself. */
-const REPLACED_MS = 1250;
-const DEAD_MS = 5000;
-const IDLE_MS = 1000;
+const REPLACED_TIMEOUT_MS = 1250;
+const DEAD_TIMEOUT_MS = 5000;
+const PING_FIRST_AFTER_MS = 1000;
 /** TCP keepalive holds an idle session open through a NAT, and finds a dead one. */
 const KEEPALIVE_MS = 5000;
 
@@ -72,13 +72,13 @@ export class Session {
   /** The voters that the node has listed, until the cluster takes them. They can arrive before the session is accepted. */
   members?: string[];
   /** The reason for B replies, from the latest notice. */
-  #limit?: string;
+  #busyCause?: string;
   /** Whether the node keeps the session open as a follower, and announces leaders. */
   subscribed = false;
   /** Whether it is a session with the leader, as opposed to a standby session. */
   promoted = false;
   spreadMs = 0;
-  heardAt = now();
+  lastRead = now();
   /** Set after the handshake. From then on the session checks the node's health. */
   supervisor?: Supervisor;
   /** Resolves when the TCP connection is established or has failed. */
@@ -93,16 +93,16 @@ export class Session {
   readonly #acquires = new WeakSet<Exchange>();
   readonly #pending = new Map<bigint, Exchange>();
   #flushDue = false;
-  #retired = false;
-  #served = false;
+  #draining = false;
+  #answered = false;
   /** Whether nothing has arrived since the latest request. */
-  #unheard = false;
+  #expectsReply = false;
   #busySince = 0;
   #ping?: Exchange;
   /** When the first ping since the latest reply was due. */
-  #pingedAt?: number;
+  #pingAt?: number;
   /** Whether acquires are held back until the next pong. */
-  #probing = false;
+  #awaitsPong = false;
   #cancelCheck?: Cancel;
 
   constructor(readonly route: Route, security: Security | undefined) {
@@ -130,27 +130,27 @@ export class Session {
 
   /** Whether new requests may be sent. */
   get usable(): boolean {
-    return this.live && this.promoted && !this.suspect;
+    return this.live && this.promoted && !this.suspected;
   }
 
   get connecting(): boolean {
     return this.#tcp.connecting;
   }
 
-  get suspect(): boolean {
+  get suspected(): boolean {
     return this.silentSince !== undefined;
   }
 
   get pinged(): boolean {
-    return this.#pingedAt !== undefined;
+    return this.#pingAt !== undefined;
   }
 
   get broken(): boolean {
-    return this.error !== undefined && !this.#retired;
+    return this.error !== undefined && !this.#draining;
   }
 
   get live(): boolean {
-    return !this.error && !this.#retired;
+    return !this.error && !this.#draining;
   }
 
   /** The unanswered requests other than health checks, including those that are held back. */
@@ -173,9 +173,9 @@ export class Session {
   /** Like send, but an idle session must answer a ping first, because an acquire cannot be retried. */
   sendAcquire(build: Build, owner: bigint, sendDeadline: number): Exchange {
     // The ping could use up a short wait, and could not become overdue within it.
-    if (sendDeadline - now() <= MIN_PATIENCE_MS) return this.send(build, owner);
-    if (now() - this.heardAt > IDLE_MS) {
-      this.#probing = true;
+    if (sendDeadline - now() <= MIN_PING_TIMEOUT_MS) return this.send(build, owner);
+    if (now() - this.lastRead > PING_FIRST_AFTER_MS) {
+      this.#awaitsPong = true;
       this.ping();
     }
     const exchange = this.send(build, owner);
@@ -194,8 +194,8 @@ export class Session {
   }
 
   /** Makes the client look for another leader until this one is heard from again. */
-  doubt(): void {
-    if (!this.live || this.suspect) return;
+  suspect(): void {
+    if (!this.live || this.suspected) return;
     this.ping();
     this.silentSince = now();
     this.supervisor?.changed(this);
@@ -204,13 +204,13 @@ export class Session {
   /** Makes it a standby session, which still reads the outstanding replies. */
   demote(): void {
     this.promoted = false;
-    this.#served = false;
-    this.#probing = false;
+    this.#answered = false;
+    this.#awaitsPong = false;
     this.calls.forEach((exchange) => this.withdraw(exchange));
   }
 
   ping(): void {
-    this.#pingedAt ??= now();
+    this.#pingAt ??= now();
     const probe = this.subscribed && !this.promoted; // a pong would not give the epoch
     if (!this.#ping || this.#ping.outcome) this.#ping = this.send(() => ({ op: RequestOp.Ping }), probe ? PROBE_OWNER : undefined);
   }
@@ -220,8 +220,8 @@ export class Session {
   }
 
   /** Sends no new requests, and closes once the outstanding ones are answered. */
-  retire(): void {
-    this.#retired = true;
+  drain(): void {
+    this.#draining = true;
     for (const exchange of this.#outbox) this.withdraw(exchange);
     if (this.#pending.size === 0) this.close(new Error("the session is no longer needed"));
   }
@@ -248,7 +248,7 @@ export class Session {
   #flush(): void {
     this.#flushDue = false;
     if (this.error || this.#stream.writableNeedDrain) return;
-    const due = [...this.#outbox].filter((exchange) => !this.#probing || !this.#acquires.has(exchange));
+    const due = [...this.#outbox].filter((exchange) => !this.#awaitsPong || !this.#acquires.has(exchange));
     const owners = freshOwners(due.filter(({ owner }) => owner === 0n).length);
     const time = now();
     const frames: Uint8Array[] = [];
@@ -261,14 +261,14 @@ export class Session {
       }
       exchange.owner ||= owners.pop() as bigint;
       exchange.sentAt = time;
-      if (!this.#unheard && (!exchange.patient || this.#pending.size === 0)) this.#busySince = time;
-      this.#unheard ||= !exchange.patient;
+      if (!this.#expectsReply && (!exchange.toleratesDelay || this.#pending.size === 0)) this.#busySince = time;
+      this.#expectsReply ||= !exchange.toleratesDelay;
       this.#pending.set(exchange.owner, exchange);
       frames.push(encode(exchange.request, exchange.owner));
     }
     if (!frames[0]) return;
     this.#stream.write(frames.length === 1 ? frames[0] : Buffer.concat(frames));
-    if (this.supervisor && !this.#cancelCheck) this.#scheduleCheck(time + MIN_PATIENCE_MS);
+    if (this.supervisor && !this.#cancelCheck) this.#scheduleCheck(time + MIN_PING_TIMEOUT_MS);
   }
 
   #read(data: Uint8Array): void {
@@ -277,7 +277,7 @@ export class Session {
     } catch (cause) {
       this.close(cause instanceof WrongPortError ? cause : new Error(`invalid reply: ${messageOf(cause)}`, { cause }));
     }
-    if (this.#retired) this.retire();
+    if (this.#draining) this.drain();
   }
 
   #dispatch(reply: Reply): void {
@@ -293,39 +293,39 @@ export class Session {
         this.refusalCode = reply.code;
         this.close(refusal("connect", reply));
       }
-      if (reply.op === ReplyOp.Refused && reply.owner === STANDBY_OWNER) this.#limit = reply.text;
-      if (reply.op === ReplyOp.View && this.subscribed) this.#hear(reply, now());
+      if (reply.op === ReplyOp.Refused && reply.owner === STANDBY_OWNER) this.#busyCause = reply.text;
+      if (reply.op === ReplyOp.View && this.subscribed) this.#receive(reply, now());
       return;
     }
     if (!answers(reply, exchange.request)) throw new Error(`${reply.op} does not answer ${exchange.request.op}`);
     this.#pending.delete(reply.owner);
-    if (reply.op === ReplyOp.Busy) reply.reason = this.#limit;
+    if (reply.op === ReplyOp.Busy) reply.reason = this.#busyCause;
     exchange.settle(reply);
     const answeredAtOnce = reply.op === ReplyOp.HelloOk || reply.op === ReplyOp.Welcome || reply.op === ReplyOp.Pong;
     if (answeredAtOnce) this.roundTrip = Math.max(exchange.settledAt - exchange.sentAt, this.roundTrip / 2);
-    if (exchange.request.op === RequestOp.Ping && this.#probing) {
-      this.#probing = false;
+    if (exchange.request.op === RequestOp.Ping && this.#awaitsPong) {
+      this.#awaitsPong = false;
       this.#flushSoon();
     }
-    if (this.promoted && !this.#served && exchange !== this.#ping && reply.op !== ReplyOp.Moved) {
-      this.#served = true;
+    if (this.promoted && !this.#answered && exchange !== this.#ping && reply.op !== ReplyOp.Moved) {
+      this.#answered = true;
       this.supervisor?.served();
     }
-    this.#hear(reply, exchange.settledAt);
+    this.#receive(reply, exchange.settledAt);
   }
 
   /** Records what a reply says about the node. */
-  #hear(reply: Reply, time: number): void {
-    const recovered = this.suspect;
+  #receive(reply: Reply, time: number): void {
+    const recovered = this.suspected;
     const isView = reply.op === ReplyOp.View || (reply.op === ReplyOp.Moved && this.moved === undefined);
-    this.heardAt = time;
-    this.#unheard = false;
-    this.#pingedAt = this.silentSince = undefined;
+    this.lastRead = time;
+    this.#expectsReply = false;
+    this.#pingAt = this.silentSince = undefined;
     if (reply.op === ReplyOp.Leader) {
       this.term = reply;
     } else if (reply.op === ReplyOp.Moved) {
       this.moved = reply.address;
-      this.#retired ||= !this.subscribed;
+      this.#draining ||= !this.subscribed;
     } else if (reply.op === ReplyOp.View) {
       this.subscribed = true;
       this.spreadMs = reply.spreadMs;
@@ -337,24 +337,24 @@ export class Session {
   }
 
   get #allowedSilence(): number {
-    if (this.#unheard || !this.usable || !this.supervisor) return PING_AFTER_MS;
-    for (const { request, patient } of this.#pending.values()) {
-      if (request && !patient && !waitsForKey(request)) return PING_AFTER_MS;
+    if (this.#expectsReply || !this.usable || !this.supervisor) return PING_AFTER_MS;
+    for (const { request, toleratesDelay } of this.#pending.values()) {
+      if (request && !toleratesDelay && !waitsForKey(request)) return PING_AFTER_MS;
     }
     return this.supervisor.idleSilenceMs;
   }
 
-  get #patience(): number {
-    return this.term.epoch ? Math.min(MIN_PATIENCE_MS + 2 * this.roundTrip, MAX_PATIENCE_MS) : POLLING_PATIENCE_MS;
+  get #pingTimeout(): number {
+    return this.term.epoch ? Math.min(MIN_PING_TIMEOUT_MS + 2 * this.roundTrip, MAX_PING_TIMEOUT_MS) : LEGACY_PING_TIMEOUT_MS;
   }
 
   /** How long a ping may stay unanswered. That is short only on evidence that another node leads. */
   get #closeAfter(): number {
     const next = this.supervisor?.latest;
-    if (!this.promoted && this.calls.length === 0) return DEAD_MS;
-    if (!next || next === this) return DEAD_MS;
-    if (next.term.epoch && this.term.epoch) return supersedes(next.term, this.term) ? this.#patience : DEAD_MS;
-    return next.route.ip !== this.route.ip || next.route.address.port !== this.route.address.port ? REPLACED_MS : DEAD_MS;
+    if (!this.promoted && this.calls.length === 0) return DEAD_TIMEOUT_MS;
+    if (!next || next === this) return DEAD_TIMEOUT_MS;
+    if (next.term.epoch && this.term.epoch) return supersedes(next.term, this.term) ? this.#pingTimeout : DEAD_TIMEOUT_MS;
+    return next.route.ip !== this.route.ip || next.route.address.port !== this.route.address.port ? REPLACED_TIMEOUT_MS : DEAD_TIMEOUT_MS;
   }
 
   #scheduleCheck(time: number): void {
@@ -365,20 +365,20 @@ export class Session {
   #checkHealth(time: number): void {
     this.#cancelCheck = undefined;
     if (this.#pending.size === 0) return;
-    const pingAt = Math.max(this.heardAt, this.#busySince) + this.#allowedSilence;
-    if (time >= pingAt) this.ping();
-    const unanswered = time - (this.#pingedAt ?? time);
+    const pingDueAt = Math.max(this.lastRead, this.#busySince) + this.#allowedSilence;
+    if (time >= pingDueAt) this.ping();
+    const unanswered = time - (this.#pingAt ?? time);
     if (unanswered >= this.#closeAfter) {
       this.close(new Error(`${this.route.address.name} stopped responding`));
       return;
     }
-    if (unanswered >= this.#patience) {
-      this.doubt();
+    if (unanswered >= this.#pingTimeout) {
+      this.suspect();
       const successor = this.supervisor?.latest; // it keeps the search from running, and may be idle
-      if (successor?.usable && this.calls.length > 0 && time >= successor.heardAt + PING_AFTER_MS) successor.ping();
+      if (successor?.usable && this.calls.length > 0 && time >= successor.lastRead + PING_AFTER_MS) successor.ping();
     }
     // No further ahead than a ping can become overdue, so that a reply or another ping need not move the timer.
-    const next = this.#pingedAt === undefined ? pingAt : this.#pingedAt + this.#patience;
-    this.#scheduleCheck(Math.min(next > time ? next : Infinity, time + MIN_PATIENCE_MS));
+    const next = this.#pingAt === undefined ? pingDueAt : this.#pingAt + this.#pingTimeout;
+    this.#scheduleCheck(Math.min(next > time ? next : Infinity, time + MIN_PING_TIMEOUT_MS));
   }
 }

@@ -26,7 +26,7 @@ export class Sessions implements Supervisor {
     return this.latest?.usable ? this.latest : undefined;
   }
 
-  /** Includes the retired sessions that still wait for replies. */
+  /** Includes the draining sessions that still wait for replies. */
   get open(): readonly Session[] {
     return this.#open;
   }
@@ -37,12 +37,12 @@ export class Sessions implements Supervisor {
 
   /** The sessions on which an announcement can be expected. */
   get standbys(): Session[] {
-    return this.live.filter((session) => !session.promoted && !session.suspect);
+    return this.live.filter((session) => !session.promoted && !session.suspected);
   }
 
   /** The sessions whose silence is a reason to look for a leader. */
   get overdue(): Session[] {
-    return this.live.filter((session) => session.suspect && (session.promoted || session.calls.length > 0));
+    return this.live.filter((session) => session.suspected && (session.promoted || session.calls.length > 0));
   }
 
   get idleSilenceMs(): number {
@@ -61,15 +61,15 @@ export class Sessions implements Supervisor {
   }
 
   /** Makes a connection its node's standby session, or closes it. */
-  keep(session: Session): void {
+  keepAsStandby(session: Session): void {
     const id = session.peer?.id;
     const eligible = session.live && session.subscribed && Boolean(id) && id === (this.identity?.id ?? id);
-    const twin = this.live.find((other) => other.term.node === session.term.node && !other.suspect);
+    const twin = this.live.find((other) => other.term.node === session.term.node && !other.suspected);
     if (eligible && !twin) {
       this.#add(session);
       this.changed(session);
     } else {
-      session.retire();
+      session.drain();
     }
   }
 
@@ -85,11 +85,11 @@ export class Sessions implements Supervisor {
       this.#demote(session, error ?? new Error("the node no longer leads"));
     } else if (this.standbys.includes(session)) {
       // Only a search compares a new identity with the endpoints.
-      if (session.peer?.id !== this.identity?.id) session.retire();
+      if (session.peer?.id !== this.identity?.id) session.drain();
       else if (!this.leader || !supersedes(this.leader.term, session.term)) this.#promote(session);
     }
     const epoch = this.leader?.term.epoch;
-    if (view?.op === ReplyOp.View && epoch && epoch < view.epoch) this.leader?.doubt(); // its answer shows whether it was elected again
+    if (view?.op === ReplyOp.View && epoch && epoch < view.epoch) this.leader?.suspect(); // its answer shows whether it was elected again
     this.onChange(session, view);
   }
 
@@ -102,7 +102,7 @@ export class Sessions implements Supervisor {
     this.#open = [...this.#open, session];
     this.#noteSpread(session);
     session.supervisor = this;
-    twins.forEach((twin) => twin.retire());
+    twins.forEach((twin) => twin.drain());
   }
 
   #promote(session: Session): void {
@@ -116,7 +116,7 @@ export class Sessions implements Supervisor {
         this.#demote(old, new Error(`${name} has become the leader`));
         if (old.calls.length > 0) old.ping(); // the node redirects them, or the session is closed once the ping is overdue
       } else {
-        old.retire();
+        old.drain();
       }
     }
     this.#open.forEach((each) => each.checkHealthSoon());

@@ -27,7 +27,7 @@ const MAX_SPREAD_MS = 2000;
 /** The client's state at the time of a plan. */
 export interface Status {
   sessions: Session[];
-  /** False if every call has been waiting for a key for a while, or is a patient renewal. */
+  /** False if every call has been waiting for a key for a while, or is a renewal that tolerates a delay. */
   urgent: boolean;
   /** The earliest time by which a call must be sent. */
   deadline: number;

@@ -21,7 +21,7 @@ import type { Cancel, Signals } from "./time";
 import { ReplyOp, STANDBY_OWNER, WrongPortError } from "./wire";
 import type { Reply } from "./wire";
 
-const AGREEMENT_MS = 200;
+const AGREEMENT_TIMEOUT_MS = 200;
 /** How long an acquire or a watch is still expected to be answered promptly. */
 export const RECENT_CALL_MS = 1000;
 /** The pause between the rounds of a search for which no caller waits. */
@@ -41,7 +41,7 @@ interface Search {
   readonly stop: AbortController;
 }
 
-export class Cluster {
+export class Connector {
   readonly #finder: Finder;
   /** One for each of the finder's names. */
   readonly #hosts = new Map<string, Host>();
@@ -72,7 +72,7 @@ export class Cluster {
   }
 
   /** Returns until when a background renewal waits for a slow leader, or for the announcement of the next one. */
-  patientUntil(deadline: number): number {
+  toleratesDelayUntil(deadline: number): number {
     if (!this.inFleet || this.#sessions.standbys.length === 0) return 0;
     return now() + Math.min(2 * this.#finder.spreadMs, (deadline - now()) / 3);
   }
@@ -92,7 +92,7 @@ export class Cluster {
    * `promptAt`, a client in a fleet first waits for the leader to announce itself. A wait without a deadline lets the
    * process exit.
    */
-  async leader(deadline: number, signals: Signals, promptAt = Infinity): Promise<Session> {
+  async awaitLeader(deadline: number, signals: Signals, promptAt = Infinity): Promise<Session> {
     const all = [...signals, this.closed];
     const waiter: Waiter = { deadline, promptAt };
     const cancel = now() < promptAt && promptAt < deadline ? at(promptAt, () => this.#poll()) : undefined;
@@ -101,7 +101,7 @@ export class Cluster {
       for (let first = true; ; first = false) {
         aborted(all)?.throwIfAborted();
         if (this.session) return this.session;
-        if (now() >= deadline || (!first && this.#hopeless())) throw explain(this.#polls, this.#hopeless());
+        if (now() >= deadline || (!first && this.#misconfigured())) throw explain(this.#polls, this.#misconfigured());
         if (first) this.#poll();
         await until(new Promise<void>((resolve) => {
           waiter.wake = resolve;
@@ -209,7 +209,7 @@ export class Cluster {
       if (view.op === ReplyOp.View) this.#finder.followerView(view.node, view.owner === STANDBY_OWNER, now());
       const host = this.#hostOf(target);
       if (host) host.outcomes[target.index] = { peer: session.peer, error: notLeader(session) };
-      this.#follow(session);
+      this.#recordRedirect(session);
     }
     this.#recordMembers(session);
     if (session.usable) {
@@ -260,11 +260,11 @@ export class Cluster {
       host.outcomes[target.index] = { peer: session.peer };
       await this.#use(session, host);
     } catch (error) {
-      if (!session?.supervisor) session?.retire();
+      if (!session?.supervisor) session?.drain();
       if (!session && !searchEnded?.aborted) this.#finder.setMoved(target, false);
       host.outcomes[target.index] = { peer: handshake?.session?.peer, error };
       this.config.observer.log("debug", () => `${target.name}: ${messageOf(error)}`);
-      if (this.#hopeless()) this.#wake();
+      if (this.#misconfigured()) this.#wake();
     } finally {
       cancel?.();
       host.dialMs = now() - began;
@@ -287,29 +287,29 @@ export class Cluster {
     const otherCluster = Boolean(peer?.id) && this.identity !== undefined && peer?.id !== this.identity.id;
     this.#finder.setMoved(route.target, otherCluster && !atEndpoint);
     if (peer && otherCluster && !atEndpoint) {
-      // Retiring would leave the acquires in the queues of the previous cluster.
+      // Draining would leave the acquires in the queues of the previous cluster.
       for (const each of atMembers) each.close(new Error(`the endpoint ${route.address.name} belongs to ${describe(peer)}`));
       return;
     }
 
     for (const each of atMembers) {
-      if (moved === undefined && each.term.node === term.node) each.retire();
+      if (moved === undefined && each.term.node === term.node) each.drain();
     }
   }
 
   /** Makes a session of a connection that has completed the handshake. It throws unless the node leads. */
   async #use(session: Session, host: Host): Promise<void> {
     const search = this.#search;
-    if (search && session.moved === undefined) await this.#compare(session.peer, search);
+    if (search && session.moved === undefined) await this.#awaitEndpoints(session.peer, search);
     this.closed.throwIfAborted();
     const memberFollows = session.moved !== undefined && this.#finder.isMember(session.route.target);
     if (search && search === this.#search && session.moved === undefined) this.#admit(session, host);
-    else if (memberFollows) session.retire();
-    else this.#sessions.keep(session);
+    else if (memberFollows) session.drain();
+    else this.#sessions.keepAsStandby(session);
     if (session.moved === undefined) return;
     // A discarded handshake does not replace a probe, which tells a follower of stranded clients.
     if (session.supervisor) this.#finder.followerView(session.term.node, false, now());
-    this.#follow(session);
+    this.#recordRedirect(session);
     throw notLeader(session);
   }
 
@@ -319,7 +319,7 @@ export class Cluster {
   }
 
   /** Learns the host that a redirect names. A version 1 node passes on the identity that was expected of it. */
-  #follow({ route, peer, moved = "" }: Session): void {
+  #recordRedirect({ route, peer, moved = "" }: Session): void {
     const address = validAddress(moved);
     if (!address) return; // the other addresses are polled anyway
     // The leader's address remains a member address, for #leaveMembers.
@@ -357,18 +357,18 @@ export class Cluster {
   }
 
   /** Throws if the endpoints contradict the identity of a leader. */
-  async #compare(peer: Identity | undefined, search: Search): Promise<void> {
+  async #awaitEndpoints(peer: Identity | undefined, search: Search): Promise<void> {
     if (peer ? peer.id === this.identity?.id : (this.#sessions.latest?.peer?.oldest ?? 1) < 2) return;
     const endpoints = () => this.#polls.filter(({ host }) => host.endpoint);
     // Replacing a cluster ends all locks, so for that every endpoint gets a full attempt.
-    const deadline = now() + (peer && this.identity ? INTERVAL_MS + this.config.connectTimeoutMs : AGREEMENT_MS);
+    const deadline = now() + (peer && this.identity ? INTERVAL_MS + this.config.connectTimeoutMs : AGREEMENT_TIMEOUT_MS);
     while (search === this.#search && now() < deadline && endpoints().some(({ outcome }) => !outcome)) {
       await until(undefined, now() + 2);
     }
     if (search !== this.#search) return;
     const seen = endpoints().flatMap(({ host, outcome }): [string, Identity][] => (outcome?.peer?.id ? [[host.address.name, outcome.peer]] : []));
     for (const standby of this.#sessions.standbys) {
-      if (peer && standby.peer?.id !== peer.id) standby.retire(); // its address may lead to the new cluster by now
+      if (peer && standby.peer?.id !== peer.id) standby.drain(); // its address may lead to the new cluster by now
     }
     checkAgreement(peer, this.identity, seen);
   }
@@ -376,12 +376,12 @@ export class Cluster {
   #admit(session: Session, host: Host): void {
     const { peer, error } = session;
     if (error) throw error;
-    if (peer && this.identity && peer.id !== this.identity.id) this.#replace(this.identity, peer, host);
+    if (peer && this.identity && peer.id !== this.identity.id) this.#replaceCluster(this.identity, peer, host);
     this.#sessions.identity = peer ?? this.identity;
     this.#sessions.adopt(session);
   }
 
-  #replace(previous: Identity, next: Identity, leader: Host): void {
+  #replaceCluster(previous: Identity, next: Identity, leader: Host): void {
     const reason = `the endpoints now belong to ${describe(next)}, which has replaced ${describe(previous)}`;
     // A cluster of the same name may have been recovered with its grants, and the next renewal tells.
     const renamed = next.name !== previous.name;
@@ -396,7 +396,7 @@ export class Cluster {
   }
 
   /** Reports whether every node has given an answer that more polling will not change. */
-  #hopeless(): boolean {
+  #misconfigured(): boolean {
     return this.#search !== undefined && this.#polls.map(({ outcome }) => outcome?.error).every((error) => error instanceof RefusedError ||
       (error instanceof WrongClusterError && !this.identity) ||
       (error instanceof WrongPortError && !this.#sessions.latest)); // after a session, it may be a proxy's report of an outage

@@ -1,6 +1,6 @@
 // The release of a lock, which goes on in the background if it gets no reply (wire/PROTOCOL.md, "background-release").
 
-import type { Cluster } from "./cluster";
+import type { Connector } from "./connector";
 import { IndeterminateError, NotHeldError, quote, UnavailableError } from "./errors";
 import { release } from "./requests";
 import type { GrantRef } from "./requests";
@@ -14,18 +14,18 @@ const REFUSED_PAUSE_MS = 1000;
 
 const isUnanswered = (error: unknown) => error instanceof UnavailableError || error instanceof IndeterminateError;
 
-export class Backlog {
+export class Releaser {
   /** The grants whose release is unanswered, each with the end of its delay. */
   readonly #grants = new Map<GrantRef, number>();
   /** Resolves when the backlog is empty. */
   draining?: Promise<void>;
 
-  constructor(private readonly cluster: Cluster) {}
+  constructor(private readonly connector: Connector) {}
 
   /** Releases a grant. Without a reply in 5 s, it rejects, and goes on until there is one or the client is closed. */
   async release(grant: GrantRef, holdUntil = 0): Promise<void> {
     try {
-      await release(this.cluster, grant, holdUntil);
+      await release(this.connector, grant, holdUntil);
     } catch (error) {
       if (isUnanswered(error)) this.#add(grant, holdUntil);
       throw error;
@@ -39,7 +39,7 @@ export class Backlog {
 
   #add(grant: GrantRef, holdUntil: number): void {
     if (this.#grants.size >= MAX_RELEASES) {
-      this.cluster.config.observer.warn(`too many releases are unanswered; ${quote(grant.key)} will expire with its lease`);
+      this.connector.config.observer.warn(`too many releases are unanswered; ${quote(grant.key)} will expire with its lease`);
       return;
     }
     this.#grants.set(grant, holdUntil);
@@ -47,9 +47,9 @@ export class Backlog {
   }
 
   async #drain(): Promise<void> {
-    const { closed } = this.cluster;
+    const { closed } = this.connector;
     do {
-      const leader = await this.cluster.leader(Infinity, []).catch(() => undefined);
+      const leader = await this.connector.awaitLeader(Infinity, []).catch(() => undefined);
       if (leader) await this.#retryBatch();
       else await sleep(REFUSED_PAUSE_MS, [closed]);
     } while (this.#grants.size > 0 && !closed.aborted);
@@ -66,7 +66,7 @@ export class Backlog {
   }
 
   async #retry(grant: GrantRef, holdUntil: number): Promise<void> {
-    const unanswered = await release(this.cluster, grant, holdUntil).then(() => false, isUnanswered);
+    const unanswered = await release(this.connector, grant, holdUntil).then(() => false, isUnanswered);
     if (!unanswered) this.#grants.delete(grant);
   }
 }
