@@ -1,20 +1,13 @@
-// Endpoints and the options of a client.
+// The options of a client, validated and with their defaults.
 
 import type { SecureContext } from "node:tls";
+import { parseEndpoints } from "./address";
+import type { Address } from "./address";
 import type { ClientOptions, TlsOptions } from "./api";
-import { messageOf, quote, RefusedError } from "./errors";
+import { messageOf, RefusedError } from "./errors";
 import { checkDuration, checkOptions, checkText } from "./input";
-import { isIP, loadTls, os } from "./node";
+import { loadTls, os } from "./node";
 import { Observer } from "./observer";
-
-const DEFAULT_PORT = 7420;
-
-export interface Address {
-  host: string;
-  port: number;
-  /** host:port */
-  name: string;
-}
 
 export interface Security {
   secureContext: SecureContext;
@@ -35,32 +28,9 @@ export interface Config {
   observer: Observer;
 }
 
-/** Parses `host`, `host:port`, `:port` or an IPv6 address, with or without `tcp://` and a trailing slash. */
-export function parseAddress(input: string): Address {
-  const invalid = (problem: string) => new RefusedError(
-    `${quote(input)} is not a valid address: ${problem}; use host or host:port, as in 10.0.0.1:${DEFAULT_PORT}`);
-  let text = input.trim().replace(/^tcp:\/\//i, "");
-  if (text.includes("://")) throw invalid("only the scheme tcp:// is supported, and TLS is an option of the client");
-  text = text.replace(/\/+$/, "");
-  if (isIP(text.replace(/:\d{4,5}$/, "")) === 6 && /:\d{4,5}$/.test(text)) throw invalid("an IPv6 address needs brackets before a port");
-  if (isIP(text) === 6) text = `[${text}]`;
-  const match = /^(?:\[(.+)\]|([\w.-]*))(?::(\d+))?$/.exec(text);
-  if (!match || text === "") throw invalid("it is malformed");
-  const host = (match[1] ?? match[2]) || "localhost";
-  const port = Number(match[3] ?? DEFAULT_PORT);
-  if (!isIP(host) && (match[1] || /^[\d.]+$/.test(host))) throw invalid(`${quote(host)} is neither a host name nor an IP address`);
-  if (port < 1 || port > 65535) throw invalid("the port is not between 1 and 65535");
-  return { host, port, name: host.includes(":") ? `[${host}]:${port}` : `${host}:${port}` };
-}
-
-export function parseEndpoints(endpoints: unknown): Address[] {
-  const lists: unknown[] = Array.isArray(endpoints) ? endpoints : [endpoints];
-  const addresses = lists.flatMap((list) => {
-    if (typeof list !== "string") throw new RefusedError(`an endpoint must be a string, but has type ${typeof list}`);
-    return list.split(/[\s,]+/).filter(Boolean).map(parseAddress);
-  });
-  if (addresses.length === 0) throw new RefusedError(`no endpoints; name at least one node, as in 10.0.0.1:${DEFAULT_PORT}`);
-  return addresses;
+function isPem(content: unknown): boolean {
+  const text = content instanceof Uint8Array ? new TextDecoder().decode(content) : String(content);
+  return text.includes("-----BEGIN");
 }
 
 export function configureTls(options: TlsOptions): Security {
@@ -68,12 +38,13 @@ export function configureTls(options: TlsOptions): Security {
   const { ca, cert, key, servername } = options;
   for (const [name, pem] of Object.entries({ ca, cert, key })) {
     // Node ignores a ca that is not PEM, and then trusts no server.
-    if (pem !== undefined && !(pem instanceof Uint8Array ? new TextDecoder().decode(pem) : String(pem)).includes("-----BEGIN")) {
+    if (pem !== undefined && !isPem(pem)) {
       throw new RefusedError(`tls.${name} is not PEM; pass the contents of the file, not its path`);
     }
   }
   if (!cert !== !key) throw new RefusedError("tls.cert and tls.key belong together; pass both");
   if (servername !== undefined) checkText("tls.servername", servername, 1, 255);
+
   try {
     const secureContext = loadTls().createSecureContext({
       ca,
@@ -91,35 +62,44 @@ export function configureTls(options: TlsOptions): Security {
 
 function defaultLabel(): string {
   const program = process.argv[1]?.split(/[\\/]/).pop() ?? "node";
-  const clip = (text: string) => [...text.replace(/[\p{Cc}\p{Surrogate}]/gu, "?")].slice(0, 40).join("");
-  return `${os.hostname().slice(0, 64)}/${clip(program)}/${process.pid}`;
+  // A label has at most 255 bytes, and a code point takes up to four.
+  const codePoints = [...program.replace(/[\p{Cc}\p{Surrogate}]/gu, "?")];
+  const shortProgram = codePoints.slice(0, 40).join("");
+  return `${os.hostname().slice(0, 64)}/${shortProgram}/${process.pid}`;
 }
 
-export const CLIENT_OPTIONS = ["clusterName", "connectTimeoutMs", "label", "secret", "tls", "onWarning", "logger", "hooks", "releaseOnClose"];
+export const CLIENT_OPTIONS = [
+  "clusterName", "connectTimeoutMs", "label", "secret", "tls", "onWarning", "logger", "hooks", "releaseOnClose",
+];
 
-const always = <T>(value: T) => () => value;
+function fixedSecret(option: unknown): Config["secret"] {
+  if (option === undefined) return () => undefined;
+
+  const trimmed = typeof option === "string" ? option.trim() : option;
+  const secret = checkText("the secret", trimmed, 1, 255);
+  return () => secret;
+}
+
+function fixedTls(option: ClientOptions["tls"]): Config["tls"] {
+  if (!option) return () => undefined;
+
+  const security = configureTls(option === true ? {} : option);
+  return () => security;
+}
 
 export function configure(endpoints: unknown, options: ClientOptions): Config {
   checkOptions(options, CLIENT_OPTIONS);
-  const { clusterName = "", connectTimeoutMs = 1000, label = defaultLabel(), secret, tls, releaseOnClose = false } = options;
+  const { clusterName = "", connectTimeoutMs = 1000, label = defaultLabel(), releaseOnClose = false } = options;
   if (typeof releaseOnClose !== "boolean") throw new RefusedError("releaseOnClose must be true or false");
+
   return {
     releaseOnClose,
     endpoints: parseEndpoints(endpoints),
     clusterName: checkText("clusterName", clusterName, 0, 255),
     connectTimeoutMs: checkDuration("connectTimeoutMs", connectTimeoutMs, 1),
     label: checkText("the label", label, 0, 255),
-    secret: always(secret === undefined ? undefined : checkText("the secret", typeof secret === "string" ? secret.trim() : secret, 1, 255)),
-    tls: always(tls ? configureTls(tls === true ? {} : tls) : undefined),
+    secret: fixedSecret(options.secret),
+    tls: fixedTls(options.tls),
     observer: new Observer(options),
   };
-}
-
-/** Parses an address that a node has sent. */
-export function validAddress(text: string): Address | undefined {
-  try {
-    return parseAddress(text);
-  } catch {
-    return undefined;
-  }
 }

@@ -1,37 +1,37 @@
 // Supplies calls with a session. It carries out the plans of discovery, and accepts the first node that leads and
 // passes the identity checks.
 
-import { validAddress } from "./config";
-import type { Address, Config } from "./config";
+import type { Config } from "./config";
+import { isMisconfigured, whyNoLeader } from "./diagnosis";
 import { INTERVAL_MS } from "./discovery/addresses";
 import type { Target } from "./discovery/addresses";
 import { Finder } from "./discovery/finder";
 import type { Status } from "./discovery/finder";
-import { ClosedError, messageOf, RefusedError, WrongClusterError } from "./errors";
+import { ClosedError, messageOf } from "./errors";
+import { ExitGaps } from "./exitgaps";
 import { Handshake } from "./handshake";
-import { explain, Host, referralBy } from "./hosts";
-import type { Poll } from "./hosts";
-import { checkAgreement, describe } from "./identity";
-import type { Expectation, Identity } from "./identity";
+import type { Host } from "./host";
+import { Hosts } from "./hosts";
+import { checkAgreement, describe, isUpgraded } from "./identity";
+import type { Identity, PresentedIdentity } from "./identity";
 import { afterMicrotasks } from "./realtime";
 import type { Session } from "./session";
 import { Sessions } from "./sessions";
-import { aborted, at, now, onAbort, until } from "./time";
+import { aborted, at, now, onAbort, sleep, until } from "./time";
 import type { Cancel, Signals } from "./time";
-import { ReplyOp, STANDBY_OWNER, WrongPortError } from "./wire";
+import { ReplyOp, STANDBY_OWNER } from "./wire";
 import type { Reply } from "./wire";
 
+/** How long the other endpoints get to contradict the identity of a leader, unless it would replace the cluster. */
 const AGREEMENT_TIMEOUT_MS = 200;
+const AGREEMENT_POLL_MS = 2;
 /** How long an acquire or a watch is still expected to be answered promptly. */
 export const RECENT_CALL_MS = 1000;
-/** The pause between the rounds of a search for which no caller waits. */
-const EXIT_PAUSE_MS = 100;
-/** Attempts that take longer than this could overlap without end, in spite of their backoff. */
-const SLOW_DIAL_MS = 100;
 
 /** A call that waits for a session. */
 interface Waiter {
   readonly deadline: number;
+  /** From then on the call is urgent. */
   readonly promptAt: number;
   wake?: () => void;
 }
@@ -43,20 +43,20 @@ interface Search {
 
 export class Connector {
   readonly #finder: Finder;
-  /** One for each of the finder's names. */
-  readonly #hosts = new Map<string, Host>();
+  readonly #hosts: Hosts;
+  readonly #exitGaps: ExitGaps;
   readonly #sessions: Sessions;
   readonly #waiters = new Set<Waiter>();
   readonly #stop = new AbortController();
   #search?: Search;
-  #planDue = false;
-  #nextRoundAt = Infinity;
+  #stepDue = false;
   #cancelTimer?: Cancel;
 
   constructor(readonly config: Config, private readonly onReplaced: (reason: string) => void) {
     this.#finder = new Finder(config.endpoints.map(({ name }) => name), Math.random);
     this.#sessions = new Sessions(config.observer, this.#finder, (session, view) => this.#changed(session, view));
-    for (const address of config.endpoints) this.#hosts.set(address.name, this.#newHost(address, true));
+    this.#hosts = new Hosts(config, this.#finder, (former) => this.#notFound(former));
+    this.#exitGaps = new ExitGaps(this.#finder, this.#hosts);
   }
 
   get identity(): Identity | undefined {
@@ -67,17 +67,18 @@ export class Connector {
     return this.#sessions.generation;
   }
 
+  /** Whether the leader has so many clients that their background work must be spread out. */
   get inFleet(): boolean {
     return this.#finder.spreadMs > 0;
   }
 
-  /** Returns until when a background renewal waits for a slow leader, or for the announcement of the next one. */
+  /** Returns until when a background renewal waits for a slow leader, or for the announcement of the next one. Pings and probes from every holder of a fleet would delay both (rule patient-renewal). */
   toleratesDelayUntil(deadline: number): number {
     if (!this.inFleet || this.#sessions.standbys.length === 0) return 0;
     return now() + Math.min(2 * this.#finder.spreadMs, (deadline - now()) / 3);
   }
 
-  /** Aborts when the cluster is closed, which ends all background work. */
+  /** Aborts when the connector is closed, which ends all background work. */
   get closed(): AbortSignal {
     return this.#stop.signal;
   }
@@ -93,19 +94,26 @@ export class Connector {
    * process exit.
    */
   async awaitLeader(deadline: number, signals: Signals, promptAt = Infinity): Promise<Session> {
-    const all = [...signals, this.closed];
+    const allSignals = [...signals, this.closed];
     const waiter: Waiter = { deadline, promptAt };
-    const cancel = now() < promptAt && promptAt < deadline ? at(promptAt, () => this.#poll()) : undefined;
+    const becomesUrgent = now() < promptAt && promptAt < deadline;
+    const cancel = becomesUrgent ? at(promptAt, () => this.#update()) : undefined;
     this.#waiters.add(waiter);
+
     try {
       for (let first = true; ; first = false) {
-        aborted(all)?.throwIfAborted();
+        aborted(allSignals)?.throwIfAborted();
         if (this.session) return this.session;
-        if (now() >= deadline || (!first && this.#misconfigured())) throw explain(this.#polls, this.#misconfigured());
-        if (first) this.#poll();
-        await until(new Promise<void>((resolve) => {
+
+        // A new call does not fail at once on earlier refusals, because its credentials may have been corrected.
+        const refused = !first && this.#misconfigured();
+        if (refused || now() >= deadline) throw this.#whyNoLeader();
+
+        if (first) this.#update();
+        const woken = new Promise<void>((resolve) => {
           waiter.wake = resolve;
-        }), deadline, all);
+        });
+        await until(woken, deadline, allSignals);
       }
     } finally {
       cancel?.();
@@ -116,161 +124,195 @@ export class Connector {
   close(): void {
     const error = new ClosedError("the client is closed");
     this.#stop.abort(error);
-    this.#poll();
+    this.#update();
     this.#sessions.closeAll(error);
   }
 
-  /** Members are left out. They need not be reachable from here, so their failures neither cause an error nor hide one. */
-  get #polls(): Poll[] {
-    if (!this.#search) return [];
-    return this.#finder.addresses.filter(({ member }) => !member).map(({ name, index }) => {
-      const host = this.#hosts.get(name) as Host;
-      return { host, outcome: host.outcomes[index] };
-    });
+  /** Follows an event: it begins or ends the search, and takes one step for all events of this turn. */
+  #update(): void {
+    const needsLeader = this.#waiters.size > 0 || this.#sessions.overdue.length > 0;
+    if (needsLeader && !this.session && !this.closed.aborted) this.#beginSearch();
+    else this.#endSearch();
+
+    if (this.#stepDue) return;
+    this.#stepDue = true;
+    afterMicrotasks(() => this.#run());
   }
 
-  /** Follows an event: it begins or ends the search, and asks for a plan once for all events of this turn. */
-  #poll(): void {
-    const needed = this.#waiters.size > 0 || this.#sessions.overdue.length > 0;
+  #beginSearch(): void {
+    if (this.#search) return;
+
+    this.#search = { began: now(), stop: new AbortController() };
+    this.#finder.beginSearch(now());
+    for (const host of this.#hosts.all) host.attempts = [];
+  }
+
+  #endSearch(): void {
     const search = this.#search;
-    if (this.session || this.closed.aborted || !needed) {
-      this.#search = undefined;
-      this.#finder.endSearch(now());
-      search?.stop.abort();
-    } else if (!search) {
-      this.#search = { began: now(), stop: new AbortController() };
-      this.#finder.beginSearch(now());
-      for (const host of this.#hosts.values()) host.outcomes = [];
-    }
-    if (this.#planDue) return;
-    this.#planDue = true;
-    afterMicrotasks(() => {
-      this.#planDue = false;
-      this.#cancelTimer?.();
-      if (this.closed.aborted) return;
-      // A search looks again soon in any case, to notice that its last waiter has left.
-      const wakeAt = Math.min(this.#step(), this.#search ? now() + INTERVAL_MS : Infinity);
-      if (wakeAt < Infinity) this.#cancelTimer = at(wakeAt, () => this.#poll());
-    });
+    this.#search = undefined;
+    this.#finder.endSearch(now());
+    search?.stop.abort();
+  }
+
+  /** Takes a step, and sets the timer for the next. */
+  #run(): void {
+    this.#stepDue = false;
+    this.#cancelTimer?.();
+    if (this.closed.aborted) return;
+
+    let wakeAt = this.#step();
+    // A search looks again soon in any case, to notice that its last waiter has left.
+    if (this.#search) wakeAt = Math.min(wakeAt, now() + INTERVAL_MS);
+    if (wakeAt < Infinity) this.#cancelTimer = at(wakeAt, () => this.#update());
   }
 
   /** Carries out a plan, and returns when to ask for the next. */
   #step(): number {
-    const { live } = this.#sessions;
+    const { live, overdue } = this.#sessions;
     const status = this.#status(live);
-    // A lookup or a TCP connect keeps the process alive. With no caller waiting, leave gaps in which it can exit.
-    const unattended = this.#search !== undefined && status.deadline === Infinity && this.#sessions.overdue.length === 0;
-    // A slow lookup cannot be cancelled and may outlast a lease, so keep dialing meanwhile. No slow name is looked up
-    // again before the next gap, or overlapping lookups would leave none. The same goes for refills.
-    const awaitsLookup = (unattended || !this.#search) && [...this.#hosts.values()].some(({ lookup, slow }) => lookup && slow);
-    // A member may be unreachable, so keep dialing while one is tried too. Likewise, slow members wait for the next gap.
-    const awaitsMember = unattended && this.#finder.addresses.some(({ member, dialing }) => member && dialing);
-    if (awaitsMember) {
-      const members = this.#finder.addresses.filter(({ member }) => member);
-      status.postponed = members.filter((member) => (this.#hostOf(member) as Host).dialMs > SLOW_DIAL_MS).map(({ name }) => name);
+
+    // Only background work waits without a deadline, and it must let the process exit.
+    const callerMayWait = status.deadline < Infinity || overdue.length > 0;
+    const unattended = this.#search !== undefined && !callerMayWait;
+    const { pauseUntil, skipSlowLookups, postponed } = this.#exitGaps.restrict(unattended);
+    if (pauseUntil !== undefined) return pauseUntil;
+
+    const plan = this.#finder.plan({ ...status, postponed }, now());
+    for (const target of plan.dial) void this.#dial(target, skipSlowLookups);
+    for (const name of plan.resolve) {
+      const host = this.#hosts.get({ name }) as Host;
+      this.#resolve(host, skipSlowLookups).catch(() => undefined); // only a dial reports a failed lookup
     }
-    const stalled = awaitsLookup || awaitsMember;
-    if (unattended && !stalled) {
-      const busy = this.#finder.addresses.some(({ name, dialing }) => dialing || this.#hosts.get(name)?.lookup);
-      this.#nextRoundAt = busy ? Infinity : Math.min(this.#nextRoundAt, now() + EXIT_PAUSE_MS);
-      if (now() < this.#nextRoundAt) return this.#nextRoundAt;
-    }
-    this.#nextRoundAt = Infinity;
-    const plan = this.#finder.plan(status, now());
-    for (const target of plan.dial) void this.#dial(target, stalled);
-    for (const name of plan.resolve) this.#resolve(this.#hosts.get(name) as Host, stalled).catch(() => undefined);
     for (const index of plan.probe) live[index]?.ping();
     return plan.wakeAt;
   }
 
   #status(live: Session[]): Status {
+    const sessions = live.map(({ route, term, promoted, health }) => ({
+      target: route.target,
+      node: term.node,
+      standby: !promoted,
+      pinged: health.pingUnanswered,
+      silentSince: health.suspectedAt,
+      roundTrip: health.roundTrip,
+    }));
+
     const time = now();
-    const recently = (this.#search?.began ?? time) - RECENT_CALL_MS;
-    const stuck = this.#sessions.overdue.flatMap(({ calls }) => calls);
     const waiters = [...this.#waiters];
-    return {
-      sessions: live.map(({ route, term, promoted, pinged, silentSince, roundTrip }) => ({
-        target: route.target, node: term.node, standby: !promoted, pinged, silentSince, roundTrip,
-      })),
-      urgent: waiters.some(({ promptAt }) => time >= promptAt) || stuck.some(({ request, sentAt }) => !request || sentAt > recently),
-      deadline: waiters.reduce((earliest, { deadline }) => Math.min(earliest, deadline), Infinity),
-    };
+    const deadline = waiters.reduce((earliest, waiter) => Math.min(earliest, waiter.deadline), Infinity);
+    const hasPromptWaiter = waiters.some(({ promptAt }) => time >= promptAt);
+
+    // A call on a silent session is no waiter. It is urgent if it is unsent, or was recent when the search began.
+    const recentSince = (this.#search?.began ?? time) - RECENT_CALL_MS;
+    const stuckCalls = this.#sessions.overdue.flatMap(({ calls }) => calls);
+    const hasRecentCall = stuckCalls.some(({ request, sentAt }) => !request || sentAt > recentSince);
+
+    return { sessions, urgent: hasPromptWaiter || hasRecentCall, deadline };
   }
 
-  #wake(): void {
-    this.#waiters.forEach(({ wake }) => wake?.());
+  #wakeWaiters(): void {
+    for (const { wake } of this.#waiters) wake?.();
   }
 
+  /** Passes a session's news on to the finder, the hosts and the waiters. See Supervisor.changed. */
   #changed(session: Session, view?: Reply): void {
-    const { target } = session.route;
     if (session.error) this.#finder.sessionEnded(now());
-    if (session.broken || view?.op === ReplyOp.Moved) this.#finder.failed(target, now());
-    if (view && session.moved !== undefined) {
-      if (view.op === ReplyOp.View) this.#finder.followerView(view.node, view.owner === STANDBY_OWNER, now());
-      const host = this.#hostOf(target);
-      if (host) host.outcomes[target.index] = { peer: session.peer, error: notLeader(session) };
-      this.#recordRedirect(session);
-    }
+    if (session.broken || view?.op === ReplyOp.Moved) this.#finder.failed(session.route.target, now());
+    if (view && !session.leads) this.#followerView(session, view);
     this.#recordMembers(session);
+
     if (session.usable) {
-      const upgraded = (session.peer?.oldest ?? 1) > 1;
-      if (upgraded) this.#hosts.forEach(({ referral }) => delete referral.allowVersion1);
-      this.#wake();
+      if (isUpgraded(session.peer)) {
+        // Earlier referrals may date from before the upgrade.
+        for (const { referral } of this.#hosts.all) delete referral.allowVersion1;
+      }
+      this.#wakeWaiters();
     }
-    this.#poll();
+    this.#update();
   }
 
-  #newHost(address: Address, endpoint: boolean): Host {
-    return new Host(address, endpoint, (former) => {
-      // Without an accepted cluster ID, nothing would show that an address has been reused.
-      if (!this.identity || this.#hosts.get(address.name)?.former !== former) return;
-      this.#finder.notFound(address.name, former.ipsWithPort);
-      this.#poll();
-    });
+  /** Handles a view or a redirect from a node that does not lead. */
+  #followerView(session: Session, view: Reply): void {
+    if (view.op === ReplyOp.View) {
+      const announced = view.owner === STANDBY_OWNER; // otherwise the view answers a probe
+      this.#finder.followerView(view.node, announced, now());
+    }
+
+    const { target } = session.route;
+    const host = this.#hosts.get(target);
+    if (host) host.attempts[target.index] = { peer: session.peer, error: notLeader(session) };
+    this.#hosts.recordRedirect(session);
   }
 
-  #hostOf({ name, former }: Target): Host | undefined {
-    const host = this.#hosts.get(name);
-    return former ? host?.former : host;
+  /** Takes the session's list of voters, once its cluster is the accepted one. */
+  #recordMembers(session: Session): void {
+    const { peer, members } = session;
+    if (!members || !peer?.id || peer.id !== this.identity?.id) return;
+
+    session.members = undefined;
+    this.#hosts.recordMembers(members, peer);
+  }
+
+  /** DNS has said that a name does not exist (rule last-known-addresses). */
+  #notFound(former: Host): void {
+    // Without an accepted cluster ID, nothing would show that an address has been reused.
+    if (!this.identity) return;
+    const { name } = former.address;
+    if (this.#hosts.get({ name, former: true }) !== former) return; // the name was dropped during its lookup
+
+    this.#finder.notFound(name, former.ipsWithPort);
+    this.#update();
   }
 
   async #resolve(host: Host, skipIfSlow: boolean): Promise<void> {
     const skip = skipIfSlow && host.slow;
-    const { name } = host.address;
-    if (!skip) await (this.#finder.isMember({ name }) ? host.resolveInTurn(this.#search?.stop.signal) : host.resolve());
-    this.#finder.resolved(name, host.ipsWithPort, now());
-    this.#poll();
+    if (!skip) {
+      if (this.#finder.isMember(host.address)) await host.resolveInTurn(this.#search?.stop.signal);
+      else await host.resolve();
+    }
+
+    this.#finder.resolved(host.address.name, host.ipsWithPort, now());
+    this.#update();
   }
 
   /** Performs one handshake of a plan. A search may begin or end meanwhile. It never rejects. */
   async #dial(target: Target, skipSlowLookup: boolean): Promise<void> {
-    const host = this.#hostOf(target) as Host;
+    const host = this.#hosts.get(target) as Host;
     const searchEnded = this.#search?.stop.signal;
     const began = now();
     let handshake: Handshake | undefined;
     let session: Session | undefined;
     const cancel = searchEnded && onAbort(searchEnded, () => handshake?.stopConnecting());
+
     try {
       if (!target.former) await this.#resolve(host, skipSlowLookup);
       const ip = host.ips[target.index];
       if (ip === undefined || searchEnded?.aborted) return;
-      handshake = new Handshake(this.config, { target, address: host.address, ip }, this.#expectation(host), this.closed);
-      session = await handshake.run(this.#sessions.overdue[0]?.term.epoch);
+
+      const expected = this.#hosts.expectationFor(host, this.identity);
+      handshake = new Handshake(this.config, { target, address: host.address, ip }, expected, this.closed);
+      const silentEpoch = this.#sessions.overdue[0]?.term.epoch;
+      session = await handshake.run(silentEpoch);
+
       if (host.endpoint) this.#leaveMembers(session);
-      host.outcomes[target.index] = { peer: session.peer };
+      host.attempts[target.index] = { peer: session.peer };
       await this.#use(session, host);
     } catch (error) {
-      if (!session?.supervisor) session?.drain();
+      const kept = session?.supervisor !== undefined;
+      if (!kept) session?.drain();
+      // An endpoint that fails no longer counts as moved, unless the end of the search has cut its handshake short.
       if (!session && !searchEnded?.aborted) this.#finder.setMoved(target, false);
-      host.outcomes[target.index] = { peer: handshake?.session?.peer, error };
+
+      host.attempts[target.index] = { peer: handshake?.session?.peer, error };
       this.config.observer.log("debug", () => `${target.name}: ${messageOf(error)}`);
-      if (this.#misconfigured()) this.#wake();
+      if (this.#misconfigured()) this.#wakeWaiters();
     } finally {
       cancel?.();
       host.dialMs = now() - began;
       this.#finder.dialEnded(target, session?.term.node ?? 0n);
+      // The search goes on, so this address has not led to the leader.
       if (this.#finder.searching) this.#finder.failed(target, now());
-      this.#poll();
+      this.#update();
     }
   }
 
@@ -279,105 +321,80 @@ export class Connector {
    * cluster. A client that stayed there after a load balancer was moved would take keys from one cluster while new
    * processes take them from the other.
    */
-  #leaveMembers({ route, peer, moved, term }: Session): void {
+  #leaveMembers({ route, peer, leads, term }: Session): void {
     const { open } = this.#sessions;
     const atMembers = open.filter((each) => this.#finder.isMember(each.route.target));
-    const atEndpoint = open.some((each) => this.#hostOf(each.route.target)?.endpoint);
+    const anyAtEndpoint = open.some((each) => this.#hosts.get(each.route.target)?.endpoint);
 
     const otherCluster = Boolean(peer?.id) && this.identity !== undefined && peer?.id !== this.identity.id;
-    this.#finder.setMoved(route.target, otherCluster && !atEndpoint);
-    if (peer && otherCluster && !atEndpoint) {
-      // Draining would leave the acquires in the queues of the previous cluster.
-      for (const each of atMembers) each.close(new Error(`the endpoint ${route.address.name} belongs to ${describe(peer)}`));
-      return;
-    }
+    const moved = otherCluster && !anyAtEndpoint;
+    this.#finder.setMoved(route.target, moved);
 
     for (const each of atMembers) {
-      if (moved === undefined && each.term.node === term.node) each.drain();
+      if (peer && moved) {
+        // Draining would leave the acquires in the queues of the previous cluster.
+        each.close(new Error(`the endpoint ${route.address.name} belongs to ${describe(peer)}`));
+      } else if (leads && each.term.node === term.node) {
+        each.drain();
+      }
     }
   }
 
   /** Makes a session of a connection that has completed the handshake. It throws unless the node leads. */
   async #use(session: Session, host: Host): Promise<void> {
     const search = this.#search;
-    if (search && session.moved === undefined) await this.#awaitEndpoints(session.peer, search);
+    if (search && session.leads) await this.#awaitEndpoints(session.peer, search);
     this.closed.throwIfAborted();
-    const memberFollows = session.moved !== undefined && this.#finder.isMember(session.route.target);
-    if (search && search === this.#search && session.moved === undefined) this.#admit(session, host);
-    else if (memberFollows) session.drain();
+
+    // During that wait the search may have ended, and the node may have been deposed.
+    const sameSearch = search !== undefined && search === this.#search;
+    const followerAtMember = !session.leads && this.#finder.isMember(session.route.target);
+    if (sameSearch && session.leads) this.#admit(session, host);
+    else if (followerAtMember) session.drain();
     else this.#sessions.keepAsStandby(session);
-    if (session.moved === undefined) return;
+    if (session.leads) return;
+
     // A discarded handshake does not replace a probe, which tells a follower of stranded clients.
-    if (session.supervisor) this.#finder.followerView(session.term.node, false, now());
-    this.#recordRedirect(session);
+    const kept = session.supervisor !== undefined;
+    if (kept) this.#finder.followerView(session.term.node, false, now());
+    this.#hosts.recordRedirect(session);
     throw notLeader(session);
   }
 
-  #expectation({ endpoint, referral }: Host): Expectation {
-    const cluster = referral.cluster?.id ? referral.cluster : this.identity ?? referral.cluster;
-    return { name: this.config.clusterName, cluster: endpoint ? undefined : cluster, allowVersion1: referral.allowVersion1 };
-  }
-
-  /** Learns the host that a redirect names. A version 1 node passes on the identity that was expected of it. */
-  #recordRedirect({ route, peer, moved = "" }: Session): void {
-    const address = validAddress(moved);
-    if (!address) return; // the other addresses are polled anyway
-    // The leader's address remains a member address, for #leaveMembers.
-    if (this.#finder.isMember(route.target) && this.#finder.isMember(address)) return;
-    const from = this.#hostOf(route.target);
-    const host = this.#hosts.get(address.name) ?? this.#newHost(address, false);
-    host.referral = peer
-      ? referralBy(peer)
-      : { cluster: from?.endpoint ? undefined : from?.referral.cluster, allowVersion1: !this.config.clusterName };
-    this.#hosts.set(address.name, host);
-    this.#finder.leaderNamed(address.name, now());
-    this.#pruneHosts();
-  }
-
-  /** Takes the voters that a node of the accepted cluster has listed. Each is trusted as if that node had redirected there. */
-  #recordMembers(session: Session): void {
-    const { peer, members } = session;
-    if (!members || !peer?.id || peer.id !== this.identity?.id) return;
-    session.members = undefined;
-
-    const addresses = members.flatMap((name) => validAddress(name) ?? []);
-    this.#finder.members(addresses.map(({ name }) => name));
-    for (const address of addresses.filter(({ name }) => this.#finder.isMember({ name }))) {
-      const host = this.#hosts.get(address.name) ?? this.#newHost(address, false);
-      host.referral = referralBy(peer);
-      this.#hosts.set(address.name, host);
-    }
-    this.#pruneHosts();
-  }
-
-  #pruneHosts(): void {
-    for (const name of this.#hosts.keys()) {
-      if (!this.#finder.addresses.some((address) => address.name === name)) this.#hosts.delete(name);
-    }
-  }
-
-  /** Throws if the endpoints contradict the identity of a leader. */
+  /** Waits for the endpoints if a leader's identity is not the accepted one, and throws if they contradict it. */
   async #awaitEndpoints(peer: Identity | undefined, search: Search): Promise<void> {
-    if (peer ? peer.id === this.identity?.id : (this.#sessions.latest?.peer?.oldest ?? 1) < 2) return;
-    const endpoints = () => this.#polls.filter(({ host }) => host.endpoint);
-    // Replacing a cluster ends all locks, so for that every endpoint gets a full attempt.
-    const deadline = now() + (peer && this.identity ? INTERVAL_MS + this.config.connectTimeoutMs : AGREEMENT_TIMEOUT_MS);
-    while (search === this.#search && now() < deadline && endpoints().some(({ outcome }) => !outcome)) {
-      await until(undefined, now() + 2);
-    }
+    const isNew = peer !== undefined && peer.id !== this.identity?.id;
+    const isDowngrade = peer === undefined && isUpgraded(this.#sessions.latest?.peer);
+    if (!isNew && !isDowngrade) return;
+
+    // Replacing a cluster can end all locks, so for that every endpoint gets a full attempt.
+    const replaces = isNew && this.identity !== undefined;
+    const deadline = now() + (replaces ? INTERVAL_MS + this.config.connectTimeoutMs : AGREEMENT_TIMEOUT_MS);
+    const endpoints = () => this.#hosts.statuses.filter(({ host }) => host.endpoint);
+    const allTried = () => endpoints().every(({ attempt }) => attempt);
+    while (search === this.#search && now() < deadline && !allTried()) await sleep(AGREEMENT_POLL_MS, []);
     if (search !== this.#search) return;
-    const seen = endpoints().flatMap(({ host, outcome }): [string, Identity][] => (outcome?.peer?.id ? [[host.address.name, outcome.peer]] : []));
+
+    const presented: PresentedIdentity[] = [];
+    for (const { host, attempt } of endpoints()) {
+      if (attempt?.peer?.id) presented.push({ endpoint: host.address.name, identity: attempt.peer });
+    }
     for (const standby of this.#sessions.standbys) {
       if (peer && standby.peer?.id !== peer.id) standby.drain(); // its address may lead to the new cluster by now
     }
-    checkAgreement(peer, this.identity, seen);
+    checkAgreement(peer, this.identity, presented);
   }
 
+  /** Accepts the identity of a leader, and lets its session carry calls. */
   #admit(session: Session, host: Host): void {
     const { peer, error } = session;
     if (error) throw error;
-    if (peer && this.identity && peer.id !== this.identity.id) this.#replaceCluster(this.identity, peer, host);
-    this.#sessions.identity = peer ?? this.identity;
+
+    const previous = this.identity;
+    const replaces = peer !== undefined && previous !== undefined && peer.id !== previous.id;
+    if (replaces) this.#replaceCluster(previous, peer, host);
+
+    this.#sessions.identity = peer ?? previous;
     this.#sessions.adopt(session);
   }
 
@@ -386,23 +403,24 @@ export class Connector {
     // A cluster of the same name may have been recovered with its grants, and the next renewal tells.
     const renamed = next.name !== previous.name;
     if (renamed) this.#sessions.generation++;
+
     this.#sessions.closeAll(new Error(reason));
-    for (const [name, host] of this.#hosts) {
-      if (!host.endpoint && host !== leader) this.#finder.forget(name);
-    }
-    this.#pruneHosts();
+    this.#hosts.forgetAllBut(leader);
+
     this.config.observer.warn(reason);
     if (renamed) this.onReplaced(reason);
   }
 
-  /** Reports whether every node has given an answer that more polling will not change. */
   #misconfigured(): boolean {
-    return this.#search !== undefined && this.#polls.map(({ outcome }) => outcome?.error).every((error) => error instanceof RefusedError ||
-      (error instanceof WrongClusterError && !this.identity) ||
-      (error instanceof WrongPortError && !this.#sessions.latest)); // after a session, it may be a proxy's report of an outage
+    return this.#search !== undefined && isMisconfigured(this.#hosts.statuses, this.#sessions);
+  }
+
+  #whyNoLeader(): Error {
+    const statuses = this.#search ? this.#hosts.statuses : []; // those of an earlier search are stale
+    return whyNoLeader(statuses, this.#misconfigured());
   }
 }
 
-function notLeader({ moved }: Session): Error {
-  return new Error(moved ? "not the leader" : "knows of no leader");
+function notLeader({ leaderAddress }: Session): Error {
+  return new Error(leaderAddress ? "not the leader" : "knows of no leader");
 }

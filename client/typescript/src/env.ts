@@ -1,7 +1,7 @@
 // A client's settings from the variables that the holdfast command reads (docs/guide.md).
 
+import { parseEndpoints } from "./address";
 import type { ClientOptions, Environment } from "./api";
-import { parseEndpoints } from "./config";
 import type { Config } from "./config";
 import { messageOf, quote, RefusedError } from "./errors";
 import { checkDuration, checkText } from "./input";
@@ -9,21 +9,42 @@ import { os, path } from "./node";
 import { readText } from "./textfile";
 import { TlsFiles } from "./tlsfiles";
 
+type Credentials = Partial<Pick<Config, "secret" | "tls">>;
+
+interface EnvSettings {
+  endpoints: string;
+  options: ClientOptions;
+  /** These read files, which no option can express. */
+  credentials: Credentials;
+}
+
 /** The units of the command's durations, in milliseconds. A capital M could mean months. */
 const UNITS: [RegExp, number][] = [
-  [/^ns$/i, 1e-6], [/^[uµμ]s$/i, 1e-3], [/^(ms|msecs?|milliseconds?)$/i, 1], [/^(s|secs?|seconds?)$/i, 1000],
-  [/^m$/, 60_000], [/^(mins?|minutes?)$/i, 60_000], [/^(h|hrs?|hours?)$/i, 3_600_000], [/^(d|days?)$/i, 86_400_000],
+  [/^ns$/i, 1e-6],
+  [/^[uµμ]s$/i, 1e-3],
+  [/^(ms|msecs?|milliseconds?)$/i, 1],
+  [/^(s|secs?|seconds?)$/i, 1000],
+  [/^m$/, 60_000],
+  [/^(mins?|minutes?)$/i, 60_000],
+  [/^(h|hrs?|hours?)$/i, 3_600_000],
+  [/^(d|days?)$/i, 86_400_000],
 ];
 
 /** Parses "3" (seconds), "500ms", "1m30s" or "2 sec". */
 function parseDuration(text: string): number {
+  const unsigned = text.trim().replace(/^\+/, "");
+  const withUnits = /^[\d.]+$/.test(unsigned) ? `${unsigned}s` : unsigned;
+
+  // Consume one number and its unit after the other. An unknown unit makes the total NaN.
   let total = 0;
-  const terms = text.trim().replace(/^\+/, "").replace(/^[\d.]+$/, "$&s");
-  const rest = terms.replace(/(\d+\.?\d*|\.\d+)\s*(\p{L}+)\s*/guy, (_, count: string, unit: string) => {
-    total += Number(count) * (UNITS.find(([pattern]) => pattern.test(unit))?.[1] ?? NaN);
+  const rest = withUnits.replace(/(\d+\.?\d*|\.\d+)\s*(\p{L}+)\s*/guy, (_, count: string, unit: string) => {
+    const unitMs = UNITS.find(([pattern]) => pattern.test(unit))?.[1] ?? NaN;
+    total += Number(count) * unitMs;
     return "";
   });
-  if (rest || !(total > 0)) throw new Error(`${quote(text)} is not a positive duration, such as 3s or 500ms`);
+
+  const valid = rest === "" && total > 0;
+  if (!valid) throw new Error(`${quote(text)} is not a positive duration, such as 3s or 500ms`);
   return checkDuration("the timeout", Math.ceil(total), 1);
 }
 
@@ -34,19 +55,20 @@ function readSecret(file: string): string {
   return checkText("the secret", secret, 1, 255);
 }
 
-/** Reads a value now, and again on each use. The last one stays while its files are invalid, as during a rotation. */
-function follow<T>(read: () => T): () => T {
-  let value = read();
+/** Reads the secret now, and again on each use. The last one stays while its file is invalid, as during a rotation. */
+function followSecret(file: string): () => string {
+  let secret = readSecret(file);
   return () => {
     try {
-      value = read();
+      secret = readSecret(file);
     } catch {
-      // If the old value no longer works, the handshake reports that.
+      // If the old secret no longer works, the handshake reports that.
     }
-    return value;
+    return secret;
   };
 }
 
+/** Calls `read`, and names the variables in its error. */
 function naming<T>(variables: string, read: () => T): T {
   try {
     return read();
@@ -55,31 +77,52 @@ function naming<T>(variables: string, read: () => T): T {
   }
 }
 
-/** Returns what the variables specify and the caller's options do not. */
-export function readEnv(env: Environment, given: ClientOptions): {
-  endpoints: string; options: ClientOptions; credentials: Partial<Pick<Config, "secret" | "tls">>;
-} {
-  // An environment file with CRLF leaves a carriage return on each value.
-  const text = (name: string) => env[`HOLDFAST_${name}`]?.replace(/[\r\n]+$/, "") || undefined;
-  // Absolute, because the program may change its working directory before the file is read again.
-  const file = (name: string) => text(name) && path.resolve((text(name) as string).replace(/^~(?=\/)/, () => os.homedir()));
+/** Returns a variable's value unless it is empty. An environment file with CRLF leaves a carriage return on each. */
+function textOf(value: string | undefined): string | undefined {
+  return value?.replace(/[\r\n]+$/, "") || undefined;
+}
 
-  const endpoints = text("ENDPOINTS");
-  if (!endpoints) throw new RefusedError("HOLDFAST_ENDPOINTS is not set: list the nodes' client addresses, for example 127.0.0.1:7420");
+/** Returns an absolute path, because the program may change its working directory before the file is read again. */
+function pathOf(value: string | undefined): string | undefined {
+  const text = textOf(value);
+  if (!text) return undefined;
+  return path.resolve(text.replace(/^~(?=\/)/, () => os.homedir()));
+}
+
+function readCredentials(env: Environment, given: ClientOptions): Credentials {
+  const secret = pathOf(env.HOLDFAST_SECRET_FILE);
+  const ca = textOf(env.HOLDFAST_TLS_CA) === "system" ? "system" : pathOf(env.HOLDFAST_TLS_CA);
+  const cert = pathOf(env.HOLDFAST_TLS_CERT);
+  const key = pathOf(env.HOLDFAST_TLS_KEY);
+
+  const credentials: Credentials = {};
+  if (secret && given.secret === undefined) {
+    credentials.secret = naming("HOLDFAST_SECRET_FILE", () => followSecret(secret));
+  }
+  const wantsTls = Boolean(ca || cert || key);
+  if (wantsTls && given.tls === undefined) {
+    const files = naming("HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY", () => new TlsFiles(ca, cert, key));
+    credentials.tls = (observer) => files.load(observer);
+  }
+  return credentials;
+}
+
+/** Returns what the variables specify and the caller's options do not. */
+export function readEnv(env: Environment, given: ClientOptions): EnvSettings {
+  const endpoints = textOf(env.HOLDFAST_ENDPOINTS);
+  if (!endpoints) {
+    throw new RefusedError(
+      "HOLDFAST_ENDPOINTS is not set: list the nodes' client addresses, for example 127.0.0.1:7420",
+    );
+  }
   naming("HOLDFAST_ENDPOINTS", () => parseEndpoints(endpoints));
 
   const options = { ...given };
-  const timeout = text("CONNECT_TIMEOUT");
-  options.clusterName ??= naming("HOLDFAST_CLUSTER_NAME", () => checkText("the name", text("CLUSTER_NAME") ?? "", 0, 255));
+  options.clusterName ??= naming("HOLDFAST_CLUSTER_NAME", () => {
+    return checkText("the name", textOf(env.HOLDFAST_CLUSTER_NAME) ?? "", 0, 255);
+  });
+  const timeout = textOf(env.HOLDFAST_CONNECT_TIMEOUT);
   if (timeout) options.connectTimeoutMs ??= naming("HOLDFAST_CONNECT_TIMEOUT", () => parseDuration(timeout));
 
-  const credentials: Partial<Pick<Config, "secret" | "tls">> = {};
-  const secret = file("SECRET_FILE");
-  const pems = [text("TLS_CA") === "system" ? "system" : file("TLS_CA"), file("TLS_CERT"), file("TLS_KEY")] as const;
-  if (secret && given.secret === undefined) credentials.secret = naming("HOLDFAST_SECRET_FILE", () => follow(() => readSecret(secret)));
-  if (pems.some(Boolean) && given.tls === undefined) {
-    const files = naming("HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY", () => new TlsFiles(...pems));
-    credentials.tls = (observer) => files.load(observer);
-  }
-  return { endpoints, options, credentials };
+  return { endpoints, options, credentials: readCredentials(env, given) };
 }

@@ -11,6 +11,9 @@ import { at, now, onAbort } from "./time";
 import { PROBE_OWNER, RefusalCode, ReplyOp, RequestOp, STANDBY_OWNER } from "./wire";
 import type { Reply } from "./wire";
 
+/** The bits of a probe's owner that carry the epoch of a silent leader. */
+const PROBE_EPOCH_MASK = 0xffffn;
+
 /** One attempt to connect to a node. */
 export class Handshake {
   /** The latest connection. */
@@ -26,32 +29,34 @@ export class Handshake {
   /** Resolves when the ping is answered. Given the epoch of a silent leader, an older follower answers once it knows another. */
   async run(silentEpoch = 0n): Promise<Session> {
     try {
-      return await this.#attempt(2, PROBE_OWNER | (silentEpoch & 0xffffn));
+      return await this.#attempt(2, PROBE_OWNER | (silentEpoch & PROBE_EPOCH_MASK));
     } catch (error) {
       // Only a refusal shows that a node lacks version 2: a tunnel may hang up at any time.
       if (this.session?.refusalCode !== RefusalCode.BadVersion) throw error;
     }
+
     checkIdentity(this.expected, undefined);
     return this.#attempt(1);
   }
 
   /** Gives up unless the node has accepted the connection. Until then, even an unreferenced socket keeps the process alive. */
   stopConnecting(): void {
-    if (this.session?.connecting) this.session.close(new Error("the search has ended"));
+    if (this.session?.connection.connecting) this.session.close(new Error("the search has ended"));
   }
 
-  async #attempt(version: number, probe?: bigint): Promise<Session> {
+  async #attempt(version: number, probeOwner?: bigint): Promise<Session> {
     this.signal.throwIfAborted();
     const security = this.config.tls(this.config.observer);
     const session = new Session(this.route, security);
     this.session = session;
     const cancel = onAbort(this.signal, () => session.close(new Error("the client is closed")));
+
     let connected = false;
     try {
-      await this.#step(session.connected);
+      await this.#roundTrip(session.connection.connected);
       connected = !session.error;
-      await this.#step(session.opened);
-      await this.#greet(session, version, probe);
+      await this.#roundTrip(session.connection.opened);
+      await this.#greet(session, version, probeOwner);
       return session;
     } catch (error) {
       session.close(new Error("the handshake failed"));
@@ -66,7 +71,7 @@ export class Handshake {
   }
 
   /** Waits for one round trip. Each has its own time limit, so that a distant node gets the time that it needs. */
-  async #step<T>(done: Promise<T>): Promise<T> {
+  async #roundTrip<T>(done: Promise<T>): Promise<T> {
     const limitMs = this.config.connectTimeoutMs;
     const cancel = at(now() + limitMs, () => this.session?.close(new Error(`no answer within ${limitMs} ms`)));
     try {
@@ -76,37 +81,46 @@ export class Handshake {
     }
   }
 
-  async #greet(session: Session, version: number, probe?: bigint): Promise<void> {
+  async #greet(session: Session, version: number, probeOwner?: bigint): Promise<void> {
     const { label } = this.config;
     const secret = this.config.secret();
     const sendRest = () => ({
       known: secret === undefined ? undefined : session.send(() => ({ op: RequestOp.Secret, secret })),
-      pong: session.send(() => ({ op: RequestOp.Ping }), probe),
+      pong: session.send(() => ({ op: RequestOp.Ping }), probeOwner),
     });
-    const hello = session.send(() => ({ op: RequestOp.Hello, version, label }), version === 2 ? STANDBY_OWNER : undefined);
-    const holdSecret = secret !== undefined && (this.expected.name !== "" || this.expected.cluster !== undefined);
-    const early = holdSecret ? undefined : sendRest();
+    const helloOwner = version === 2 ? STANDBY_OWNER : undefined; // which subscribes to announcements
+    const hello = session.send(() => ({ op: RequestOp.Hello, version, label }), helloOwner);
 
-    const welcome = await this.#step(replyTo(hello));
+    // Pipelining saves a round trip, but a secret must wait until the identity is checked (rule withhold-secret).
+    const expectsIdentity = this.expected.name !== "" || this.expected.cluster !== undefined;
+    const withholdSecret = secret !== undefined && expectsIdentity;
+    const pipelined = withholdSecret ? undefined : sendRest();
+
+    const welcome = await this.#roundTrip(replyTo(hello));
     if (welcome.op === ReplyOp.Welcome) {
       if (version === 1) throw new Error("invalid reply: I does not answer a hello of version 1");
       session.peer = { name: welcome.name, id: welcome.id, oldest: welcome.oldest };
     }
     checkIdentity(this.expected, session.peer);
-    const { known, pong } = early ?? sendRest();
-    if (known) await this.#step(replyTo(known));
-    await this.#step(replyTo(pong));
-    if (session.moved === undefined && session.peer?.id === "") throw new Error("the node has only just joined its cluster");
+
+    const { known, pong } = pipelined ?? sendRest();
+    if (known) await this.#roundTrip(replyTo(known));
+    await this.#roundTrip(replyTo(pong));
+
+    // A leader has a cluster ID, and the next connection learns it (rule zero-id).
+    if (session.leads && session.peer?.id === "") throw new Error("the node has only just joined its cluster");
   }
 }
 
 async function replyTo({ settled, session }: Exchange): Promise<Reply> {
   const outcome = await settled;
   if (outcome.op === "unsent" || outcome.op === "unknown") throw session.error;
+
   if (outcome.op === ReplyOp.Refused) {
     session.refusalCode = outcome.code;
     const refused = refusal("connect", outcome);
-    throw outcome.code === RefusalCode.SessionLimit ? new Error(refused.message) : refused; // a limit passes
+    // A RefusedError could end the search, but a full node may have room again soon.
+    throw outcome.code === RefusalCode.SessionLimit ? new Error(refused.message) : refused;
   }
   return outcome;
 }

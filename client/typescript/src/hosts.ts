@@ -1,121 +1,116 @@
-// The names that the client dials: their IP addresses, and what each of those has answered.
+// The names that the client knows, from its endpoints, from redirects and from lists of members, and which cluster it
+// expects at each.
 
-import type { Address } from "./config";
-import { messageOf, RefusedError, UnavailableError, UnsupportedError, WrongClusterError } from "./errors";
+import { validAddress } from "./address";
+import type { Address } from "./address";
+import type { Config } from "./config";
+import type { Target } from "./discovery/addresses";
+import type { Finder } from "./discovery/finder";
+import { Host } from "./host";
+import type { Attempt } from "./host";
+import { referralBy } from "./identity";
 import type { Expectation, Identity } from "./identity";
-import { dns, isIP } from "./node";
-import { now, until } from "./time";
+import type { Session } from "./session";
+import { now } from "./time";
 
-const MAX_IPS = 32;
-const DNS_FALLBACK_DELAY_MS = 300;
-
-/** The pending lookup of Host.resolveInTurn, for all clients of the process. It never rejects. */
-let currentTurn: Promise<void> | undefined;
-
-/** The result of a handshake or a probe. */
-export interface Outcome {
-  peer?: Identity;
-  error?: unknown;
-}
-
-/** One IP address of a host, with its latest outcome in this search. */
-export interface Poll {
+/** One IP address of a host, with its latest attempt in this search. */
+export interface AddressStatus {
   host: Host;
-  outcome?: Outcome;
+  attempt?: Attempt;
 }
 
-/** An endpoint, an address from a redirect, or a member. */
-export class Host {
-  /** What the latest redirect to it, or list of members, implies. */
-  referral: Omit<Expectation, "name"> = {};
-  /** The last known addresses. */
-  ips: string[];
-  /**
-   * Has the last known addresses instead, once DNS has said that the name does not exist. They may have been reused, so
-   * it is no endpoint and has no referral: only the accepted cluster is trusted there. It is never looked up.
-   */
-  former?: Host;
-  /** In this search, by the index of the IP address. */
-  outcomes: Outcome[] = [];
-  /** Set while DNS has yet to answer. */
-  lookup?: Promise<void>;
-  /** Whether the latest lookup has taken more than DNS_FALLBACK_DELAY_MS. */
-  slow = false;
-  /** How long the latest attempt to connect has taken, with its lookup. */
-  dialMs = 0;
+/** Has one Host for each of the finder's names. */
+export class Hosts {
+  readonly #byName = new Map<string, Host>();
 
-  constructor(readonly address: Address, readonly endpoint: boolean, private readonly onNotFound?: (former: Host) => void) {
-    this.ips = isIP(address.host) ? [address.host] : [];
+  constructor(
+    private readonly config: Config,
+    private readonly finder: Finder,
+    private readonly onNotFound: (former: Host) => void,
+  ) {
+    for (const address of config.endpoints) this.#byName.set(address.name, new Host(address, true, onNotFound));
   }
 
-  /** The IP addresses as the Finder takes them. */
-  get ipsWithPort(): string[] {
-    return this.ips.map((ip) => `${ip}:${this.address.port}`);
+  get all(): Host[] {
+    return [...this.#byName.values()];
   }
 
-  /** Looks up the IP addresses. If DNS fails or is slow, the last known ones are kept (rule last-known-addresses). */
-  async resolve(): Promise<void> {
-    if (isIP(this.address.host)) return;
-    if (!this.lookup) this.slow = false;
-    this.lookup ??= this.#lookUp().finally(() => {
-      this.lookup = undefined;
+  /** Members are left out. They need not be reachable from here, so they neither cause an error nor hide one. */
+  get statuses(): AddressStatus[] {
+    const addresses = this.finder.addresses.filter(({ member }) => !member);
+    return addresses.map((address) => {
+      const host = this.get(address) as Host;
+      return { host, attempt: host.attempts[address.index] };
     });
-
-    const { lookup } = this;
-    await until(lookup, now() + DNS_FALLBACK_DELAY_MS);
-    if (this.lookup === lookup) this.slow = true;
-    if (this.ips.length === 0) await lookup;
   }
 
-  /**
-   * Looks up a member's name, which DNS may never answer from here. Node runs only two lookups at a time and cannot
-   * cancel one, so the members take turns, and leave the other to the endpoints and to the application.
-   */
-  async resolveInTurn(searchEnded?: AbortSignal): Promise<void> {
-    while (currentTurn && this.ips.length === 0) await currentTurn;
-    if (currentTurn || searchEnded?.aborted) return;
-
-    const resolved = this.resolve();
-    currentTurn = this.lookup?.catch(() => undefined).finally(() => {
-      currentTurn = undefined;
-    });
-    await resolved;
+  /** Returns nothing if the name was dropped. A session or a lookup can outlast that. */
+  get({ name, former }: Pick<Target, "name" | "former">): Host | undefined {
+    const host = this.#byName.get(name);
+    return former ? host?.former : host;
   }
 
-  async #lookUp(): Promise<void> {
-    try {
-      const results = await dns.lookup(this.address.host, { all: true });
-      const distinct = new Set(results.map(({ address }) => address));
-      this.ips = [...distinct].sort().slice(0, MAX_IPS);
-    } catch (error) {
-      // A timeout and SERVFAIL have the code EAI_AGAIN.
-      if ((error as { code?: string }).code === "ENOTFOUND") this.#notFound();
-      throw error;
+  /** Returns what a node at the host must present (rules cluster-name and redirect-identity). */
+  expectationFor({ endpoint, referral }: Host, accepted: Identity | undefined): Expectation {
+    // A referral without a cluster ID says less than the accepted identity, which has one.
+    const cluster = referral.cluster?.id ? referral.cluster : (accepted ?? referral.cluster);
+    return {
+      name: this.config.clusterName,
+      cluster: endpoint ? undefined : cluster,
+      allowVersion1: referral.allowVersion1,
+    };
+  }
+
+  /** Learns the host that the session's node has named as its leader. */
+  recordRedirect({ route, peer, leaderAddress = "" }: Session): void {
+    const address = validAddress(leaderAddress);
+    if (!address) return; // the other addresses are polled anyway
+    // An address that only members have named remains a member address, so that the client leaves it for an endpoint.
+    if (this.finder.isMember(route.target) && this.finder.isMember(address)) return;
+
+    const sender = this.get(route.target);
+    const host = this.#getOrAdd(address);
+    if (peer) {
+      host.referral = referralBy(peer);
+    } else {
+      // A version 1 node has no identity, so it passes on the one that was expected of it.
+      const cluster = sender?.endpoint ? undefined : sender?.referral.cluster;
+      host.referral = { cluster, allowVersion1: !this.config.clusterName };
+    }
+
+    this.finder.leaderNamed(address.name, now());
+    this.#prune();
+  }
+
+  /** Learns the voters that a node has listed. Each is trusted as if that node had redirected there. */
+  recordMembers(names: string[], sender: Identity): void {
+    const addresses = names.flatMap((name) => validAddress(name) ?? []);
+    this.finder.members(addresses.map(({ name }) => name));
+
+    for (const address of addresses) {
+      if (this.finder.isMember(address)) this.#getOrAdd(address).referral = referralBy(sender);
+    }
+    this.#prune();
+  }
+
+  /** Forgets the names that a replaced cluster has given. `leader` is the host of the new cluster's leader. */
+  forgetAllBut(leader: Host): void {
+    for (const [name, host] of this.#byName) {
+      if (!host.endpoint && host !== leader) this.finder.forget(name);
+    }
+    this.#prune();
+  }
+
+  #getOrAdd(address: Address): Host {
+    const host = this.#byName.get(address.name) ?? new Host(address, false, this.onNotFound);
+    this.#byName.set(address.name, host);
+    return host;
+  }
+
+  /** Drops the hosts whose names the finder has dropped or declined. */
+  #prune(): void {
+    for (const name of this.#byName.keys()) {
+      if (!this.finder.addresses.some((address) => address.name === name)) this.#byName.delete(name);
     }
   }
-
-  #notFound(): void {
-    if (this.ips.length > 0) {
-      this.former = new Host(this.address, false);
-      this.former.ips = this.ips;
-      this.ips = [];
-    }
-    if (this.former) this.onNotFound?.(this.former);
-  }
-}
-
-/** Returns what to expect at an address that a node with this identity has given. */
-export function referralBy(peer: Identity): Host["referral"] {
-  return { cluster: peer, allowVersion1: peer.oldest === 1 };
-}
-
-/** Returns the error of a search that has failed, with each node's answer. */
-export function explain(polls: Poll[], misconfigured: boolean): Error {
-  const answers = new Set(polls.map(({ host, outcome }) => `${host.address.name}: ${messageOf(outcome?.error ?? "no answer yet")}`));
-  const has = (kind: typeof RefusedError | typeof WrongClusterError) => polls.some(({ outcome }) => outcome?.error instanceof kind);
-  let Kind: new (message: string, options: ErrorOptions) => Error = UnavailableError;
-  if (has(WrongClusterError)) Kind = WrongClusterError;
-  else if (has(UnsupportedError)) Kind = UnsupportedError;
-  else if (has(RefusedError) && misconfigured) Kind = RefusedError;
-  return new Kind(`no leader is available (${[...answers].join("; ") || "no node was tried in time"})`, { cause: polls[0]?.outcome?.error });
 }

@@ -5,7 +5,8 @@ import {
   BusyError, IndeterminateError, messageOf, needsVersion2, NotHeldError, quote, refusal, UnavailableError,
 } from "./errors";
 import type { Exchange } from "./exchange";
-import type { Session, Term } from "./session";
+import type { Session } from "./session";
+import type { Term } from "./term";
 import { aborted, now, until } from "./time";
 import type { Signals } from "./time";
 import { isShort, ReplyOp, RequestOp } from "./wire";

@@ -2,13 +2,15 @@
 // itself when it is elected. A leader change therefore needs no handshake.
 
 import type { Finder } from "./discovery/finder";
+import { PING_AFTER_MS } from "./health";
 import type { Identity } from "./identity";
 import type { Observer } from "./observer";
-import { PING_AFTER_MS, supersedes } from "./session";
 import type { Session, Supervisor } from "./session";
+import { supersedes } from "./term";
 import { ReplyOp } from "./wire";
 import type { Reply } from "./wire";
 
+/** Replaces PING_AFTER_MS while all calls wait for keys, and a standby session would announce another leader. */
 const IDLE_PING_AFTER_MS = 6000;
 
 export class Sessions implements Supervisor {
@@ -16,10 +18,16 @@ export class Sessions implements Supervisor {
   identity?: Identity;
   /** Increases when another cluster replaces the one at the endpoints. A token is valid in one generation only. */
   generation = 0;
+  /** The latest session with a leader, even if it has ended. */
   latest?: Session;
+  /** It is replaced and never modified, because a session may end during a loop over it. */
   #open: Session[] = [];
 
-  constructor(private readonly observer: Observer, private readonly finder: Finder, private readonly onChange: Supervisor["changed"]) {}
+  constructor(
+    private readonly observer: Observer,
+    private readonly finder: Finder,
+    private readonly onChange: Supervisor["changed"],
+  ) {}
 
   /** The session with the leader, if there is a usable one. */
   get leader(): Session | undefined {
@@ -42,7 +50,8 @@ export class Sessions implements Supervisor {
 
   /** The sessions whose silence is a reason to look for a leader. */
   get overdue(): Session[] {
-    return this.live.filter((session) => session.suspected && (session.promoted || session.calls.length > 0));
+    const isNeeded = (session: Session) => session.promoted || session.calls.length > 0;
+    return this.live.filter((session) => session.suspected && isNeeded(session));
   }
 
   get idleSilenceMs(): number {
@@ -63,9 +72,12 @@ export class Sessions implements Supervisor {
   /** Makes a connection its node's standby session, or closes it. */
   keepAsStandby(session: Session): void {
     const id = session.peer?.id;
-    const eligible = session.live && session.subscribed && Boolean(id) && id === (this.identity?.id ?? id);
-    const twin = this.live.find((other) => other.term.node === session.term.node && !other.suspected);
-    if (eligible && !twin) {
+    // Before a cluster is accepted, any ID will do. It is compared when the node announces that it leads.
+    const idFits = this.identity ? id === this.identity.id : Boolean(id);
+    const eligible = session.live && session.subscribed && idFits;
+    const redundant = this.#atSameNode(session).some((other) => !other.suspected);
+
+    if (eligible && !redundant) {
       this.#add(session);
       this.changed(session);
     } else {
@@ -78,54 +90,77 @@ export class Sessions implements Supervisor {
   }
 
   changed(session: Session, view?: Reply): void {
-    const { error, moved } = session;
+    const { error, leads } = session;
     if (error) this.#open = this.#open.filter((other) => other !== session);
-    if (view) this.#noteSpread(session);
-    if (error || moved !== undefined) {
-      this.#demote(session, error ?? new Error("the node no longer leads"));
-    } else if (this.standbys.includes(session)) {
-      // Only a search compares a new identity with the endpoints.
-      if (session.peer?.id !== this.identity?.id) session.drain();
-      else if (!this.leader || !supersedes(this.leader.term, session.term)) this.#promote(session);
-    }
-    const epoch = this.leader?.term.epoch;
-    if (view?.op === ReplyOp.View && epoch && epoch < view.epoch) this.leader?.suspect(); // its answer shows whether it was elected again
+    if (view) this.#recordSpread(session);
+
+    if (error || !leads) this.#demote(session, error ?? new Error("the node no longer leads"));
+    else if (this.standbys.includes(session)) this.#receiveLeadership(session);
+
+    // The node may know of a later epoch than that of the client's leader.
+    const epoch = this.leader?.term.epoch ?? 0n;
+    const leaderIsBehind = view?.op === ReplyOp.View && epoch !== 0n && epoch < view.epoch;
+    if (leaderIsBehind) this.leader?.suspect(); // its answer shows whether it was elected again
+
     this.onChange(session, view);
   }
 
-  #noteSpread(session: Session): void {
-    if (session.subscribed && session.moved === undefined) this.finder.leaderView(session.spreadMs);
+  /** Handles the news that the node of a standby session leads. */
+  #receiveLeadership(session: Session): void {
+    if (session.peer?.id !== this.identity?.id) {
+      session.drain(); // only a search compares a new identity with the endpoints
+      return;
+    }
+
+    const hasLaterLeader = this.leader !== undefined && supersedes(this.leader.term, session.term);
+    if (!hasLaterLeader) this.#promote(session);
   }
 
+  #recordSpread(session: Session): void {
+    if (session.subscribed && session.leads) this.finder.leaderView(session.spreadMs);
+  }
+
+  #atSameNode(session: Session): Session[] {
+    return this.live.filter((other) => other.term.node === session.term.node);
+  }
+
+  /** Adds a session in place of any other with the same node. */
   #add(session: Session): void {
-    const twins = this.live.filter((other) => other.term.node === session.term.node);
+    const replaced = this.#atSameNode(session);
     this.#open = [...this.#open, session];
-    this.#noteSpread(session);
+    this.#recordSpread(session);
     session.supervisor = this;
-    twins.forEach((twin) => twin.drain());
+    for (const other of replaced) other.drain();
   }
 
+  /** Lets the session carry calls, and moves new calls away from the previous leader. */
   #promote(session: Session): void {
     const old = this.latest;
     const { name } = session.route.address;
     this.latest = session;
     session.promoted = true;
     session.generation = this.generation;
+
     if (old?.promoted && old !== session) {
-      if (old.subscribed && supersedes(session.term, old.term)) {
+      const canStandBy = old.subscribed && supersedes(session.term, old.term);
+      if (canStandBy) {
         this.#demote(old, new Error(`${name} has become the leader`));
-        if (old.calls.length > 0) old.ping(); // the node redirects them, or the session is closed once the ping is overdue
+        // The node redirects its calls, or the session is closed once the ping is overdue.
+        if (old.calls.length > 0) old.ping();
       } else {
         old.drain();
       }
     }
-    this.#open.forEach((each) => each.checkHealthSoon());
+    // This session may be the evidence that the node of a silent one was deposed.
+    for (const each of this.#open) each.health.checkSoon();
+
     this.observer.log("info", () => `connected to the leader at ${name}`);
     this.observer.emit("connected", name);
   }
 
   #demote(session: Session, why: Error): void {
     if (!session.promoted) return;
+
     session.demote();
     this.observer.log("info", () => `disconnected from ${session.route.address.name}: ${why.message}`);
     this.observer.emit("disconnected", session.route.address.name, why);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseEndpoints } from "../dist/config.js";
+import { parseEndpoints } from "../dist/address.js";
 import { Client, RefusedError } from "../dist/index.js";
 import { checkKeys } from "../dist/input.js";
 

@@ -34,19 +34,27 @@ export interface Session {
   roundTrip?: number;
 }
 
-const endOfSpare = ({ silentSince = Infinity, roundTrip = 0 }: Session): number =>
-  silentSince + Math.max(INTERVAL_MS, SPARE_ROUND_TRIPS * roundTrip);
+/** Returns until when the session spares its node a new connection. That has no end while it is not silent. */
+function endOfSpare({ silentSince = Infinity, roundTrip = 0 }: Session): number {
+  return silentSince + Math.max(INTERVAL_MS, SPARE_ROUND_TRIPS * roundTrip);
+}
 
 export const standsBy = (session: Session): boolean => session.standby && session.silentSince === undefined;
 export const serves = (session: Session): boolean => !session.standby && session.silentSince === undefined;
 
+/** Where an address comes from. One with no flag is a hint, which a redirect has named. */
+type Kind = Partial<Pick<Address, "endpoint" | "member" | "former">>;
+
 /** What is known about a target. Only the Finder changes it. */
 export class Address implements Target {
+  readonly endpoint: boolean;
+  /** Whether it is a former address, or is known only from a list of voters and the redirects of other members. */
+  member: boolean;
+  readonly former: boolean;
   /** With its port, as of the latest lookup. */
   ip = "";
   /** The process that last answered here. */
   node = 0n;
-  former = false;
   dialing = false;
   /** See Finder.setMoved. */
   moved = false;
@@ -57,13 +65,17 @@ export class Address implements Target {
   /** At index 0: the most addresses that the name has had. */
   mostIps = 1;
 
-  /** A `member` is known only from a leader's list of voters: only members have redirected there. */
-  constructor(readonly name: string, readonly index: number, readonly endpoint: boolean, public member = false) {}
+  constructor(readonly name: string, readonly index: number, kind: Kind) {
+    this.endpoint = kind.endpoint ?? false;
+    this.member = kind.member ?? false;
+    this.former = kind.former ?? false;
+  }
 
   is({ name, index, former = false }: Target): boolean {
     return name === this.name && index === this.index && former === this.former;
   }
 
+  /** Reports whether the session's node has last answered here. One that cannot identify itself goes by address. */
   leadsTo({ node, target }: Session): boolean {
     return node === 0n ? this.is(target) : node === this.node;
   }
@@ -76,7 +88,7 @@ export class Address implements Target {
     const own = sessions.filter((session) => this.leadsTo(session));
     // A former address may be a load balancer's, and the only route to the next leader.
     const sparing = this.former ? own.filter((session) => !standsBy(session)) : own;
-    return Math.max(...sparing.map(endOfSpare));
+    return Math.max(...sparing.map(endOfSpare)); // -Infinity if there is none
   }
 }
 
@@ -85,7 +97,7 @@ export class AddressBook {
   all: Address[];
 
   constructor(endpoints: string[]) {
-    this.all = [...new Set(endpoints)].map((name) => new Address(name, 0, true));
+    this.all = [...new Set(endpoints)].map((name) => new Address(name, 0, { endpoint: true }));
   }
 
   find(target: Target): Address | undefined {
@@ -96,13 +108,16 @@ export class AddressBook {
   addHint(name: string): void {
     const known = this.find({ name, index: 0 });
     if (known && !known.member) return;
+
     const hints = this.all.filter(({ endpoint, member, index }) => !endpoint && !member && index === 0);
     if (hints.length >= MAX_HINTS) {
-      const [worst] = hints.filter(({ dialing }) => !dialing).sort((a, b) => b.failures - a.failures);
+      const idle = hints.filter(({ dialing }) => !dialing);
+      const [worst] = idle.sort((a, b) => b.failures - a.failures);
       if (!worst) return;
       this.truncate(worst.name, 0);
     }
-    if (!known) this.all.push(new Address(name, 0, false));
+
+    if (!known) this.all.push(new Address(name, 0, {}));
     for (const address of this.all) {
       if (address.name === name && !address.former) address.member = false;
     }
@@ -114,7 +129,7 @@ export class AddressBook {
     for (const { name } of unlisted) this.truncate(name, 0);
 
     for (const name of names.slice(0, MAX_MEMBERS)) {
-      if (!this.find({ name, index: 0 })) this.all.push(new Address(name, 0, false, true));
+      if (!this.find({ name, index: 0 })) this.all.push(new Address(name, 0, { member: true }));
     }
   }
 
@@ -123,14 +138,14 @@ export class AddressBook {
     if (!this.find({ name, index: 0 }) || this.find({ name, index: 0, former: true })) return;
 
     for (const [index, ip] of ips.entries()) {
-      const address = new Address(name, index, false, true);
-      address.former = true;
+      const address = new Address(name, index, { member: true, former: true });
       address.ip = ip;
       address.node = this.all.find((other) => other.ip === ip && other.node !== 0n)?.node ?? 0n;
       this.all.push(address);
     }
   }
 
+  /** Keeps only the first `count` addresses of the name. */
   truncate(name: string, count: number): void {
     this.all = this.all.filter((address) => address.name !== name || address.index < count);
   }
@@ -141,14 +156,17 @@ export class AddressBook {
     if (!first || ips.length === 0) return false;
     first.mostIps = Math.max(first.mostIps, ips.length);
     const grown = !this.find({ name, index: ips.length - 1 });
+
     // An IP keeps its node when it moves to another position, or turns up under another name.
-    const nodes = new Map(this.all.filter(({ node }) => node !== 0n).map(({ ip, node }) => [ip, node]));
+    const identified = this.all.filter(({ node }) => node !== 0n);
+    const nodes = new Map(identified.map(({ ip, node }) => [ip, node]));
+
     this.all = this.all.filter((address) => address.name !== name || !address.former); // a fresh answer wins
     this.truncate(name, ips.length);
     for (const [index, ip] of ips.entries()) {
       let address = this.find({ name, index });
       if (!address) {
-        address = new Address(name, index, first.endpoint, first.member);
+        address = new Address(name, index, { endpoint: first.endpoint, member: first.member });
         this.all.push(address);
       }
       if (address.ip !== ip) {

@@ -1,5 +1,5 @@
-// Decides how the client finds the leader: a state machine without I/O, timers or a clock. The cluster reports events to
-// a Finder, and after each one carries out its plan. A Finder affects only how soon the leader is found and at what
+// Decides how the client finds the leader: a state machine without I/O, timers or a clock. The connector reports events
+// to a Finder, and after each one carries out its plan. A Finder affects only how soon the leader is found and at what
 // cost, never which node is trusted. wire/PROTOCOL.md explains the rules: search, backoff, spare, balancer, members,
 // last-known-addresses, listen and refill. All official clients have this state machine, with the same names.
 //
@@ -101,8 +101,10 @@ export class Finder {
   /** Calls need a leader, and no session can take them. */
   beginSearch(now: number): void {
     if (this.#search) return;
+
     this.#lostAt = Math.min(this.#lostAt, now);
-    this.#search = { began: now, listenUntil: now + this.#between(2 * this.spreadMs, 3 * this.spreadMs), probeAt: new Map() };
+    const listenUntil = now + this.#between(2 * this.spreadMs, 3 * this.spreadMs);
+    this.#search = { began: now, listenUntil, probeAt: new Map() };
     this.#scheduleRefill(FIRST_REFILL_MS, now);
   }
 
@@ -150,10 +152,12 @@ export class Finder {
   failed(target: Target, now: number): void {
     const address = this.#book.find(target);
     if (!address) return;
+
     // A newly named leader restarts the time, because a load balancer may take several attempts to reach it.
     const since = this.#search?.leader?.firstNamed ?? this.#search?.began ?? now;
     const slow = now - since >= ELECTION_TIME_MS || address.member;
     const pause = slow ? INTERVAL_MS : Math.min(FIRST_BACKOFF_MS * 2 ** address.failures, ELECTION_BACKOFF_MS);
+
     address.failures++;
     address.retryAt = now + this.#between(pause / 2, pause);
   }
@@ -170,6 +174,7 @@ export class Finder {
     this.#scheduleRefill(FIRST_REFILL_MS, now);
   }
 
+  /** A leader has sent a view. */
   leaderView(spreadMs: number): void {
     this.#subscribed = true;
     this.spreadMs = Math.min(spreadMs, MAX_SPREAD_MS);
@@ -194,10 +199,12 @@ export class Finder {
     this.#book.addHint(name);
     const search = this.#search;
     if (!search) return;
+
     if (search.leader?.name === name) {
       search.leader.lastNamed = now;
       return;
     }
+
     search.leader = { name, firstNamed: now, lastNamed: now };
     for (const address of this.addresses) {
       // Some pause remains, or two nodes that name each other would cause a storm.
@@ -210,13 +217,18 @@ export class Finder {
     // While the leader's session is at a member address, the endpoints still count as lost. So the next search dials
     // the members at once, and the refills keep their pace, to notice soon if an endpoint has been moved.
     const atMember = status.sessions.some((session) => serves(session) && this.isMember(session.target));
-    if (!this.#search && status.sessions.some(serves) && !atMember) this.#lostAt = Infinity;
+    const recovered = !this.#search && status.sessions.some(serves) && !atMember;
+    if (recovered) this.#lostAt = Infinity;
+
     const plan = new Plan();
     if (!plan.isDue(this.#listensUntil(status), now)) return plan;
+
     const refill = now >= this.#refillAt;
     if (refill) {
       plan.resolve = this.#staleNames();
-      this.#scheduleRefill(this.#search || atMember ? FIRST_REFILL_MS : Math.min(2 * this.#refillPause, LAST_REFILL_MS), now);
+      const keepsPace = this.searching || atMember;
+      const pause = keepsPace ? FIRST_REFILL_MS : Math.min(2 * this.#refillPause, LAST_REFILL_MS);
+      this.#scheduleRefill(pause, now);
     }
     plan.wakeAt = this.#refillAt;
 
@@ -242,12 +254,14 @@ export class Finder {
     return Math.min(search.listenUntil, search.began + (deadline - search.began) / 3);
   }
 
+  /** Returns when to ask the node of a standby session for its view. */
   #probeAt(session: Session): number {
     if (!this.#search || !standsBy(session) || session.pinged) return Infinity;
     // The first probe waits for the backoff, because the node may be a leader that has just redirected a request.
     return this.#search.probeAt.get(session.node) ?? this.#book.find(session.target)?.retryAt ?? -Infinity;
   }
 
+  /** Returns when the address may be dialed: -Infinity for at once, and Infinity for not until something changes. */
   #dialAt(address: Address, { sessions, postponed }: Status, refill: boolean): number {
     if (!this.#search) {
       // A session at a member address does not count, because the endpoint may lead to another cluster by now.
@@ -255,13 +269,18 @@ export class Finder {
       const missing = this.#subscribed && address.endpoint && !connected;
       return refill && missing ? -Infinity : Infinity;
     }
+
     if (address.member) {
-      if (postponed?.includes(address.name) || this.addresses.some(({ moved }) => moved)) return Infinity;
-      return Math.max(address.retryAt, address.sparedUntil(sessions), this.#lostAt + MEMBER_DELAY_MS + 2 * this.spreadMs);
+      const endpointMoved = this.addresses.some(({ moved }) => moved);
+      if (endpointMoved || postponed?.includes(address.name)) return Infinity;
+      const delayEnd = this.#lostAt + MEMBER_DELAY_MS + 2 * this.spreadMs;
+      return Math.max(address.retryAt, address.sparedUntil(sessions), delayEnd);
     }
+
     // A load balancer can lead to the leader although it has led to another node before. There are two signs of one,
     // and the refills cover a load balancer that shows neither.
-    if (this.#book.isOnlyWayIn(address) || this.#lacksRouteToLeader(address, sessions) || refill) return address.retryAt;
+    const mayBeBalancer = this.#book.isOnlyWayIn(address) || this.#lacksRouteToLeader(address, sessions);
+    if (mayBeBalancer || refill) return address.retryAt;
     return Math.max(address.retryAt, address.sparedUntil(sessions));
   }
 
@@ -270,11 +289,15 @@ export class Finder {
     const leader = this.#search?.leader;
     const named = leader && this.#book.find({ name: leader.name, index: 0 });
     if (!leader || !named) return false;
+
+    // No node has answered at the named address, so it may be unreachable from here.
     const unproven = !named.endpoint && named.node === 0n;
-    if (leader.lastNamed - leader.firstNamed < INTERVAL_MS) {
+    const newlyNamed = leader.lastNamed - leader.firstNamed < INTERVAL_MS;
+    if (newlyNamed) {
       // The leader may be dead, or about to announce itself. Only a client that had to dial anyway goes on.
       return unproven && named.failures > 0 && address.failures > 0;
     }
+
     const leadsToFollower = named.sparedUntil(sessions) === Infinity;
     return unproven || leadsToFollower;
   }

@@ -1,0 +1,15 @@
+// The order of leaders.
+
+/** A node's process, and the latest epoch in which it has led. Both are 0 if it is too old to tell. */
+export interface Term {
+  readonly epoch: bigint;
+  readonly node: bigint;
+}
+
+/**
+ * Reports whether `next` is a later leader than `old`, in another process. The epoch alone would not do: a node can be
+ * elected again while a session with it stays open.
+ */
+export function supersedes(next: Term, old: Term): boolean {
+  return old.epoch > 0n && next.epoch > old.epoch && next.node !== old.node;
+}
