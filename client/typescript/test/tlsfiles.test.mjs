@@ -94,19 +94,26 @@ for (const [file, pem] of Object.entries(VALID)) {
   for (const [how, damage] of Object.entries(damages)) cases.push([file, how, damage(pem)]);
 }
 
-describe("a client connects, and warns once for each episode,", { concurrency: true }, () => {
+describe("a client connects, and warns,", () => {
   for (const [file, how, content] of cases) {
     test(`if its ${file} file is ${how}`, async (t) => {
       const { path, write, warnings, reconnect } = await start(t);
-      for (const episode of [1, 2]) {
-        write({ [file]: content });
-        assert.deepEqual([await reconnect(), await reconnect()], ["alice", "alice"]);
-        write(VALID);
-        await reconnect();
-        assert.equal(warnings.length, episode);
-      }
+      write({ [file]: content });
+      assert.equal(await reconnect(), "alice");
+      assert.equal(warnings.length, 1);
       assert.ok(warnings.every((text) => text.includes(path(file)) && text.includes("last valid")), warnings[0]);
     });
+  }
+});
+
+test("a client warns once for each episode", async (t) => {
+  const { write, warnings, reconnect } = await start(t);
+  for (const [episode, file] of ["ca", "ca", "key", "key"].entries()) {
+    write({ [file]: null });
+    assert.deepEqual([await reconnect(), await reconnect()], ["alice", "alice"]);
+    write(VALID);
+    await reconnect();
+    assert.equal(warnings.length, episode + 1);
   }
 });
 
