@@ -17,7 +17,14 @@ const visitorKeys = {
   TSEmptyBodyFunctionExpression: ["params"],
 };
 
-const TOKEN_TYPES = { name: "Identifier", num: "Numeric", bigint: "Numeric", string: "String", regexp: "RegularExpression", template: "Template" };
+const TOKEN_TYPES = {
+  name: "Identifier",
+  num: "Numeric",
+  bigint: "Numeric",
+  string: "String",
+  regexp: "RegularExpression",
+  template: "Template",
+};
 const typeOf = ({ keyword, label }) => (keyword ? "Keyword" : TOKEN_TYPES[label] ?? "Punctuator");
 
 /** Gives method declarations a type of their own, because rules expect every function to have a body. */

@@ -32,8 +32,18 @@ function signalFor(id) {
 }
 
 function lockOptions(command) {
-  const { id, wait_ms: waitMs, lease_ms: leaseMs, at_least_ms: atLeastMs, at_most_ms: atMostMs, retry = false, limit, shared, value } = command;
-  return { waitMs, leaseMs, atLeastMs, atMostMs, autoRenew: !command.no_renew, retry, limit, shared, value, signal: signalFor(id) };
+  return {
+    waitMs: command.wait_ms,
+    leaseMs: command.lease_ms,
+    atLeastMs: command.at_least_ms,
+    atMostMs: command.at_most_ms,
+    autoRenew: !command.no_renew,
+    retry: command.retry ?? false,
+    limit: command.limit,
+    shared: command.shared,
+    value: command.value,
+    signal: signalFor(command.id),
+  };
 }
 
 function remember(id, lock) {
@@ -83,10 +93,13 @@ const commands = {
   async acquire_all(command) {
     remember(command.id, await client.acquireAll(command.keys, lockOptions(command)));
   },
-  campaign: ({ id, key, lease_ms: leaseMs, at_most_ms: atMostMs }) => client.campaign(key, { leaseMs, atMostMs }, async (lock) => {
-    print({ id, token: remember(id, lock).token });
-    if (await new Promise((resolve) => endings.set(id, resolve))) throw failure;
-  }),
+  campaign({ id, key, lease_ms: leaseMs, at_most_ms: atMostMs }) {
+    return client.campaign(key, { leaseMs, atMostMs }, async (lock) => {
+      print({ id, token: remember(id, lock).token });
+      const fails = await new Promise((resolve) => endings.set(id, resolve));
+      if (fails) throw failure;
+    });
+  },
   finish: ({ target, fail }) => endings.get(target)(fail),
   close: () => client.close(),
   events: () => ({ events }),

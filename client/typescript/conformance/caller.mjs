@@ -48,7 +48,8 @@ async function bench(client, callers, seconds) {
 const [mode, endpoints, ...args] = process.argv.slice(2);
 const run = { count, fresh, bench }[mode];
 if (!run) {
-  console.error("usage: caller count ENDPOINTS KEY | caller fresh ENDPOINTS PREFIX | caller bench ENDPOINTS CALLERS SECONDS");
+  console.error("usage: caller count ENDPOINTS KEY | caller fresh ENDPOINTS PREFIX | "
+    + "caller bench ENDPOINTS CALLERS SECONDS");
   process.exit(2);
 }
 await run(new Client(endpoints), ...args);

@@ -1,23 +1,29 @@
 // The acquire of one key (wire/PROTOCOL.md, section 15). It is never sent again once it may have been sent.
 
+import { TRANSPORT_TIMEOUT_MS } from "./call";
 import { RECENT_CALL_MS } from "./connector";
-import { BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError } from "./errors";
+import {
+  BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError,
+} from "./errors";
 import type { Exchange } from "./exchange";
+import { isUpgraded } from "./identity";
 import type { LockSettings } from "./input";
+import { leaseDeadline } from "./lease";
 import { Orphans } from "./orphans";
-import { keep, TRANSPORT_TIMEOUT_MS } from "./requests";
+import { keep } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
 import type { Session } from "./session";
 import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
 import { isShort, MAX_SHORT_MS, ReplyOp, RequestOp } from "./wire";
-import type { Request } from "./wire";
+import type { GrantReply, Request } from "./wire";
 
 /** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
 const CANCEL_GRACE_MS = 500;
 /** A shorter delay before sending is no reason for a frame in milliseconds. */
 const NOTICEABLE_DELAY_MS = 20;
+const MAX_RETRY_BACKOFF_MS = 500;
 
 export interface Grant extends GrantRef {
   slot: number;
@@ -26,16 +32,14 @@ export interface Grant extends GrantRef {
   receivedAt: number;
 }
 
-/** Returns when a lock counts as lost. The margin covers late timers and a clock that is slewed by up to 1/12. */
-export function leaseDeadline(leaseStart: number, leaseMs: number): number {
-  return leaseStart + leaseMs * 0.9;
-}
-
-export class Acquire {
+export class Acquisition {
   readonly #start = now();
+  /** No request is written from then on (rule no-late-send). */
   readonly #sendDeadline: number;
+  /** The total deadline, until which a reply is awaited (rule one-deadline). */
   readonly #deadline: number;
   #orphans?: Orphans;
+  /** Whether an earlier request of this call was redirected, or its outcome is unknown. */
   #resent = false;
 
   /** The wait counts from `since`, which precedes the call if it is one of several keys. */
@@ -57,14 +61,23 @@ export class Acquire {
           return await this.#attempt();
         } catch (error) {
           if (!(error instanceof IndeterminateError)) throw await this.#conclude(error);
-          if (!this.settings.retry || this.settings.waitMs === 0 || aborted(this.signals) || now() >= this.#sendDeadline) throw error;
+          if (!this.#mayRetry()) throw error;
         }
+
         this.#resent = true;
-        await until(undefined, Math.min(now() + backoff(failures, 500), this.#sendDeadline), this.signals);
+        const retryAt = now() + backoff(failures, MAX_RETRY_BACKOFF_MS);
+        await until(undefined, Math.min(retryAt, this.#sendDeadline), this.signals);
       }
     } finally {
       this.#orphans?.finish();
     }
+  }
+
+  /** Reports whether an indeterminate attempt may be followed by one with another owner (rule new-attempt). */
+  #mayRetry(): boolean {
+    const { retry, waitMs } = this.settings;
+    const stillWaiting = waitMs > 0 && !aborted(this.signals) && now() < this.#sendDeadline;
+    return retry && stillWaiting;
   }
 
   get #name(): string {
@@ -72,7 +85,8 @@ export class Acquire {
   }
 
   #indeterminate(why: string, cause?: unknown): IndeterminateError {
-    return new IndeterminateError(`${this.#name}: the outcome is unknown: ${why}`, cause === undefined ? {} : { cause });
+    const options = cause === undefined ? {} : { cause };
+    return new IndeterminateError(`${this.#name}: the outcome is unknown: ${why}`, options);
   }
 
   #timeout(): TimeoutError {
@@ -87,14 +101,21 @@ export class Acquire {
   /** Returns the call's error. A definite failure of the last attempt says nothing about the earlier ones. */
   async #conclude(error: unknown): Promise<unknown> {
     if (!this.#orphans) return error;
-    if (error instanceof TimeoutError && await this.#orphans.confirmNone(this.#deadline, this.signals)) return error;
-    return this.#indeterminate(`an earlier attempt may hold the key, and the last one failed: ${messageOf(error)}`, error);
+
+    if (error instanceof TimeoutError) {
+      const noOrphan = await this.#orphans.confirmNone(this.#deadline, this.signals);
+      if (noOrphan) return error;
+    }
+    const why = `an earlier attempt may hold the key, and the last one failed: ${messageOf(error)}`;
+    return this.#indeterminate(why, error);
   }
 
   /** Makes one attempt, with one owner. */
   async #attempt(): Promise<Grant> {
     const { connector } = this.runtime;
-    let owner = 0n; // until it is first written, or a memory image of a waiting call would repeat it
+    // The owner is chosen at the first write, or each process restored from an image of this one would repeat it.
+    let owner = 0n;
+
     for (let first = true; ; first = false) {
       aborted(this.signals)?.throwIfAborted();
       if (now() >= this.#sendDeadline) {
@@ -102,9 +123,12 @@ export class Acquire {
         if (first && this.settings.waitMs > 0) throw this.#timeout();
         throw new UnavailableError(`${this.#name}: no leader took the request in time`);
       }
+
       const prompt = now() - this.#start < RECENT_CALL_MS;
-      const session = connector.session ?? await connector.awaitLeader(this.#sendDeadline, this.signals, prompt ? 0 : Infinity);
+      const promptAt = prompt ? 0 : Infinity;
+      const session = connector.session ?? await connector.awaitLeader(this.#sendDeadline, this.signals, promptAt);
       this.#checkSupport(session);
+
       const exchange = session.sendAcquire((time) => this.#build(session, time), owner, this.#sendDeadline);
       exchange.toleratesDelay = !prompt;
       await until(exchange.settled, this.#sendDeadline, this.signals);
@@ -112,7 +136,7 @@ export class Acquire {
       if (!exchange.outcome) await this.#awaitLateReply(exchange);
 
       const { outcome } = exchange;
-      ({ owner } = exchange);
+      owner = exchange.owner;
       switch (outcome?.op) {
         case ReplyOp.Acquired:
         case ReplyOp.Granted:
@@ -127,16 +151,20 @@ export class Acquire {
         case "unknown":
           this.#addOrphan(exchange, waitEnd(exchange));
           throw this.#indeterminate(outcome.cause.message, outcome.cause);
-        default: // redirected or unsent
-          this.#resent ||= outcome?.op === ReplyOp.Moved;
+        case ReplyOp.Moved:
+          this.#resent = true;
+          break;
+        default: // it is unsent, so the next session takes it
       }
     }
   }
 
   #checkSupport({ peer }: Session): void {
     const { waitMs, leaseMs, limit, value, atLeastMs } = this.settings;
-    if (atLeastMs > 0 && (peer?.oldest ?? 1) < 2) throw needsVersion2("atLeastMs");
+    // A minimum hold ends with a delayed release, which every member must support.
+    if (atLeastMs > 0 && !isUpgraded(peer)) throw needsVersion2("atLeastMs");
     if (peer) return;
+
     if (limit !== 1) throw needsVersion2("a lock with several holders");
     if (value) throw needsVersion2("a value");
     if (waitMs > MAX_SHORT_MS) throw needsVersion2("a wait over 255 s");
@@ -147,14 +175,23 @@ export class Acquire {
     if (time >= this.#sendDeadline || aborted(this.signals)) return undefined;
     const { key, settings } = this;
     const { leaseMs, limit, value } = settings;
-    const waitMs = settings.waitMs && Math.min(Math.ceil(this.#sendDeadline - time), settings.waitMs);
-    const elapsed = time - this.#start;
-    const late = waitMs > 0 && (this.#resent || elapsed >= NOTICEABLE_DELAY_MS);
+
+    // The server gets only what is left of the wait, and 0 stays 0 (rules wire-wait and wait-zero).
+    const waitMs = Math.min(Math.ceil(this.#sendDeadline - time), settings.waitMs);
     const waitSeconds = Math.ceil(waitMs / 1000);
+
+    // A late request says how long its call has waited, to take its place in the queue (rule keep-place).
+    const elapsed = time - this.#start;
+    const delayed = this.#resent || elapsed >= NOTICEABLE_DELAY_MS;
+    const late = delayed && waitMs > 0;
+
     // A whole number of seconds leaves a fraction once earlier keys have used a part of it.
     const fractional = waitSeconds * 1000 - waitMs >= NOTICEABLE_DELAY_MS;
-    if (session.peer && (late || fractional || limit !== 1 || value || !isShort(leaseMs) || !isShort(settings.waitMs))) {
-      return { op: RequestOp.AcquireExt, waitMs, leaseMs, limit, queuedMs: late ? Math.floor(elapsed) : 0, key, value };
+    const needsMilliseconds = fractional || !isShort(leaseMs) || !isShort(settings.waitMs);
+    const needsMoreFields = late || limit !== 1 || value !== "";
+    if (session.peer && (needsMilliseconds || needsMoreFields)) {
+      const queuedMs = late ? Math.floor(elapsed) : 0;
+      return { op: RequestOp.AcquireExt, waitMs, leaseMs, limit, queuedMs, key, value };
     }
     return { op: RequestOp.Acquire, wait: waitSeconds, lease: leaseMs / 1000, key };
   }
@@ -166,15 +203,19 @@ export class Acquire {
       if (this.settings.waitMs > MAX_SHORT_MS) session.cancel(exchange); // the server's clock may have drifted
       await until(exchange.settled, this.#deadline, this.signals);
     }
+
+    // With no outcome before the deadline, the caller has given up (rule cancel).
     if (!exchange.outcome && now() < this.#deadline) {
       session.cancel(exchange);
       await until(exchange.settled, Math.min(now() + CANCEL_GRACE_MS, this.#deadline));
     }
     if (exchange.outcome) return;
+
     if (now() < this.#deadline) {
       this.runtime.cleanUp(this.#abandon(exchange));
       throw this.#indeterminate("the cancel was not answered", aborted(this.signals)?.reason);
     }
+    // This settles the exchange as unknown (rule close-session).
     session.close(new Error(`${session.route.address.name} did not answer an acquire by its deadline`));
   }
 
@@ -182,40 +223,55 @@ export class Acquire {
   async #abandon(exchange: Exchange): Promise<void> {
     await until(exchange.settled, this.#deadline);
     if (!exchange.outcome) exchange.session.close(new Error("a cancelled acquire was not answered by its deadline"));
+
     const outcome = await exchange.settled;
-    if (outcome.op === ReplyOp.Acquired || outcome.op === ReplyOp.Granted) await this.runtime.releaser.discard(this.#grantOf(exchange, outcome));
-    if (outcome.op !== "unknown") return;
-    const orphans = new Orphans(this.runtime, this.key, this.settings);
-    orphans.add(exchange, waitEnd(exchange));
-    orphans.finish();
+    if (outcome.op === ReplyOp.Acquired || outcome.op === ReplyOp.Granted) {
+      await this.runtime.releaser.discard(this.#grantOf(exchange, outcome));
+    } else if (outcome.op === "unknown") {
+      // The call has ended, and has already finished its own Orphans.
+      const orphans = new Orphans(this.runtime, this.key, this.settings);
+      orphans.add(exchange, waitEnd(exchange));
+      orphans.finish();
+    }
   }
 
-  #grantOf({ session, sentAt, settledAt }: Exchange, reply: { token: bigint; slot: number; waitedMs: number }): Grant {
+  #grantOf({ session, sentAt, settledAt }: Exchange, reply: GrantReply): Grant {
     return {
-      key: this.key, token: reply.token, slot: reply.slot, generation: session.generation,
-      leaseStart: Math.min(sentAt + reply.waitedMs, settledAt), receivedAt: settledAt,
+      key: this.key,
+      token: reply.token,
+      slot: reply.slot,
+      generation: session.generation,
+      // The server's clock measures the wait. It may run fast, but no lease starts after its grant has arrived.
+      leaseStart: Math.min(sentAt + reply.waitedMs, settledAt),
+      receivedAt: settledAt,
     };
   }
 
   /** The final validity check. A grant that fails it is released. */
   async #deliver(exchange: Exchange, grant: Grant): Promise<Grant> {
-    const { runtime: { releaser, connector }, signals, settings } = this;
+    const { signals, settings } = this;
+    const { connector, releaser } = this.runtime;
     if (grant.receivedAt - exchange.sentAt > MAX_SHORT_MS) {
-      // The clocks may have drifted apart by more than the margin.
+      // The clocks may have drifted apart by more than the margin (rule long-wait). Without a renewal, the
+      // lease counts as expired.
       grant.leaseStart = await keep(connector, grant, settings.leaseMs, this.#deadline, signals).catch(() => -Infinity);
     }
+
     const gaveUp = aborted(signals);
     const deadline = Math.min(this.#deadline, leaseDeadline(grant.leaseStart, settings.leaseMs));
-    if (!gaveUp && now() < deadline && grant.generation === connector.generation) return grant;
+    const valid = now() < deadline && grant.generation === connector.generation;
+    if (valid && !gaveUp) return grant;
 
     const released = await confirmed(releaser.discard(grant), Math.min(now() + CANCEL_GRACE_MS, this.#deadline));
     if (!released) this.#addOrphan(exchange, grant.receivedAt);
-    throw gaveUp && released ? gaveUp.reason : this.#indeterminate("the grant came too late to be used", gaveUp?.reason);
+    if (gaveUp && released) throw gaveUp.reason;
+    throw this.#indeterminate("the grant came too late to be used", gaveUp?.reason);
   }
 }
 
 /** Returns when the wait that was sent ends on the server, not counting the time in flight. */
 function waitEnd({ request, sentAt }: Exchange): number {
   if (request?.op === RequestOp.AcquireExt) return sentAt + request.waitMs;
-  return sentAt + (request?.op === RequestOp.Acquire ? request.wait * 1000 : 0);
+  if (request?.op === RequestOp.Acquire) return sentAt + request.wait * 1000;
+  return sentAt;
 }

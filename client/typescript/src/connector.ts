@@ -72,7 +72,10 @@ export class Connector {
     return this.#finder.spreadMs > 0;
   }
 
-  /** Returns until when a background renewal waits for a slow leader, or for the announcement of the next one. Pings and probes from every holder of a fleet would delay both (rule patient-renewal). */
+  /**
+   * Returns until when a background renewal waits for a slow leader, or for the announcement of the next one. Pings and
+   * probes from every holder of a fleet would delay both (rule patient-renewal).
+   */
   toleratesDelayUntil(deadline: number): number {
     if (!this.inFleet || this.#sessions.standbys.length === 0) return 0;
     return now() + Math.min(2 * this.#finder.spreadMs, (deadline - now()) / 3);

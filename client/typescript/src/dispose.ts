@@ -3,18 +3,27 @@
 /** AsyncDisposable if the caller's compiler knows Symbol.asyncDispose, and otherwise an empty type. */
 export type Disposes = { [Key in SymbolConstructor["asyncDispose" & keyof SymbolConstructor]]: () => Promise<void> };
 
-/** Makes `await using` call `enter` with an instance of the class when it is declared, and `dispose` at the end of its block. */
+/**
+ * Makes `await using` call `enter` with an instance of the class when it is declared, and `dispose` at the end of its
+ * block.
+ */
 export function onDispose<T extends object>(
-  kind: { prototype: T }, dispose: (instance: T) => Promise<void>, enter?: (instance: T) => void,
+  kind: { prototype: T },
+  dispose: (instance: T) => Promise<void>,
+  enter?: (instance: T) => void,
 ): void {
   // Compilers use the second key if the runtime has no symbol.
   const key = (Symbol as { asyncDispose?: symbol }).asyncDispose ?? Symbol.for("Symbol.asyncDispose");
   function method(this: T): Promise<void> {
     return dispose(this);
   }
-  const define = (target: object, value: unknown) => Object.defineProperty(target, key, { value, configurable: true, writable: true });
+  function define(target: object, value: unknown): void {
+    Object.defineProperty(target, key, { value, configurable: true, writable: true });
+  }
+
   define(kind.prototype, method);
   if (!enter) return;
+
   // The declaration reads the method, and gives no other sign of itself.
   Object.defineProperty(kind.prototype, key, {
     get(this: T) {

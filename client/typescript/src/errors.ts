@@ -57,10 +57,11 @@ export class ClosedError extends HoldfastError {
 }
 
 // An error is named after its class, and a minifier renames classes.
-for (const [name, kind] of Object.entries({
+const CLASSES = {
   BusyError, ClosedError, HoldfastError, IndeterminateError, LockLostError, NotHeldError, RefusedError, TimeoutError,
   UnavailableError, UnsupportedError, WrongClusterError,
-})) {
+};
+for (const [name, kind] of Object.entries(CLASSES)) {
   Object.defineProperty(kind, "name", { value: name });
 }
 

@@ -27,6 +27,12 @@ export class Exchange {
     });
   }
 
+  /** The outcome, if it came from the node. */
+  get reply(): Reply | undefined {
+    const { outcome } = this;
+    return outcome?.op === "unsent" || outcome?.op === "unknown" ? undefined : outcome;
+  }
+
   settle(outcome: Outcome): void {
     this.outcome = outcome;
     this.settledAt = now();

@@ -51,7 +51,9 @@ export class LockHandle extends Handle implements Lock {
 
   constructor(lock: HeldLock) {
     super(lock);
-    ({ key: this.key, token: this.token, slot: this.slot } = lock);
+    this.key = lock.key;
+    this.token = lock.token;
+    this.slot = lock.slot;
     lock.handle = new WeakRef(this);
   }
 }

@@ -26,7 +26,10 @@ export class Handshake {
     private readonly signal: AbortSignal,
   ) {}
 
-  /** Resolves when the ping is answered. Given the epoch of a silent leader, an older follower answers once it knows another. */
+  /**
+   * Resolves when the ping is answered. Given the epoch of a silent leader, an older follower answers once it knows
+   * another.
+   */
   async run(silentEpoch = 0n): Promise<Session> {
     try {
       return await this.#attempt(2, PROBE_OWNER | (silentEpoch & PROBE_EPOCH_MASK));
@@ -39,7 +42,10 @@ export class Handshake {
     return this.#attempt(1);
   }
 
-  /** Gives up unless the node has accepted the connection. Until then, even an unreferenced socket keeps the process alive. */
+  /**
+   * Gives up unless the node has accepted the connection. Until then, even an unreferenced socket keeps the process
+   * alive.
+   */
   stopConnecting(): void {
     if (this.session?.connection.connecting) this.session.close(new Error("the search has ended"));
   }
@@ -112,15 +118,17 @@ export class Handshake {
   }
 }
 
-async function replyTo({ settled, session }: Exchange): Promise<Reply> {
-  const outcome = await settled;
-  if (outcome.op === "unsent" || outcome.op === "unknown") throw session.error;
+/** Waits for the reply. It throws for a refusal, and if the session ends first. */
+async function replyTo(exchange: Exchange): Promise<Reply> {
+  await exchange.settled;
+  const { reply, session } = exchange;
+  if (!reply) throw session.error;
 
-  if (outcome.op === ReplyOp.Refused) {
-    session.refusalCode = outcome.code;
-    const refused = refusal("connect", outcome);
+  if (reply.op === ReplyOp.Refused) {
+    session.refusalCode = reply.code;
+    const refused = refusal("connect", reply);
     // A RefusedError could end the search, but a full node may have room again soon.
-    throw outcome.code === RefusalCode.SessionLimit ? new Error(refused.message) : refused;
+    throw reply.code === RefusalCode.SessionLimit ? new Error(refused.message) : refused;
   }
-  return outcome;
+  return reply;
 }

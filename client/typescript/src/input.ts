@@ -7,10 +7,12 @@ import { Buffer } from "./node";
 import { UNLIMITED } from "./wire";
 
 const DAY_MS = 86_400_000;
+const MAX_TOKEN = 0xffff_ffff_ffff_ffffn;
 
 function show(value: unknown): string {
   if (typeof value === "string") return quote(value);
-  return typeof value === "number" || value === undefined || value === null ? String(value) : `a value of type ${typeof value}`;
+  const plain = typeof value === "number" || value === undefined || value === null;
+  return plain ? String(value) : `a value of type ${typeof value}`;
 }
 
 /** Checks text for a frame. The message never contains the text, which may be a secret. */
@@ -18,8 +20,11 @@ export function checkText(name: string, text: unknown, min: number, max: number)
   if (typeof text !== "string") throw new RefusedError(`${name} must be a string, but has type ${typeof text}`);
   if (text.includes("\n")) throw new RefusedError(`${name} contains a newline; remove or escape it`);
   if (/\p{Surrogate}/u.test(text)) {
-    throw new RefusedError(`${name} contains a lone surrogate, which UTF-8 cannot encode; was it cut inside a character?`);
+    throw new RefusedError(
+      `${name} contains a lone surrogate, which UTF-8 cannot encode; was it cut inside a character?`,
+    );
   }
+
   const size = Buffer.byteLength(text);
   if (size < min || size > max) throw new RefusedError(`${name} has ${size} bytes; use ${min} to ${max}`);
   return text;
@@ -31,32 +36,46 @@ export function checkKey(key: unknown): string {
 
 /** Returns the distinct keys in the order of their bytes, which differs from the order of JavaScript strings. */
 export function checkKeys(keys: unknown): string[] {
-  if (!Array.isArray(keys) || keys.length === 0) throw new RefusedError("the keys must be an array of at least one key");
-  return [...new Set(Array.from(keys, checkKey))].sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+  if (!Array.isArray(keys) || keys.length === 0) {
+    throw new RefusedError("the keys must be an array of at least one key");
+  }
+
+  const distinct = new Set(Array.from(keys, checkKey));
+  return [...distinct].sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
 }
 
 export function checkDuration(name: string, ms: unknown, min = 0): number {
-  if (typeof ms !== "number" || !(ms >= min && ms <= DAY_MS)) {
-    throw new RefusedError(`${name} must be a number of milliseconds from ${min} to ${DAY_MS} (24 hours), not ${show(ms)}`);
+  const valid = typeof ms === "number" && ms >= min && ms <= DAY_MS; // false for NaN
+  if (!valid) {
+    throw new RefusedError(
+      `${name} must be a number of milliseconds from ${min} to ${DAY_MS} (24 hours), not ${show(ms)}`,
+    );
   }
   return Math.ceil(ms);
 }
 
 /** Accepts a decimal string too, which is how a token travels in JSON and in the environment. */
 export function checkToken(token: unknown): bigint {
-  const value = typeof token === "string" && /^\s*\d+\s*$/.test(token) ? BigInt(token) : token;
-  if (typeof value !== "bigint" || value <= 0n || value >> 64n) {
+  const isDecimal = typeof token === "string" && /^\s*\d+\s*$/.test(token);
+  const value = isDecimal ? BigInt(token) : token;
+  const valid = typeof value === "bigint" && value > 0n && value <= MAX_TOKEN;
+  if (!valid) {
     throw new RefusedError(`the token must be a positive 64-bit bigint or decimal string, not ${show(token)}`);
   }
   return value;
 }
 
-/** The last arguments of a call that runs a function under a lock. */
-export type Callback<L, T> = [fn: (lock: L) => T | PromiseLike<T>] | [options: LockOptions, fn: (lock: L) => T | PromiseLike<T>];
+/** A function that runs under a lock. */
+export type Job<L, T> = (lock: L) => T | PromiseLike<T>;
 
-export function checkCallback<L, T>(args: Callback<L, T>): [LockOptions, (lock: L) => T | PromiseLike<T>] {
+/** The last arguments of a call that runs a function under a lock. */
+export type Callback<L, T> = [fn: Job<L, T>] | [options: LockOptions, fn: Job<L, T>];
+
+export function checkCallback<L, T>(args: Callback<L, T>): [LockOptions, Job<L, T>] {
   const [options, fn] = args.length === 1 ? [{}, args[0]] : args;
-  if (typeof fn !== "function") throw new RefusedError("the last argument must be a function; pass (key, fn) or (key, options, fn)");
+  if (typeof fn !== "function") {
+    throw new RefusedError("the last argument must be a function; pass (key, fn) or (key, options, fn)");
+  }
   refuseGeneratorFunction(fn);
   return [options, fn];
 }
@@ -68,12 +87,15 @@ function checkFlag(name: string, flag: unknown): boolean {
 
 /** Rejects unknown options, so that `{ lease: 60 }` cannot silently mean the default lease. */
 export function checkOptions(options: unknown, known: readonly string[]): void {
-  if (typeof options !== "object" || options === null) throw new RefusedError(`the options must be an object, not ${show(options)}`);
+  if (typeof options !== "object" || options === null) {
+    throw new RefusedError(`the options must be an object, not ${show(options)}`);
+  }
   for (const name of Object.keys(options)) {
     if (known.includes(name)) continue;
     const remedy = known.includes(`${name}Ms`) ? `${name}Ms, in milliseconds` : known.join(", ");
     throw new RefusedError(`unknown option ${quote(name)}; use ${remedy}`);
   }
+
   const { signal } = options as CallOptions;
   if (signal !== undefined && typeof signal?.addEventListener !== "function") {
     throw new RefusedError("signal must be an AbortSignal, such as controller.signal");
@@ -82,11 +104,16 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
 
 /** The maximum hold is never sent, so it may exceed the protocol's 24 hours. */
 function checkMaximumHold({ atMostMs = 0, atLeastMs = 0 }: LockOptions): number {
-  if (typeof atMostMs !== "number" || !(atMostMs >= 0)) {
-    throw new RefusedError(`atMostMs must be a positive number of milliseconds, or 0 for no limit, not ${show(atMostMs)}`);
+  const valid = typeof atMostMs === "number" && atMostMs >= 0; // false for NaN
+  if (!valid) {
+    throw new RefusedError(
+      `atMostMs must be a positive number of milliseconds, or 0 for no limit, not ${show(atMostMs)}`,
+    );
   }
   if (atMostMs > 0 && atMostMs < atLeastMs) {
-    throw new RefusedError(`atMostMs ${atMostMs} is less than atLeastMs ${atLeastMs}; raise the maximum hold or lower the minimum`);
+    throw new RefusedError(
+      `atMostMs ${atMostMs} is less than atLeastMs ${atLeastMs}; raise the maximum hold or lower the minimum`,
+    );
   }
   return Math.ceil(atMostMs);
 }
@@ -94,15 +121,31 @@ function checkMaximumHold({ atMostMs = 0, atLeastMs = 0 }: LockOptions): number 
 /** LockOptions with the defaults filled in. */
 export type LockSettings = Required<Omit<LockOptions, "shared" | "signal">>;
 
-const LOCK_OPTIONS = ["waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "atMostMs", "retry", "autoRenew", "signal"];
+const LOCK_OPTIONS = [
+  "waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "atMostMs", "retry", "autoRenew", "signal",
+];
 
 export function checkLockOptions(options: LockOptions): LockSettings {
   checkOptions(options, LOCK_OPTIONS);
-  const { waitMs = 30_000, leaseMs = 15_000, limit = 1, shared = false, value = "", atLeastMs = 0, retry = true, autoRenew = true } = options;
+  const {
+    waitMs = 30_000,
+    leaseMs = 15_000,
+    limit = 1,
+    shared = false,
+    value = "",
+    atLeastMs = 0,
+    retry = true,
+    autoRenew = true,
+  } = options;
+
   if (!Number.isInteger(limit) || limit < 1 || limit > 65535) {
     throw new RefusedError(`limit must be an integer from 1 to 65535, not ${show(limit)}`);
   }
-  if (checkFlag("shared", shared) && options.limit !== undefined) throw new RefusedError("a shared lock has no limit; pass only one of them");
+  checkFlag("shared", shared);
+  if (shared && options.limit !== undefined) {
+    throw new RefusedError("a shared lock has no limit; pass only one of them");
+  }
+
   return {
     waitMs: checkDuration("waitMs", waitMs),
     leaseMs: checkDuration("leaseMs", leaseMs, 1000),

@@ -16,8 +16,13 @@ export function refuseGeneratorFunction(fn: unknown): void {
 function isLazyIterator(result: unknown): boolean {
   if (typeof result !== "object" || result === null) return false;
   const value = result as Inspected;
-  if (Symbol.asyncIterator in value) return !("pipe" in value || "pipeTo" in value); // a stream may be a connection
-  return Symbol.iterator in value && typeof value.next === "function" && !DATA_ITERATOR.test(String(value[Symbol.toStringTag]));
+  if (Symbol.asyncIterator in value) {
+    const isStream = "pipe" in value || "pipeTo" in value;
+    return !isStream; // a stream may be a connection
+  }
+
+  const isIterator = Symbol.iterator in value && typeof value.next === "function";
+  return isIterator && !DATA_ITERATOR.test(String(value[Symbol.toStringTag]));
 }
 
 /** RxJS and its relatives. A subject only passes events on, and a store or a message client has no forEach. */
@@ -43,9 +48,12 @@ export async function finishWork<T>(result: T): Promise<() => T> {
     if (typeof end === "function") await end.call(result);
     throw new TypeError(`the function returned an iterator, whose work would run without the lock; ${REMEDY}`);
   }
+
   if (isPromiseArray(result)) {
-    const failed = (await Promise.allSettled([...result])).some(({ status }) => status === "rejected");
-    // Waiting has marked the rejections as handled. With new promises, Node still reports those that the caller ignores.
+    const outcomes = await Promise.allSettled([...result]);
+    const failed = outcomes.some(({ status }) => status === "rejected");
+    // Waiting has marked the rejections as handled. With new promises, Node still reports those that the caller
+    // ignores.
     if (failed) return () => result.map((promise) => promise.then()) as T;
   }
   return () => result;

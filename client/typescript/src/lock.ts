@@ -1,20 +1,25 @@
 // A held lock: its lease deadline, renewal, loss and release.
+//
+// A job is a function or an `await using` block whose end will release the lock. A lock ends in up to three steps:
+//   - Its holder is told to stop (#signalLoss). For a function, that comes shortly before the lease deadline.
+//   - It is no longer held (#ended). The grant of a job that still runs is renewed all the same, to keep others out.
+//   - The client stops renewing and tracking it (#finish).
 
-import { leaseDeadline } from "./acquire";
 import type { Grant } from "./acquire";
 import type { Lock, LockSet, ReleaseOptions } from "./api";
+import { TRANSPORT_TIMEOUT_MS } from "./call";
 import { onDispose } from "./dispose";
 import { LockLostError, messageOf, NotHeldError, quote, RefusedError, UnavailableError } from "./errors";
 import { checkDuration, checkOptions } from "./input";
 import type { LockSettings } from "./input";
-import { keep, renewalAttemptTimeout, TRANSPORT_TIMEOUT_MS } from "./requests";
+import { leaseDeadline, renewalAttemptTimeout, renewalInterval, renewalRetryPause, warningLead } from "./lease";
+import { keep } from "./requests";
 import type { Runtime } from "./runtime";
 import { CheckedSignal } from "./signal";
+import { StillRenewedWarning } from "./stillrenewed";
 import { at, now, until } from "./time";
 import type { Cancel } from "./time";
 
-const MAX_RENEWAL_INTERVAL_MS = 85_000;
-const MAX_WARNING_INTERVAL_MS = 300_000;
 /** A key that waited this long for the others starts a new lease, unless renewal is automatic. */
 const STALE_MS = 100;
 const ENDED_BY_CLUSTER = "it has expired, or was broken or released by its token";
@@ -30,40 +35,52 @@ export class HeldLock implements Lock {
   readonly #grant: Grant;
   readonly #settings: LockSettings;
   readonly #signal = new CheckedSignal(() => this.checkExpiry());
+  #cancelTimer?: Cancel;
+
+  // The lease and its renewal.
   #validUntil: number;
+  /** Infinity while a background renewal is in flight. */
   #nextRenewal: number;
   /** Every lock is renewed until its call has all of its keys. */
   #autoRenew = true;
-  /** The key stays taken until this time, however soon it is released. */
-  #holdUntil = 0;
-  /** The end of the maximum hold: the lock is lost then, and is not renewed even for a scope that still runs. */
-  #maximumHoldEnd = Infinity;
-  /** Set while a renewal that reaches #holdUntil is due. It receives the outcome. */
-  #minimumDue?: (refusal?: RefusedError) => void;
-  /** How long before the deadline the signal aborts. */
-  #warningLeadMs = 0;
-  /** Whether the end of a function or block will release it. */
-  #guardsJob = false;
-  #ended = false;
-  #lost?: LockLostError;
+  /** Cancels the renewals in flight. */
+  #renewals?: AbortController;
   #renewalError?: unknown;
   #inJeopardy = false;
-  #leakReported = false;
-  /** When the holder was told to stop, and the schedule of the warnings in case it does not. */
-  #overrun?: { since: number; warnAt: number; intervalMs: number };
-  #renewals?: AbortController;
-  #releasing?: Promise<void>;
-  #releaseFailed = false;
-  #cancelTimer?: Cancel;
+
+  // The minimum and the maximum hold.
+  /** The key stays taken until this time, however soon it is released. */
+  #holdUntil = 0;
+  /** Set while a renewal that reaches #holdUntil is due. It receives the outcome. */
+  #minimumDue?: (refusal?: RefusedError) => void;
+  /** The lock is lost then, and is not renewed even for a job that still runs. */
+  #maximumHoldEnd = Infinity;
+
+  // The loss.
+  /** How long before the deadline the signal aborts. */
+  #warningLeadMs = 0;
+  #guardsJob = false;
+  #lost?: LockLostError;
   #onLoss?: (error: LockLostError) => void;
+  #ended = false;
+  #stillRenewed?: StillRenewedWarning;
+
+  // The release.
+  #releasing?: Promise<void>;
+  /** Whether a release has failed other than by a refusal, so that it may still take effect. */
+  #releaseFailed = false;
+  #leakReported = false;
 
   constructor(runtime: Runtime, grant: Grant, settings: LockSettings) {
-    ({ key: this.key, token: this.token, slot: this.slot } = grant);
+    this.key = grant.key;
+    this.token = grant.token;
+    this.slot = grant.slot;
     this.#runtime = runtime;
     this.#grant = grant;
     this.#settings = settings;
     this.#validUntil = leaseDeadline(grant.leaseStart, settings.leaseMs);
-    this.#nextRenewal = grant.leaseStart + this.#renewalInterval;
+    this.#nextRenewal = grant.leaseStart + renewalInterval(settings.leaseMs);
+
     runtime.track(this);
     this.#arm();
   }
@@ -85,17 +102,17 @@ export class HeldLock implements Lock {
   }
 
   renew(): Promise<void> {
-    return this.#runtime.keepAlive(this.#runtime.observer.time("renew", this.key, () => this.#renew()));
+    return this.#runtime.perform("renew", this.key, () => this.#renew());
   }
 
   async release(options: ReleaseOptions = {}): Promise<void> {
     checkOptions(options, ["delayMs"]);
     const delayMs = checkDuration("delayMs", options.delayMs ?? 0);
-    this.#releasing ??= this.#runtime.keepAlive(this.#runtime.observer.time("release", this.key, () => this.#release(delayMs)));
+    this.#releasing ??= this.#runtime.perform("release", this.key, () => this.#release(delayMs));
     await this.#releasing;
   }
 
-  /** Ends the scope of `await using`. The outcome of an earlier release has been reported to its caller. */
+  /** Ends the block of `await using`. The outcome of an earlier release has been reported to its caller. */
   async dispose(): Promise<void> {
     if (this.#releasing) await Promise.allSettled([this.#releasing]);
     else await releaseAfterWork(this, this.#runtime);
@@ -118,32 +135,38 @@ export class HeldLock implements Lock {
   start(last: HeldLock): Promise<RefusedError | undefined> | undefined {
     const { atLeastMs, atMostMs, leaseMs, autoRenew } = this.#settings;
     this.#autoRenew = autoRenew;
-    this.#holdUntil = atLeastMs && last.#grant.receivedAt + atLeastMs;
+    if (atLeastMs > 0) this.#holdUntil = last.#grant.receivedAt + atLeastMs;
     if (atMostMs > 0) {
       this.#maximumHoldEnd = last.#grant.receivedAt + atMostMs;
       this.#arm();
     }
+
+    // The minimum counts from the last grant, and the lease of an earlier key began before that.
+    const earlierKey = this !== last;
+    const leaseCoversMinimum = earlierKey ? atLeastMs === 0 : atLeastMs <= leaseMs;
     const stale = !autoRenew && this.#validUntil < last.#validUntil - STALE_MS;
-    if (atLeastMs <= leaseMs && (this === last || !(atLeastMs || stale))) return undefined;
+    if (leaseCoversMinimum && !stale) return undefined;
+
     return new Promise((resolve) => {
       this.#minimumDue = resolve;
-      if (this.#nextRenewal !== Infinity) this.#startRenewal();
+      if (!this.#renewing) this.#startRenewal(); // otherwise it follows the renewal in flight
     });
   }
 
   /** Releases a lock under which no work was done, and resolves to whether it has certainly ended within 5 s. */
   discard(): Promise<boolean> {
-    this.#end();
+    this.#finish();
     return this.#runtime.releaser.discard(this.#grant);
   }
 
+  /** Declares that a job runs under the lock. */
   guardJob(): void {
     this.#guardsJob = true;
   }
 
   /** Makes the signal abort early enough for a function under the lock to stop. */
   notifyNearExpiry(): void {
-    this.#warningLeadMs = Math.min(this.#settings.leaseMs / 5, 2000);
+    this.#warningLeadMs = warningLead(this.#settings.leaseMs);
     this.#arm();
   }
 
@@ -156,7 +179,7 @@ export class HeldLock implements Lock {
     this.#onLoss = callback;
   }
 
-  /** Follows the loss of any key of its set. It lets this key expire, unless the end of a scope will release it. */
+  /** Follows the loss of any key of its set. It lets this key expire, unless the end of a job will release it. */
   loseWithSet(): void {
     this.#warnWhileRenewed();
     if (this.#guardsJob) return;
@@ -167,19 +190,25 @@ export class HeldLock implements Lock {
   /** Compares the clock with the deadline and the maximum hold. */
   checkExpiry(): void {
     if (this.#ended) return;
+
+    // If both have passed, the earlier one is the reason.
     const time = now();
     if (this.#maximumHoldEnd <= Math.min(time, this.#validUntil)) {
       this.giveUp(`it has reached its maximum hold of ${this.#settings.atMostMs} ms`);
       return;
     }
+
     const left = this.#validUntil - time;
     if (left > this.#warningLeadMs) return;
-    const why = this.#renewalError ? `renewal failed: ${messageOf(this.#renewalError)}` : "its lease was not renewed in time";
+
+    const why = this.#renewalError
+      ? `renewal failed: ${messageOf(this.#renewalError)}`
+      : "its lease was not renewed in time";
     if (left > 0) this.#signalLoss(why);
     else this.giveUp(why);
   }
 
-  /** Ends the lock for its holder. The grant of a scope that still runs goes on being renewed. */
+  /** Ends the lock for its holder. The grant of a job that still runs goes on being renewed. */
   giveUp(why: string): void {
     if (this.#ended) return;
     if (this.#guardsJob && this.#autoRenew) void this.#renewAfterLoss(why);
@@ -191,32 +220,34 @@ export class HeldLock implements Lock {
     if (!this.#runtime.locks.has(this)) return;
     this.#ended = true; // before any listener runs
     this.#signalLoss(why);
-    this.#end();
+    this.#finish();
   }
 
   /** Warns once if no code can release the lock. It stays held, because work may depend on it. */
   reportLeak(): void {
-    if (!this.handle || this.#leakReported || !this.#autoRenew || this.#ended || this.handle.deref()) return;
+    const renewed = this.#autoRenew && !this.#ended;
+    if (this.#leakReported || !renewed || !this.#unreachable) return;
+
     this.#leakReported = true;
-    this.#runtime.observer.warn(`the lock on ${quote(this.key)} was never released, and the program no longer refers to it; `
-      + "it is renewed until the client is closed. Use withLock, which releases it");
+    this.#runtime.observer.warn(`the lock on ${quote(this.key)} was never released, and the program no longer `
+      + "refers to it; it is renewed until the client is closed. Use withLock, which releases it");
   }
 
-  /** Warns at doubling intervals about a scope that runs on after a loss, because it keeps the key until it ends. */
+  /** Warns at doubling intervals about a job that runs on after a loss, because it keeps the key until it ends. */
   warnIfStillRenewed(): void {
-    const overrun = this.#overrun;
-    if (!overrun || !this.#autoRenew || now() < overrun.warnAt || now() >= this.#maximumHoldEnd) return;
-    overrun.intervalMs = Math.min(2 * overrun.intervalMs, MAX_WARNING_INTERVAL_MS);
-    overrun.warnAt = now() + overrun.intervalMs;
-    const seconds = Math.round((now() - overrun.since) / 1000);
-    this.#runtime.observer.warn(`the lock on ${quote(this.key)} was lost ${seconds} s ago, but is still renewed `
-      + "because the code under it has not returned. Make that code return when lock.signal aborts, "
-      + "stop this process, or run `holdfast break` on the key");
+    if (!this.#stillRenewed) return;
+
+    const renewed = this.#autoRenew && now() < this.#maximumHoldEnd;
+    if (renewed) this.#stillRenewed.warnIfDue(this.#runtime.observer);
   }
 
   #warnWhileRenewed(): void {
-    const { leaseMs } = this.#settings;
-    this.#overrun ??= { since: now(), warnAt: now() + leaseMs, intervalMs: leaseMs };
+    this.#stillRenewed ??= new StillRenewedWarning(this.key, this.#settings.leaseMs);
+  }
+
+  /** Whether its handle was garbage collected, so that no code can release it. */
+  get #unreachable(): boolean {
+    return this.handle !== undefined && this.handle.deref() === undefined;
   }
 
   /** The lock as its caller knows it. */
@@ -225,19 +256,21 @@ export class HeldLock implements Lock {
     return handle && "key" in handle ? handle : this;
   }
 
-  get #renewalInterval(): number {
-    return Math.min(this.#settings.leaseMs / 3, MAX_RENEWAL_INTERVAL_MS);
+  get #renewing(): boolean {
+    return this.#nextRenewal === Infinity;
   }
 
   get #wantsRenewal(): boolean {
     return this.#autoRenew || this.#minimumDue !== undefined;
   }
 
+  /** Tells the holder to stop, once. */
   #signalLoss(why: string): void {
     if (this.#lost) return;
-    this.#lost = new LockLostError(`lost the lock on ${quote(this.key)}: ${why}`);
-    const lost = this.#lost;
+    const lost = new LockLostError(`lost the lock on ${quote(this.key)}: ${why}`);
+    this.#lost = lost;
     this.#warnWhileRenewed();
+
     this.#runtime.observer.log("warn", () => lost.message);
     this.#runtime.observer.emit("lost", this.#subject, lost);
     this.interrupt(lost);
@@ -247,6 +280,7 @@ export class HeldLock implements Lock {
   /** Reports the first trouble since the last renewal. */
   #enterJeopardy(why: Error): void {
     if (this.#inJeopardy || this.#ended || this.#lost) return;
+
     this.#inJeopardy = true;
     this.#runtime.observer.log("warn", () => `the lock on ${quote(this.key)} is in jeopardy: ${why.message}`);
     this.#runtime.observer.emit("jeopardy", this.#subject, why);
@@ -263,7 +297,7 @@ export class HeldLock implements Lock {
     return this.#lost ?? new NotHeldError(`the lock on ${quote(this.key)} was released`);
   }
 
-  #end(): void {
+  #finish(): void {
     this.#ended = true;
     this.#cancelTimer?.();
     this.#runtime.locks.delete(this);
@@ -271,37 +305,48 @@ export class HeldLock implements Lock {
     this.#signal.abort(() => this.#endedError());
   }
 
+  /** Sets the timer to the lock's next event. */
   #arm(): void {
     this.#cancelTimer?.();
     if (this.#ended) return;
-    const next = Math.min(this.#wantsRenewal ? this.#nextRenewal : Infinity, this.#validUntil - (this.#lost ? 0 : this.#warningLeadMs));
-    this.#cancelTimer = at(Math.min(next, this.#maximumHoldEnd), () => {
-      if (this.held && this.#wantsRenewal && now() >= this.#nextRenewal) this.#startRenewal();
-      this.#arm();
-    });
+
+    const renewalAt = this.#wantsRenewal ? this.#nextRenewal : Infinity;
+    const expiryAt = this.#lost ? this.#validUntil : this.#validUntil - this.#warningLeadMs;
+    this.#cancelTimer = at(Math.min(renewalAt, expiryAt, this.#maximumHoldEnd), () => this.#onTimer());
   }
 
+  #onTimer(): void {
+    this.checkExpiry();
+    const renewalDue = !this.#ended && this.#wantsRenewal && now() >= this.#nextRenewal;
+    if (renewalDue) this.#startRenewal();
+    this.#arm();
+  }
+
+  /** Starts a renewal in the background. */
   #startRenewal(): void {
     this.#nextRenewal = Infinity;
-    this.#renew(this.#minimumDue ? 0 : this.#runtime.connector.toleratesDelayUntil(this.#validUntil)).catch(() => {
-      this.#nextRenewal = now() + Math.min(this.#renewalInterval / 3, 1000);
+    // The caller may be waiting for the extension to its minimum hold.
+    const toleratesDelayUntil = this.#minimumDue ? 0 : this.#runtime.connector.toleratesDelayUntil(this.#validUntil);
+    this.#renew(toleratesDelayUntil).catch(() => {
+      this.#nextRenewal = now() + renewalRetryPause(this.#settings.leaseMs);
       this.#arm();
     });
   }
 
   async #renew(toleratesDelayUntil = 0): Promise<void> {
     if (!this.held) throw this.#endedError();
+
+    // A minimum that becomes due while this renewal is in flight needs one of its own.
     const minimumDue = this.#minimumDue;
-    const rest = minimumDue ? Math.min(Math.ceil((this.#holdUntil - now()) / 1000) * 1000, this.#settings.atLeastMs) : 0;
-    const leaseMs = Math.max(this.#settings.leaseMs, rest);
+    const leaseMs = minimumDue ? this.#leaseForMinimum() : this.#settings.leaseMs;
     this.#renewals ??= new AbortController();
-    const overdueAt = Math.max(now() + renewalAttemptTimeout(this.#settings.leaseMs), toleratesDelayUntil);
-    const cancelWatch = this.#runtime.observer.active
-      ? at(overdueAt, () => this.#enterJeopardy(new UnavailableError("a renewal is overdue")))
-      : undefined;
-    let start: number;
+    const signals = [this.#renewals.signal];
+    const cancelJeopardy = this.#scheduleJeopardy(toleratesDelayUntil);
+
+    let leaseStart: number;
     try {
-      start = await keep(this.#runtime.connector, this.#grant, leaseMs, this.#validUntil, [this.#renewals.signal], toleratesDelayUntil);
+      const { connector } = this.#runtime;
+      leaseStart = await keep(connector, this.#grant, leaseMs, this.#validUntil, signals, toleratesDelayUntil);
     } catch (error) {
       this.#renewalError = error;
       if (error instanceof NotHeldError) this.lose(ENDED_BY_CLUSTER);
@@ -309,23 +354,50 @@ export class HeldLock implements Lock {
         this.#minimumDue = undefined;
         minimumDue(error);
       }
+
       if (!this.held) throw this.#endedError();
       this.#enterJeopardy(error as Error);
       throw error;
     } finally {
-      cancelWatch?.();
+      cancelJeopardy?.();
     }
+
     if (!this.held) throw this.#endedError(); // a late reply does not revive the lock
+    if (minimumDue) this.#minimumDue = undefined;
+    this.#applyRenewal(leaseStart, leaseMs);
+    minimumDue?.();
+  }
+
+  /** Returns a lease that reaches #holdUntil: the rest in whole seconds, but no more than the minimum itself. */
+  #leaseForMinimum(): number {
+    const { atLeastMs, leaseMs } = this.#settings;
+    const restSeconds = Math.ceil((this.#holdUntil - now()) / 1000);
+    const restMs = Math.min(restSeconds * 1000, atLeastMs);
+    return Math.max(leaseMs, restMs);
+  }
+
+  /** Sets a timer for when a renewal that starts now is overdue, unless nothing would observe that. */
+  #scheduleJeopardy(toleratesDelayUntil: number): Cancel | undefined {
+    if (!this.#runtime.observer.active) return undefined;
+
+    const overdueAt = Math.max(now() + renewalAttemptTimeout(this.#settings.leaseMs), toleratesDelayUntil);
+    return at(overdueAt, () => this.#enterJeopardy(new UnavailableError("a renewal is overdue")));
+  }
+
+  #applyRenewal(leaseStart: number, leaseMs: number): void {
     this.#renewalError = undefined;
     this.#reportRenewal();
-    this.#validUntil = Math.max(this.#validUntil, leaseDeadline(start, leaseMs));
-    if (minimumDue) this.#minimumDue = undefined;
-    minimumDue?.();
-    this.#nextRenewal = this.#minimumDue ? 0 : start + this.#renewalInterval;
+
+    // A keep never shortens a lease, such as one that was extended for the minimum hold.
+    this.#validUntil = Math.max(this.#validUntil, leaseDeadline(leaseStart, leaseMs));
+    this.#nextRenewal = this.#minimumDue ? 0 : leaseStart + renewalInterval(this.#settings.leaseMs);
     this.#arm();
   }
 
-  /** Signals the loss, but keeps others out while the scope still runs: the grant outlives an outage or a close. */
+  /**
+   * Signals the loss, but keeps others out while the job still runs: the grant outlives an outage or a close (rules
+   * renew-after-loss and renew-after-close).
+   */
   async #renewAfterLoss(why: string): Promise<void> {
     const { leaseMs } = this.#settings;
     this.#ended = true;
@@ -333,40 +405,45 @@ export class HeldLock implements Lock {
     this.#renewals = new AbortController();
     const { signal } = this.#renewals;
     this.#signalLoss(why);
-    if (this.#nextRenewal !== Infinity) await until(undefined, this.#nextRenewal, [signal]);
-    const dropped = () => this.handle && !this.handle.deref();
-    while (!signal.aborted && !dropped()) {
+
+    if (!this.#renewing) await until(undefined, this.#nextRenewal, [signal]);
+    while (!signal.aborted && !this.#unreachable) {
       if (now() >= this.#maximumHoldEnd) {
-        // Stay tracked while the grant may last, so that even a closed client releases it when the scope ends.
+        // Stay tracked while the grant may last, so that even a closed client releases it when the job ends.
         await until(undefined, this.#maximumHoldEnd + leaseMs, [signal]);
         break;
       }
+
       let next = now() + renewalAttemptTimeout(leaseMs);
       try {
         // A closed client does not keep the process alive. Only a search without a deadline lets it exit.
         if (this.#runtime.closing) await this.#runtime.connector.awaitLeader(Infinity, [signal], 0);
         const deadline = Math.min(now() + TRANSPORT_TIMEOUT_MS, this.#maximumHoldEnd);
         const start = await keep(this.#runtime.connector, this.#grant, leaseMs, deadline, [signal]);
-        next = start + this.#renewalInterval;
+        next = start + renewalInterval(leaseMs);
       } catch (error) {
         if (error instanceof NotHeldError) break;
       }
       await until(undefined, next, [signal]);
     }
-    this.#end();
+    this.#finish();
   }
 
   async #release(delayMs: number): Promise<void> {
     this.checkExpiry();
+    // A lock whose holder was only warned of its expiry is still held, and is released as usual.
     const lost = this.#ended ? this.#lost : undefined;
-    const holdUntil = Math.max(delayMs && now() + delayMs, this.#holdUntil);
-    this.#end();
+    const delayEnd = delayMs > 0 ? now() + delayMs : 0;
+    const holdUntil = Math.max(delayEnd, this.#holdUntil);
+    this.#finish();
+
     const releasing = this.#runtime.releaser.release(this.#grant, holdUntil);
     if (lost) {
       // The server's lease may still be running. The caller need not wait long for a cluster that may be gone.
       await this.#runtime.briefly(releasing);
       throw lost;
     }
+
     try {
       await releasing;
     } catch (error) {
@@ -375,7 +452,7 @@ export class HeldLock implements Lock {
         this.#signalLoss(ENDED_BY_CLUSTER);
         throw this.#endedError();
       }
-      this.#releaseFailed ||= !(error instanceof RefusedError);
+      if (!(error instanceof RefusedError)) this.#releaseFailed = true;
       this.#releasing = undefined; // the caller may try again
       throw error;
     }

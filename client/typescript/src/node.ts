@@ -12,9 +12,11 @@ export const fs = (builtin("node:fs") ?? require("node:fs")) as typeof import("n
 export const { isIP, Socket } = (builtin("node:net") ?? require("node:net")) as typeof import("node:net");
 export const os = (builtin("node:os") ?? require("node:os")) as typeof import("node:os");
 export const path = (builtin("node:path") ?? require("node:path")) as typeof import("node:path");
-export const { performance } = (builtin("node:perf_hooks") ?? require("node:perf_hooks")) as typeof import("node:perf_hooks");
+export const { performance } =
+  (builtin("node:perf_hooks") ?? require("node:perf_hooks")) as typeof import("node:perf_hooks");
 export const timers = (builtin("node:timers") ?? require("node:timers")) as typeof import("node:timers");
-export const { scheduler } = (builtin("node:timers/promises") ?? require("node:timers/promises")) as typeof import("node:timers/promises");
+export const { scheduler } =
+  (builtin("node:timers/promises") ?? require("node:timers/promises")) as typeof import("node:timers/promises");
 export const { debuglog } = (builtin("node:util") ?? require("node:util")) as typeof import("node:util");
 
 // These are loaded on demand, because Node 20 cannot build a start-up snapshot that contains them.

@@ -22,11 +22,14 @@ export class Observer {
   constructor({ hooks = {}, logger, onWarning }: ClientOptions) {
     checkOptions(hooks, HOOKS);
     for (const name of HOOKS) {
-      if (hooks[name] !== undefined && typeof hooks[name] !== "function") throw new RefusedError(`hooks.${name} must be a function`);
+      if (hooks[name] !== undefined && typeof hooks[name] !== "function") {
+        throw new RefusedError(`hooks.${name} must be a function`);
+      }
     }
     if (logger !== undefined && LEVELS.some((level) => typeof logger?.[level] !== "function")) {
       throw new RefusedError("the logger must have the methods debug, info and warn, as console does");
     }
+
     this.#hooks = hooks;
     this.#logger = logger;
     this.#onWarning = onWarning;
@@ -42,6 +45,7 @@ export class Observer {
   log(level: keyof Logger, describe: () => string): void {
     const logger = this.#logger;
     if (!logger && !debug.enabled) return;
+
     const message = printable(describe());
     debug("%s", message);
     if (logger) this.#guard("the logger", () => logger[level](`holdfast: ${message}`));
@@ -55,13 +59,18 @@ export class Observer {
   /** Starts an operation and reports its end, in the asynchronous context of its caller. */
   time<T>(op: Operation, key: string, start: () => Promise<T>): Promise<T> {
     if (!this.active) return start();
+
     const since = now();
     const done = (error?: unknown) => {
       const tookMs = now() - since;
       const result = error === undefined ? "succeeded" : `failed (${messageOf(error)})`;
-      this.log("debug", () => `${op}${key && ` ${quote(key)}`} ${result} after ${tookMs.toFixed(1)} ms`);
+      this.log("debug", () => {
+        const subject = key ? `${op} ${quote(key)}` : op;
+        return `${subject} ${result} after ${tookMs.toFixed(1)} ms`;
+      });
       this.emit("done", op, key, tookMs, error);
     };
+
     const operation = start();
     operation.then(() => done(), done);
     return operation;
@@ -69,9 +78,13 @@ export class Observer {
 
   #warn(message: string): void {
     const onWarning = this.#onWarning;
-    void Promise.resolve().then(() => (onWarning ? onWarning(message) : process.emitWarning(message, "HoldfastWarning")));
+    void Promise.resolve().then(() => {
+      if (onWarning) return onWarning(message);
+      return process.emitWarning(message, "HoldfastWarning");
+    });
   }
 
+  /** Runs the caller's code in a microtask. Its failure is not logged, because the logger may be what has failed. */
   #guard(name: string, callback: () => unknown): void {
     Promise.resolve().then(callback).catch((error: unknown) => this.#warn(`${name} failed: ${messageOf(error)}`));
   }

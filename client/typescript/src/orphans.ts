@@ -1,8 +1,9 @@
 // Clean-up after the attempts of an acquire whose outcome is unknown. It is best effort: the guarantee is the lease.
 
+import { TRANSPORT_TIMEOUT_MS } from "./call";
 import type { Exchange } from "./exchange";
 import type { LockSettings } from "./input";
-import { find, TRANSPORT_TIMEOUT_MS } from "./requests";
+import { find } from "./requests";
 import type { Runtime } from "./runtime";
 import { supersedes } from "./term";
 import type { Term } from "./term";
@@ -12,8 +13,13 @@ import { MAX_SHORT_MS } from "./wire";
 
 /** Allows for a request to reach the leader and be committed before its effect is queried. */
 const CONFIRM_DELAY_MS = 100;
+/** The time between queries while the call still waits. */
+const HOLDER_POLL_INTERVAL_MS = 1000;
+/** The pauses between the queries after the call has ended. */
 const FINAL_PAUSES_MS = [50, 200, 1000, 3000];
+/** With a long wait or lease, the queries then go on at this interval, until LATE_GRANT_MS after the wait. */
 const ORPHAN_POLL_INTERVAL_MS = 15_000;
+const LATE_GRANT_MS = 60_000;
 
 /** The indeterminate attempts of one acquire. */
 export class Orphans {
@@ -25,11 +31,11 @@ export class Orphans {
   #waitEnd = 0;
   readonly #callEnded = new AbortController();
 
-  constructor(private readonly runtime: Runtime, private readonly key: string, private readonly settings: LockSettings) {}
-
-  get count(): number {
-    return this.#owners.length;
-  }
+  constructor(
+    private readonly runtime: Runtime,
+    private readonly key: string,
+    private readonly settings: LockSettings,
+  ) {}
 
   add({ owner, session }: Exchange, waitEnd: number): void {
     this.#waitEnd = Math.max(this.#waitEnd, waitEnd + CONFIRM_DELAY_MS);
@@ -46,9 +52,12 @@ export class Orphans {
 
   /** Resolves to whether the leader confirms in time that no attempt holds the key or can still get it. */
   async confirmNone(deadline: number, signals: Signals): Promise<boolean> {
-    for (let next = this.#waitEnd; next < deadline && !aborted(signals); next = now() + CONFIRM_DELAY_MS) {
-      await until(undefined, next, signals);
-      if (await confirmed(this.#sweep(deadline, signals), deadline, signals)) return true;
+    let queryAt = this.#waitEnd; // an earlier answer would not rule out a later grant
+    while (queryAt < deadline && !aborted(signals)) {
+      await until(undefined, queryAt, signals);
+      const clean = await confirmed(this.#sweep(deadline, signals), deadline, signals);
+      if (clean) return true;
+      queryAt = now() + CONFIRM_DELAY_MS;
     }
     return false;
   }
@@ -60,11 +69,16 @@ export class Orphans {
     try {
       for (const owner of this.#owners) {
         const { grant, asked } = await find(connector, this.key, owner, deadline, signals);
-        const leader = this.#queued.get(owner); // its queue ends with its term
-        if (!grant && leader && asked.every((term) => supersedes(term, leader))) this.#queued.delete(owner);
-        if (!grant) continue;
-        clean = false;
-        await releaser.discard(grant);
+        if (grant) {
+          clean = false;
+          await releaser.discard(grant);
+          continue;
+        }
+
+        // A leader's queue ends with its term, so the answer of a later leader is final.
+        const sentTo = this.#queued.get(owner);
+        const queueEnded = sentTo !== undefined && asked.every((term) => supersedes(term, sentTo));
+        if (queueEnded) this.#queued.delete(owner);
       }
     } catch {
       return false;
@@ -72,13 +86,13 @@ export class Orphans {
     return clean;
   }
 
+  /** An earlier attempt may still be ahead in the queue, and its grant would block the call for a whole lease. */
   async #poll(): Promise<void> {
     const waiting = [this.runtime.connector.closed, this.#callEnded.signal];
-    // An earlier attempt may still be ahead in the queue, and would block the call for a whole lease.
     this.#polling = true;
     while (!aborted(waiting) && this.#queued.size > 0) {
       const clean = await this.#sweep(now() + TRANSPORT_TIMEOUT_MS, waiting);
-      if (this.#queued.size > 0) await sleep(clean ? 1000 : CONFIRM_DELAY_MS, waiting);
+      if (this.#queued.size > 0) await sleep(clean ? HOLDER_POLL_INTERVAL_MS : CONFIRM_DELAY_MS, waiting);
     }
     this.#polling = false;
   }
@@ -87,15 +101,19 @@ export class Orphans {
     const { closed } = this.runtime.connector;
     const { waitMs, leaseMs } = this.settings;
     const expiry = Math.max(this.#waitEnd, now()) + leaseMs + TRANSPORT_TIMEOUT_MS;
+
     // An attempt may have been granted together with the last one, and the caller may close the client at once.
     const first = this.#sweep(expiry);
     this.runtime.cleanUp(first);
     await first;
+
     for (const pause of FINAL_PAUSES_MS) {
       await sleep(pause, [closed]);
       await this.#sweep(expiry);
     }
-    while (Math.max(waitMs, leaseMs) > MAX_SHORT_MS && now() < this.#waitEnd + 60_000 && !closed.aborted) {
+
+    const long = Math.max(waitMs, leaseMs) > MAX_SHORT_MS;
+    while (long && now() < this.#waitEnd + LATE_GRANT_MS && !closed.aborted) {
       await sleep(ORPHAN_POLL_INTERVAL_MS, [closed]);
       await this.#sweep(expiry);
     }

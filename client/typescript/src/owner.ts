@@ -15,20 +15,24 @@ export function nextOwner(): bigint {
  * would repeat a counter, a pool, and OpenSSL's generator behind node:crypto.
  */
 export function freshOwners(count: number): bigint[] {
+  if (count === 0) return [];
+
   const owners = new BigUint64Array(count);
-  if (count > 0 && !readKernel(new Uint8Array(owners.buffer))) {
+  const filled = readKernel(new Uint8Array(owners.buffer));
+  if (!filled) {
     // Windows, or a sandbox. The clocks and the process ID set restored processes apart.
     const salt = `${process.hrtime.bigint()} ${Date.now()} ${process.pid}`;
     crypto.randomFillSync(owners).forEach((random, i) => {
       owners[i] = crypto.createHash("sha256").update(`${random} ${salt}`).digest().readBigUInt64BE();
     });
   }
-  return Array.from(owners, (owner) => owner || 1n);
+  return Array.from(owners, (owner) => owner || 1n); // 0 stands for no owner
 }
 
 /** Opens the device each time, because a descriptor does not survive in a start-up snapshot. */
 function readKernel(bytes: Uint8Array): boolean {
   if (process.platform === "win32") return false;
+
   let fd: number | undefined;
   try {
     fd = fs.openSync("/dev/urandom", "r");

@@ -27,7 +27,10 @@ function chooseTimers(): StartTimer {
   const Timeout = findTimerClass();
   const sample: unknown = setTimeout(() => undefined, 1);
   clearTimeout(sample);
-  if (!Timeout || sample instanceof Timeout) return setTimeout;
+
+  const mocked = Timeout !== undefined && !(sample instanceof Timeout);
+  if (!mocked) return setTimeout;
+  // The constructor does not schedule the timer, but refresh does.
   return (callback, ms) => new Timeout(callback, ms, undefined, false, true).refresh();
 }
 

@@ -1,4 +1,4 @@
-// The release of a lock, which goes on in the background if it gets no reply (wire/PROTOCOL.md, "background-release").
+// The release of a lock, which goes on in the background if it gets no reply (rule background-release).
 
 import type { Connector } from "./connector";
 import { IndeterminateError, NotHeldError, quote, UnavailableError } from "./errors";
@@ -17,8 +17,8 @@ const isUnanswered = (error: unknown) => error instanceof UnavailableError || er
 export class Releaser {
   /** The grants whose release is unanswered, each with the end of its delay. */
   readonly #grants = new Map<GrantRef, number>();
-  /** Resolves when the backlog is empty. */
-  draining?: Promise<void>;
+  /** Set while releases go on in the background. It resolves when none is left, or the connector is closed. */
+  retrying?: Promise<void>;
 
   constructor(private readonly connector: Connector) {}
 
@@ -39,21 +39,24 @@ export class Releaser {
 
   #add(grant: GrantRef, holdUntil: number): void {
     if (this.#grants.size >= MAX_RELEASES) {
-      this.connector.config.observer.warn(`too many releases are unanswered; ${quote(grant.key)} will expire with its lease`);
+      const { observer } = this.connector.config;
+      observer.warn(`too many releases are unanswered; ${quote(grant.key)} will expire with its lease`);
       return;
     }
+
     this.#grants.set(grant, holdUntil);
-    this.draining ??= this.#drain();
+    this.retrying ??= this.#retryAll();
   }
 
-  async #drain(): Promise<void> {
+  async #retryAll(): Promise<void> {
     const { closed } = this.connector;
     do {
+      // A wait without a deadline lets the process exit.
       const leader = await this.connector.awaitLeader(Infinity, []).catch(() => undefined);
       if (leader) await this.#retryBatch();
       else await sleep(REFUSED_PAUSE_MS, [closed]);
     } while (this.#grants.size > 0 && !closed.aborted);
-    this.draining = undefined;
+    this.retrying = undefined;
   }
 
   async #retryBatch(): Promise<void> {

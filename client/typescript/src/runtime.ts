@@ -1,18 +1,21 @@
 // What the calls and locks of one client share. Sockets and timers never keep the process alive; keepAlive does.
 
 import type { Timer } from "node:timers";
-import { Releaser } from "./release";
-import { Connector } from "./connector";
+import type { Operation } from "./api";
 import type { Config } from "./config";
+import { Connector } from "./connector";
 import { BusyError, ClosedError } from "./errors";
 import type { Observer } from "./observer";
 import { startTimer } from "./realtime";
+import { Releaser } from "./release";
 import { now, sleep, until } from "./time";
 import type { Signals } from "./time";
 
 /** The server stops reading a session that has 16,384 unanswered requests, which would block renewals. */
 const MAX_WAITING = 12_288;
 const CLOSE_TIMEOUT_MS = 2000;
+/** How long a call waits for a release whose result does not matter to it. */
+const BRIEF_WAIT_MS = 500;
 const TICK_MS = 250;
 
 /** What the client as a whole needs of a held lock. */
@@ -20,7 +23,7 @@ interface Tracked {
   readonly key: string;
   readonly token: bigint;
   readonly validUntil: number;
-  /** Set if the caller, and not a scope, is to release it. */
+  /** Set if the caller, and not the end of a function, is to release it. */
   readonly handle?: object;
   checkExpiry(): void;
   reportLeak(): void;
@@ -42,7 +45,10 @@ export class Runtime {
   /** The functions that run under a lock, each until its release has ended. */
   readonly #jobs = new Set<Promise<unknown>>();
   #waiting = 0;
-  /** Checks all leases, because their own timers stop while the machine is suspended. */
+  /**
+   * Checks all leases, because their own timers stop while the machine is suspended. While it is referenced, it is also
+   * what keeps the process alive.
+   */
   #ticker?: Timer;
   #closed?: Promise<void>;
 
@@ -72,6 +78,7 @@ export class Runtime {
   keepAlive<T>(call: Promise<T>): Promise<T> {
     this.#calls.add(call);
     this.#startTicker().ref();
+
     const done = () => {
       this.#calls.delete(call);
       this.#allowExitIfIdle();
@@ -80,9 +87,17 @@ export class Runtime {
     return call;
   }
 
+  /** Runs an operation for which a caller waits, and reports its end to the observer. */
+  perform<T>(op: Operation, key: string, start: () => Promise<T>): Promise<T> {
+    return this.keepAlive(this.observer.time(op, key, start));
+  }
+
   /** Runs a call that may wait on the server. */
   async queue<T>(start: () => Promise<T>): Promise<T> {
-    if (this.#waiting >= MAX_WAITING) throw new BusyError(`this client has ${MAX_WAITING} waiting calls; use several clients`);
+    if (this.#waiting >= MAX_WAITING) {
+      throw new BusyError(`this client has ${MAX_WAITING} waiting calls; use several clients`);
+    }
+
     this.#waiting++;
     try {
       return await this.keepAlive(start());
@@ -108,10 +123,15 @@ export class Runtime {
 
   /** Waits a moment for work whose result does not matter. */
   briefly(work: Promise<unknown>): Promise<void> {
-    return this.keepAlive(until(work, now() + (this.closing ? CLOSE_TIMEOUT_MS : 500))); // the process may be about to exit
+    // After close the process may be about to exit, which would cut the work short.
+    const timeoutMs = this.closing ? CLOSE_TIMEOUT_MS : BRIEF_WAIT_MS;
+    return this.keepAlive(until(work, now() + timeoutMs));
   }
 
-  /** Makes `close` and the exit of the process wait a moment for work that no caller awaits. The work goes on after that. */
+  /**
+   * Makes `close` and the exit of the process wait a moment for work that no caller awaits. The work goes on after
+   * that.
+   */
   cleanUp(work: Promise<unknown>): void {
     void this.keepAlive(until(work, now() + CLOSE_TIMEOUT_MS));
   }
@@ -125,13 +145,19 @@ export class Runtime {
     this.#closing.abort(new ClosedError("the client is closed"));
     const locks = [...this.locks];
     locks.forEach((lock) => lock.giveUp("the client was closed"));
-    if (this.connector.config.releaseOnClose) locks.filter((lock) => lock.handle).forEach((lock) => this.cleanUp(lock.release()));
-    if (this.releaser.draining && this.connector.session) this.cleanUp(this.releaser.draining);
+    if (this.connector.config.releaseOnClose) {
+      const withHandles = locks.filter((lock) => lock.handle);
+      for (const lock of withHandles) this.cleanUp(lock.release());
+    }
+    if (this.releaser.retrying && this.connector.session) this.cleanUp(this.releaser.retrying);
+
+    // This call is among #calls too, and must not wait for itself.
     const deadline = now() + CLOSE_TIMEOUT_MS;
     const others = () => [...this.#calls, ...this.#jobs].filter((call) => call !== this.#closed);
     do {
       await until(Promise.allSettled(others()), deadline);
     } while (others().length > 0 && now() < deadline); // a call can leave a clean-up behind
+
     if (this.#jobs.size === 0 && this.locks.size === 0) this.connector.close();
     else void this.#disconnectAfterJobs(locks);
   }
@@ -141,6 +167,7 @@ export class Runtime {
     do {
       await sleep(TICK_MS, []);
     } while (this.locks.size > 0);
+
     // What remains are releases in flight, and functions whose keys are not renewed.
     const leasesEnd = locks.reduce((time, lock) => Math.max(time, lock.validUntil), now() + CLOSE_TIMEOUT_MS);
     await until(Promise.allSettled([...this.#calls, ...this.#jobs]), leasesEnd);
@@ -148,7 +175,8 @@ export class Runtime {
   }
 
   get #needsProcess(): boolean {
-    return this.#calls.size > 0 || (this.#jobs.size > 0 && !this.closing);
+    const jobNeedsIt = this.#jobs.size > 0 && !this.closing;
+    return this.#calls.size > 0 || jobNeedsIt;
   }
 
   #allowExitIfIdle(): void {
@@ -156,15 +184,18 @@ export class Runtime {
   }
 
   #startTicker(): Timer {
-    this.#ticker ??= startTimer(() => {
-      for (const lock of this.locks) {
-        lock.checkExpiry();
-        lock.reportLeak();
-        lock.warnIfStillRenewed();
-      }
-      if (this.locks.size > 0 || this.#needsProcess) this.#ticker?.refresh();
-      else this.#ticker = undefined;
-    }, TICK_MS);
+    this.#ticker ??= startTimer(() => this.#tick(), TICK_MS);
     return this.#ticker;
+  }
+
+  #tick(): void {
+    for (const lock of this.locks) {
+      lock.checkExpiry();
+      lock.reportLeak();
+      lock.warnIfStillRenewed();
+    }
+
+    if (this.locks.size > 0 || this.#needsProcess) this.#ticker?.refresh();
+    else this.#ticker = undefined;
   }
 }

@@ -26,6 +26,7 @@ export class CheckedSignal {
     const controller = new AbortController();
     const { signal } = controller;
     if (this.#reason) controller.abort(this.#reason());
+
     const checked = (name: keyof AbortSignal) => (): unknown => {
       // Node reads these properties while it aborts the signal.
       if (!this.#reason) this.check();

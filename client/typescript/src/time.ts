@@ -1,10 +1,14 @@
 // The clock, timers and waits. All times are milliseconds on the clock of now(). No timer here keeps the process
-// alive: the Client does that for as long as a caller is waiting.
+// alive: the Runtime does that for as long as a caller is waiting.
 
 import { os } from "./node";
 import { afterInput, monotonic, startTimer, wallClock } from "./realtime";
 
-const UPTIME_RESOLUTION = 10;
+const UPTIME_RESOLUTION_MS = 10;
+const REFERENCE_INTERVAL_MS = 250;
+/** A long wait is a series of timers of this length, because timers stop while the machine is suspended. */
+const MAX_TIMER_MS = 1000;
+const FIRST_BACKOFF_MS = 20;
 
 /** Returns a clock that includes suspension: CLOCK_BOOTTIME if it is available, otherwise the wall clock. */
 function chooseReference(): () => number {
@@ -18,8 +22,10 @@ function chooseReference(): () => number {
 
 const reference = chooseReference();
 let checkedAt = monotonic();
+// How far the reference clock and the wall clock are ahead of the monotonic one.
 let referenceSkew = reference() - checkedAt;
 let wallSkew = Date.now() - checkedAt;
+/** The total time for which the machine was suspended. */
 let suspended = 0;
 
 /**
@@ -29,16 +35,25 @@ let suspended = 0;
 export function now(): number {
   const time = monotonic();
   const skew = Date.now() - time;
-  if (Math.abs(skew - wallSkew) > UPTIME_RESOLUTION || time - checkedAt > 250) {
-    // The reading lies between the two monotonic ones, so a pause in between is not taken for a suspension.
-    const reading = reference();
-    const gained = reading - monotonic() - referenceSkew;
-    if (gained > 2 * UPTIME_RESOLUTION) suspended += gained;
-    if (Math.abs(gained) > 2 * UPTIME_RESOLUTION) referenceSkew = reading - time;
+  const wallClockJumped = Math.abs(skew - wallSkew) > UPTIME_RESOLUTION_MS;
+  if (wallClockJumped || time - checkedAt > REFERENCE_INTERVAL_MS) {
+    detectSuspension(time);
     checkedAt = time;
     wallSkew = skew;
   }
   return time + suspended;
+}
+
+/** Counts what the reference clock has gained on the monotonic one, which has just read `time`, as a suspension. */
+function detectSuspension(time: number): void {
+  // The reading lies between the two monotonic ones, so a pause in between is not taken for a suspension.
+  const reading = reference();
+  const gained = reading - monotonic() - referenceSkew;
+
+  const significant = Math.abs(gained) > 2 * UPTIME_RESOLUTION_MS;
+  if (!significant) return;
+  if (gained > 0) suspended += gained;
+  referenceSkew = reading - time;
 }
 
 export type Cancel = () => void;
@@ -46,13 +61,21 @@ export type Cancel = () => void;
 /** Calls back with a time, no earlier than the given one, once the replies that had arrived by then have been read. */
 export function at(time: number, callback: (polledAt: number) => void): Cancel {
   let cancelled = false;
-  // Short steps, because timers stop while the machine is suspended.
-  const arm = () => startTimer(fire, Math.min(Math.max(Math.ceil(time - now()), 1), 1000));
+  const arm = () => {
+    const leftMs = Math.max(Math.ceil(time - now()), 1);
+    return startTimer(fire, Math.min(leftMs, MAX_TIMER_MS));
+  };
   const fire = () => {
     const polledAt = now(); // before the poll, because the process may be paused at any point
-    if (polledAt < time) timer = arm();
-    else afterInput(() => cancelled || callback(polledAt));
+    if (polledAt < time) {
+      timer = arm();
+      return;
+    }
+    afterInput(() => {
+      if (!cancelled) callback(polledAt);
+    });
   };
+
   let timer = arm();
   return () => {
     cancelled = true;
@@ -69,6 +92,7 @@ export function onAbort(signal: AbortSignal, callback: () => void): Cancel {
     abortCallbacks.set(signal, callbacks);
     signal.addEventListener("abort", () => callbacks.forEach((f) => f()), { once: true });
   }
+
   callbacks.add(callback);
   return () => callbacks.delete(callback);
 }
@@ -87,6 +111,7 @@ export function until(promise: Promise<unknown> | undefined, deadline: number, s
       resolve();
       return;
     }
+
     const finish = () => {
       cancels.forEach((cancel) => cancel());
       resolve();
@@ -100,9 +125,10 @@ export function until(promise: Promise<unknown> | undefined, deadline: number, s
 /** Resolves to whether the promise has resolved to true before the deadline passes or a signal aborts. */
 export async function confirmed(promise: Promise<boolean>, deadline: number, signals: Signals = []): Promise<boolean> {
   let result = false;
-  await until(promise.then((value) => {
+  const recorded = promise.then((value) => {
     result = value;
-  }), deadline, signals);
+  });
+  await until(recorded, deadline, signals);
   return result;
 }
 
@@ -110,7 +136,12 @@ export function sleep(ms: number, signals: Signals): Promise<void> {
   return until(undefined, now() + ms, signals);
 }
 
+/** Returns a random pause of between half and all of the given time. */
+export function jitter(ms: number): number {
+  return ms * (0.5 + Math.random() / 2);
+}
+
 /** Returns a random pause that doubles with each failure, from 20 ms to the maximum. */
 export function backoff(failures: number, max: number): number {
-  return Math.min(20 * 2 ** failures, max) * (0.5 + Math.random() / 2);
+  return jitter(Math.min(FIRST_BACKOFF_MS * 2 ** failures, max));
 }

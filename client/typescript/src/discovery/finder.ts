@@ -71,8 +71,8 @@ export class Finder {
   readonly #book: AddressBook;
   #search?: Search;
   /**
-   * When the first search since the last working session with a leader began. A search ends with its last call, so calls
-   * with short deadlines would otherwise never reach the members.
+   * When the first search since the last working session with a leader began. A search ends with its last call, so
+   * calls with short deadlines would otherwise never reach the members.
    */
   #lostAt = Infinity;
   /** Whether a leader has sent a view, so that the cluster offers standby sessions. */
@@ -140,8 +140,8 @@ export class Finder {
   }
 
   /**
-   * Whether the latest handshake shows that an endpoint has been moved to another cluster. No member is dialed while that
-   * holds for any endpoint, or until a leader lists the members again.
+   * Whether the latest handshake shows that an endpoint has been moved to another cluster. No member is dialed while
+   * that holds for any endpoint, or until a leader lists the members again.
    */
   setMoved(target: Target, moved: boolean): void {
     const address = this.#book.find(target);
