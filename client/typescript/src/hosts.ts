@@ -65,6 +65,12 @@ export class Hosts {
   recordRedirect({ route, peer, leaderAddress = "" }: Session): void {
     const address = validAddress(leaderAddress);
     if (!address) return; // the other addresses are polled anyway
+
+    // The client would stay at a hint even after the missing name has returned with another cluster.
+    if (route.target.former) {
+      this.finder.memberNamed(address.name);
+      this.#getOrAdd(address);
+    }
     // An address that only members have named remains a member address, so that the client leaves it for an endpoint.
     if (this.finder.isMember(route.target) && this.finder.isMember(address)) return;
 

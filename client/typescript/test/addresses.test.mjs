@@ -84,7 +84,9 @@ describe("last known addresses", { concurrency: true }, () => {
       await client.ping();
     });
   }
+});
 
+describe("former addresses", { concurrency: true }, () => {
   it("are left when the name returns and leads to another cluster", async (t) => {
     const { leader, client, record, cluster } = await start(t);
     record.answer = nxdomain;
@@ -98,5 +100,25 @@ describe("last known addresses", { concurrency: true }, () => {
       await client.ping();
       return acceptedId(client) === 2n;
     });
+  });
+
+  it("do not tie the client to an unlisted leader that they have named", async (t) => {
+    const { leader, client, record, cluster } = await start(t);
+    const { leader: unlisted } = await Leader.start(t);
+    unlisted.on.U = leader.on.U;
+    leader.on.P = ({ reply }) => reply("M", unlisted.endpoints[0]);
+    record.answer = nxdomain;
+    leader.hangUp();
+    await client.ping();
+
+    delete leader.on.P;
+    cluster.id = 2n;
+    record.answer = found;
+    await eventually(async () => {
+      await client.ping();
+      return acceptedId(client) === 2n || cluster.hellos > 2;
+    });
+    await client.ping();
+    assert.equal(acceptedId(client), 2n);
   });
 });

@@ -133,6 +133,14 @@ export class AddressBook {
     }
   }
 
+  /** Adds a name to the voters, unless it is known or there is no room. */
+  addMember(name: string): void {
+    if (this.find({ name, index: 0 })) return;
+
+    const members = this.all.filter(({ member, former, index }) => member && !former && index === 0);
+    if (members.length < MAX_MEMBERS) this.all.push(new Address(name, 0, { member: true }));
+  }
+
   /** Gives a known name a former address for each IP, unless it has them already. */
   addFormer(name: string, ips: string[]): void {
     if (!this.find({ name, index: 0 }) || this.find({ name, index: 0, former: true })) return;

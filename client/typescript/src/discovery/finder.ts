@@ -186,6 +186,11 @@ export class Finder {
     for (const address of this.addresses) address.moved = false;
   }
 
+  /** A node at a former address has named this leader. The list of voters may be stale, or may never have come. */
+  memberNamed(name: string): void {
+    this.#book.addMember(name);
+  }
+
   /** A standby session has had a view, perhaps its first. `announced` is false if that answers a probe. */
   followerView(node: bigint, announced: boolean, now: number): void {
     if (!this.#search) return;
