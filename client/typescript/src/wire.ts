@@ -15,7 +15,8 @@ export const MEMBERS_OWNER = 0x6d656d6265727300n;
 const NEWLINE = 0x0a;
 
 // The ops have the names of the Go package wire. Those with Ext take milliseconds, and need version 2.
-export enum RequestOp {
+// The enums are const, so the compiler inlines their values.
+export const enum RequestOp {
   Acquire = "A",
   AcquireExt = "X",
   Release = "R",
@@ -31,7 +32,7 @@ export enum RequestOp {
   Ping = "P",
 }
 
-export enum ReplyOp {
+export const enum ReplyOp {
   Acquired = "A",
   Granted = "G",
   Timeout = "T",
@@ -52,7 +53,7 @@ export enum ReplyOp {
 }
 
 /** The codes of the refusals that the client treats specially. */
-export enum RefusalCode {
+export const enum RefusalCode {
   BadVersion = 6,
   Unsupported = 15,
   SessionLimit = 16,
@@ -171,11 +172,11 @@ export function isShort(ms: number): boolean {
 }
 
 /** A header field: a bigint has eight bytes, and a number comes with its size. */
-type Field = bigint | readonly [size: 1 | 2 | 4, value: number];
+type Field = bigint | { readonly size: 1 | 2 | 4; readonly value: number };
 
-const uint8 = (value: number): Field => [1, value];
-const uint16 = (value: number): Field => [2, value];
-const uint32 = (value: number): Field => [4, value];
+const uint8 = (value: number): Field => ({ size: 1, value });
+const uint16 = (value: number): Field => ({ size: 2, value });
+const uint32 = (value: number): Field => ({ size: 4, value });
 
 function layout(request: Request, owner: bigint): [header: Field[], text: string] {
   switch (request.op) {
@@ -222,8 +223,7 @@ export function encode(request: Request, owner: bigint): Uint8Array {
       scratchView.setBigUint64(size, field);
       size += 8;
     } else {
-      const [width, value] = field;
-      for (let byte = width - 1; byte >= 0; byte--) scratch[size++] = value >>> (8 * byte);
+      for (let byte = field.size - 1; byte >= 0; byte--) scratch[size++] = field.value >>> (8 * byte);
     }
   }
 
