@@ -22,13 +22,14 @@ type jobFault struct {
 	partition  bool // needs proxies between the nodes
 }
 
-// jobFaults lists first the rows that take longest.
+// jobFaults lists first the rows that take longest. Those in which DNS fails are too long for each change, which has
+// dnsCases instead.
 var jobFaults = []jobFault{
 	{name: "new-ips:rolling-restart", inject: rollOntoNewIPs},
 
 	{name: "dns-silent:reset", inject: whileDNSFails(nameserver.Silent, resetConnections)},
 	{name: "dns-servfail:reset", inject: whileDNSFails(nameserver.ServFail, resetConnections)},
-	{name: "dns-nxdomain:reset", inject: whileDNSFails(nameserver.NXDomain, resetConnections), eachChange: true},
+	{name: "dns-nxdomain:reset", inject: whileDNSFails(nameserver.NXDomain, resetConnections)},
 	{name: "dns-silent:rolling-restart", inject: whileDNSFails(nameserver.Silent, rollingRestart)},
 	{name: "dns-servfail:rolling-restart", inject: whileDNSFails(nameserver.ServFail, rollingRestart)},
 	{name: "dns-nxdomain:rolling-restart", inject: whileDNSFails(nameserver.NXDomain, rollingRestart)},
@@ -114,16 +115,37 @@ func rollingRestart(b *testbed) {
 
 // rollOntoNewIPs is a rollout on Kubernetes. Its DNS server caches each old address for as long as it can, and the ready
 // delay holds the next restart back for a little longer.
+//
+// It forces the worst order of events: the clients reconnect just before DNS has a node's new address, so that a runtime
+// caches the old one anew, and that node becomes the next leader.
 func rollOntoNewIPs(b *testbed) {
 	const serverCache = 30 * time.Second
 	const readyDelay = 35 * time.Second
-	for _, n := range leaderLast(b) {
+	nodes := leaderLast(b)
+	successor := nodes[1]
+	for _, n := range nodes {
 		b.stopNodes((*clustertest.Node).Stop, n)
 		b.moveNodes(n)
-		time.Sleep(serverCache)
+		moved := time.Now()
+		if n == successor {
+			time.Sleep(serverCache - defaultLease/2) // time for the resets and the lookups
+			resetConnections(b)
+		}
+		sleepUntil(moved.Add(serverCache))
 		b.updateDNS()
-		time.Sleep(readyDelay - serverCache)
+		sleepUntil(moved.Add(readyDelay))
 		b.waitReady()
+		if n == successor {
+			transferLeadership(b, n)
+		}
+	}
+}
+
+func transferLeadership(b *testbed, to *clustertest.Node) {
+	b.note("%s becomes the leader", to.ID)
+	transfer := b.cluster.CLI("leader", "transfer", to.ID)
+	if transfer.Wait(clustertest.Patience) != 0 {
+		b.t.Fatalf("transfer leadership to %s: %s", to.ID, transfer.Err)
 	}
 }
 
