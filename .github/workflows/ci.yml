@@ -95,7 +95,7 @@ jobs:
         with:
           python-version: "3.x"
           check-latest: true
-      - run: python -m pip install pytest build setuptools wheel django flask requests rx starlette
+      - run: python -m pip install pytest build setuptools wheel django flask freezegun requests rx starlette
       # The omitted tests need Debian's builds of uWSGI, gevent, eventlet and tooz.
       - run: make test-python PYTHON=python
         env:
