@@ -15,7 +15,11 @@ const dnsRule = "last-known-addresses"
 
 var dnsCases = []testCase{
 	{"last-known-addresses:silent-server", func(c *trial) {
-		c.sent(c.disconnectedWhileDNSFails(nameserver.Silent))
+		n, a := c.disconnectedWhileDNSFails(nameserver.Silent)
+		asked := time.Now()
+		c.sent(n, a)
+		// A resolver gives up after two attempts of 5 s.
+		c.require(time.Since(asked) < 8*time.Second, "the client waited for the lookup to fail")
 	}},
 	{"last-known-addresses:server-failure", func(c *trial) {
 		c.sent(c.disconnectedWhileDNSFails(nameserver.ServFail))

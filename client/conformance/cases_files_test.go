@@ -148,7 +148,6 @@ func (c *trial) reconnects(n *script.Node, a *call, change func(*script.Config))
 // this works, because some runtimes cannot do it.
 func TestIssuingCA(t *testing.T) {
 	ownTest(t)
-	t.Parallel()
 	connects := testCase{run: func(c *trial) {
 		issuing := newAuthority(c.t, newAuthority(c.t, nil))
 		n := c.node(c.mutualTLS(issuing, issuing))
@@ -157,6 +156,9 @@ func TestIssuingCA(t *testing.T) {
 	}}
 	for _, client := range jobClients(t) {
 		needsRoot := client.name == "node" && !nodeTrustsPartialChains(t)
+		if needsRoot {
+			t.Log("omitting Node: this version needs the root CA")
+		}
 		if client.holderOnly || needsRoot {
 			continue
 		}

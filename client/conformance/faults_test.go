@@ -70,6 +70,7 @@ var faults = []fault{
 	{"seeded-owners", "owners:after-a-restore", "grant of its clone"},
 	{"clamp-lease", "arguments:on-the-wire", "differs from the call"},
 	{"first-tls-host", "tls-host:redirect", "must be rejected"},
+	{"wait-for-lookup", "last-known-addresses:silent-server", "for the lookup to fail"},
 	{"trust-former-addresses", "last-known-addresses:former-address-is-reused", "went to another cluster"},
 	{"failure-ends-distrust", "last-known-addresses:former-address-is-reused", "went to another cluster"},
 	{"first-answer-stays", "last-known-addresses:fresh-answer-wins", "had replaced"},

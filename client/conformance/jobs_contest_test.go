@@ -18,9 +18,10 @@ const (
 // A contest is one client's job, and the rivals that wait for its key. Each is the function of a campaign, which runs on
 // after a loss until it is finished.
 type contest struct {
-	key    string
-	holder *host
-	others []*host
+	key        string
+	terminates bool // see jobClient
+	holder     *host
+	others     []*host
 
 	job     *call
 	waiting []*call // the rivals that have not run
@@ -68,6 +69,7 @@ func (k *contest) finishJob() {
 	end := time.Now()
 	k.stopped = !k.job.lostAt().IsZero()
 	if terminated, ok := k.job.peek(); ok {
+		k.holder.require(k.terminates, "the campaign ended or began another term while its function ran")
 		k.stopped = true
 		end = terminated.at
 	}

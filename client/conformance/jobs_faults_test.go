@@ -173,8 +173,10 @@ func returnAtNewIPs(b *testbed) {
 	down := time.Now()
 	time.Sleep(moveTime)
 	b.cluster.Flags = []string{"--heartbeat-timeout", "500ms", "--election-timeout", "500ms", "--leader-lease-timeout", "500ms"}
-	b.moveNodes(b.cluster.Nodes...)
-	b.updateDNS()
+	for _, n := range b.cluster.Nodes {
+		b.moveNodes(n)
+		b.updateDNS() // now, because the leases run again as soon as two nodes are back
+	}
 	b.waitReady()
 	b.t.Logf("the outage lasted %.1f s", time.Since(down).Seconds())
 }

@@ -27,6 +27,7 @@ func wholeTable() bool { return *allFaultsFlag || *adapterFlag != "" }
 type jobClient struct {
 	name, adapter string
 	holderOnly    bool // its adapter cannot wait for a key
+	terminates    bool // it ends a job whose lock is lost, where a library can only tell it to stop
 }
 
 // jobClients returns the clients that the flags select, and whose toolchain is installed.
@@ -41,9 +42,9 @@ func jobClients(t *testing.T) []jobClient {
 		{name: "python", adapter: python + "adapter.py"},
 		{name: "asyncio", adapter: python + "adapter_aio.py"},
 		{name: "node", adapter: "exec client/typescript/conformance/adapter"},
-		{name: "java", adapter: "exec client/java/conformance/adapter"},
-		{name: "lock", adapter: self(t, "lock") + binary, holderOnly: true},
+		{name: "lock", adapter: self(t, "lock") + binary, holderOnly: true, terminates: true},
 		{name: "gateway", adapter: self(t, "gateway") + binary, holderOnly: true},
+		{name: "java", adapter: "exec client/java/conformance/adapter"}, // last, so that its cached DNS answers are newest
 	}
 	selected := official
 	if *clientsFlag != "" {
@@ -64,9 +65,12 @@ func jobClients(t *testing.T) []jobClient {
 var rowSlots = make(chan struct{}, 4)
 
 // TestJobs checks "One job at a time" in docs/guarantees.md for all clients side by side, and prints a table.
+// It is not parallel: the clients have their default time limits, which the load of the other tests could exceed.
 func TestJobs(t *testing.T) {
 	skipWithoutOwnDNS(t)
-	t.Parallel()
+	if *adapterFlag != "" {
+		skipWithoutJobSupport(t, *adapterFlag)
+	}
 	clients := jobClients(t)
 	var rows []jobFault
 	var names []string
@@ -89,6 +93,21 @@ func TestJobs(t *testing.T) {
 		}
 	})
 	printTable(names, clients, table)
+}
+
+// skipWithoutJobSupport skips the test if an adapter lacks one of the optional parts that every row needs.
+func skipWithoutJobSupport(t *testing.T, adapterCommand string) {
+	probe := testCase{run: func(c *trial) {
+		n, _, _ := c.waitingWithFiles()
+		job := c.send("campaign", command{Key: "job", LeaseMS: long})
+		c.await("an acquire", func() bool { return job.done() || c.poll(n, "A") != nil })
+		if job.done() {
+			job.optional()
+		}
+	}}
+	if f := try(t, adapterCommand, probe); f != nil {
+		t.Fatalf("%s\n%s", f.message, f.transcript)
+	}
 }
 
 // runRow takes one contest per client through a fault.
@@ -144,7 +163,7 @@ func startContests(b *testbed, clients []jobClient) (contests []*contest) {
 	open := func(h *host) { h.open(h.files.openCommand(b.endpoints...)) }
 	open(b.witness)
 	for _, c := range clients {
-		k := &contest{key: c.name, holder: b.addHost("the job of "+c.name, c.adapter), others: []*host{b.witness}}
+		k := &contest{key: c.name, terminates: c.terminates, holder: b.addHost("the job of "+c.name, c.adapter), others: []*host{b.witness}}
 		if !c.holderOnly {
 			rival := b.addHost("the rival of "+c.name, c.adapter)
 			open(rival)

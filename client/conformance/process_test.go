@@ -27,6 +27,8 @@ type command = adapter.Command
 func shell(line string) *exec.Cmd {
 	cmd := exec.Command("sh", "-c", line)
 	cmd.Dir = "../.."
+	// Adapters may configure their client from the environment, where the user may have settings for a real cluster.
+	cmd.Env = append(cmd.Environ(), "HOLDFAST_SECRET_FILE=", "HOLDFAST_CLUSTER_NAME=", "HOLDFAST_CONNECT_TIMEOUT=")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	return cmd
 }

@@ -1,3 +1,5 @@
+//go:build linux
+
 package commands
 
 import (
@@ -9,6 +11,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
@@ -17,7 +20,7 @@ import (
 )
 
 // Gateway runs a job as a Redis lock library with a watchdog does, through a gateway of its own. That process ends with
-// the adapter's process group.
+// the adapter.
 type Gateway struct {
 	Binary string
 
@@ -53,6 +56,7 @@ func (g *Gateway) start(cmd adapter.Command) error {
 
 	gateway := exec.Command(g.Binary, "redis-gateway", "--listen", g.addr, "--share-identity")
 	gateway.Stderr = os.Stderr
+	gateway.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := gateway.Start(); err != nil {
 		return err
 	}

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package commands has adapters for "holdfast lock" and the Redis gateway. They implement as much of open, campaign and
 // finish as it takes to run one job on a free key.
 package commands

@@ -23,7 +23,11 @@ func (r *resolver) resolve(addr string) (target string, former bool) {
 	if net.ParseIP(host) != nil {
 		return addr, false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+	timeout := 300 * time.Millisecond
+	if r.has("wait-for-lookup") {
+		timeout = 10 * time.Second
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	failure, _ := errors.AsType[*net.DNSError](err)
