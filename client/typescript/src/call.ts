@@ -73,7 +73,7 @@ export async function call(connector: Connector, spec: Call): Promise<Answer> {
     while (!answer) {
       aborted(signals)?.throwIfAborted();
       const session = connector.session ?? await connector.awaitLeader(deadline, signals, promptAt);
-      answer = findAnswer(attempts); // it may have arrived during the search
+      if (attempts.length > 0) answer = findAnswer(attempts); // it may have arrived during the search
       if (answer) break;
       if (now() >= deadline) throw new UnavailableError("the leader did not answer in time");
 
