@@ -44,8 +44,11 @@ function checkCa(ca: string): void {
 }
 
 function checkKeyPair(cert: string, key: string): void {
+  // A TLS context tries the empty passphrase on an encrypted key, so this check must too.
+  const privateKey = crypto.createPrivateKey({ key, passphrase: "" });
+
   // A TLS context compares the two only if they are of the same algorithm.
-  const matches = new crypto.X509Certificate(cert).checkPrivateKey(crypto.createPrivateKey(key));
+  const matches = new crypto.X509Certificate(cert).checkPrivateKey(privateKey);
   if (!matches) throw new Error("the certificate does not match the key");
   configureTls({ cert, key }); // throws for a malformed chain or a weak key
 }

@@ -1,7 +1,7 @@
 // The rule last-valid-files, against a scripted leader with mutual TLS.
 
 import assert from "node:assert/strict";
-import { generateKeyPairSync } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -129,6 +129,24 @@ test("a new key pair takes effect while the CA file is unusable", async (t) => {
   write({ ca: null, ...bob });
   assert.equal(await reconnect(), "bob");
 });
+
+const exportKey = (options) => createPrivateKey(bob.key).export({ type: "pkcs8", format: "pem", ...options });
+const keyPairForms = {
+  "in SEC 1 format": { key: exportKey({ type: "sec1" }) },
+  "encrypted with an empty passphrase": { key: exportKey({ cipher: "aes-128-cbc", passphrase: "" }) },
+  "in one file with its certificate": { cert: bob.key + bob.cert, key: bob.cert + bob.key },
+  "surrounded by text": { key: `Bag Attributes\n${bob.key}end` },
+};
+for (const [form, files] of Object.entries(keyPairForms)) {
+  test(`a key that is ${form} works at the start and in a rotation`, async (t) => {
+    const fresh = await start(t, { ...bob, ...files });
+    assert.equal(await fresh.reconnect(), "bob");
+
+    const running = await start(t);
+    running.write({ ...bob, ...files });
+    assert.equal(await running.reconnect(), "bob");
+  });
+}
 
 test("a new CA file takes effect while the key pair is unusable", async (t) => {
   const { write, reconnect, failure } = await start(t);

@@ -56,7 +56,7 @@ declare module "node:crypto" {
     constructor(pem: string);
     checkPrivateKey(key: KeyObject): boolean;
   }
-  export function createPrivateKey(pem: string): KeyObject;
+  export function createPrivateKey(options: { key: string; passphrase: string }): KeyObject;
   export function randomFillSync<T extends BigUint64Array>(array: T): T;
   export function createHash(algorithm: string): { update(text: string): { digest(): { readBigUInt64BE(): bigint } } };
 }
