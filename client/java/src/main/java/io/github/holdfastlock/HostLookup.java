@@ -1,5 +1,6 @@
 package io.github.holdfastlock;
 
+import static io.github.holdfastlock.Clock.NEVER;
 import static io.github.holdfastlock.Clock.PAST;
 import static io.github.holdfastlock.Clock.SECOND;
 
@@ -7,6 +8,7 @@ import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.LongSupplier;
 
@@ -42,16 +44,18 @@ final class HostLookup {
 
     /** The latest answer for any spelling, or null if the name does not resolve. */
     private InetAddress[] latest;
-    private boolean configuredFails;
+    /** Why the configured spelling does not resolve, or null. */
+    private String failure;
     private int nextVariant;
+    /** Is NEVER while a variant is being looked up, so that only one thread does that. */
     private long nextVariantAt = PAST;
 
     /** A resolver behind a cache. Both methods may block. */
     interface NameService {
         InetAddress[] lookUp(String host) throws UnknownHostException;
 
-        /** Reports whether every spelling of the host can be expected to have the same addresses. */
-        boolean ignoresCase(String host);
+        /** Reports whether the answer for a variant of the host may stand for that of the host. */
+        boolean allowsVariants(String host);
     }
 
     /** One key of the JVM's cache. */
@@ -63,16 +67,11 @@ final class HostLookup {
             this.text = text;
         }
 
-        /** Looks it up, and reports whether the answer is new. Only a new one becomes the latest. */
-        boolean refresh() throws UnknownHostException {
-            InetAddress[] answer = service.lookUp(text);
-            if (previous != null && sameObjects(answer, previous)) {
-                return false;
-            }
-
+        /** Notes its answer, and reports whether that is new, as opposed to repeated by the cache. */
+        boolean recordAnswer(InetAddress[] answer) {
+            boolean isNew = previous == null || !sameObjects(answer, previous);
             previous = answer;
-            latest = answer;
-            return true;
+            return isNew;
         }
     }
 
@@ -104,55 +103,77 @@ final class HostLookup {
     }
 
     /** Returns the latest addresses. A caller asks to bypass the cache once they have failed. This may block. */
-    synchronized InetAddress[] addresses(boolean bypassCache) throws UnknownHostException {
-        // The configured spelling always comes first. So if its answer is new, the JVM has obtained that since the
-        // previous call, and it is no older than any variant's.
-        UnknownHostException failure = refreshConfigured();
+    InetAddress[] addresses(boolean bypassCache) throws UnknownHostException {
+        InetAddress[] before;
+        Spelling variant;
+        synchronized (this) {
+            // The configured spelling always comes first. So if its answer is new, the JVM has obtained that since
+            // the previous call, and it is no older than any variant's.
+            refreshConfigured();
 
-        boolean wantsVariant = bypassCache || failure != null;
-        if (wantsVariant && variants.length > 0 && clock.getAsLong() >= nextVariantAt) {
-            refreshVariant();
+            boolean wantsVariant = bypassCache || failure != null;
+            boolean variantIsDue = variants.length > 0 && clock.getAsLong() >= nextVariantAt;
+            if (!wantsVariant || !variantIsDue) {
+                return latestOrThrow();
+            }
+
+            before = latest;
+            variant = variants[nextVariant];
+            nextVariantAt = NEVER;
         }
 
+        // DNS may be silent. Without the monitor, other clients still get the cached answer meanwhile.
+        InetAddress[] answer = null;
+        try {
+            answer = service.lookUp(variant.text);
+        } catch (UnknownHostException e) {
+            // Only a failure of the configured spelling is reported.
+        } finally {
+            variantEnded(variant, answer, before);
+        }
+        return latestOrThrow();
+    }
+
+    private synchronized InetAddress[] latestOrThrow() throws UnknownHostException {
         if (latest == null) {
-            throw failure;
+            throw new UnknownHostException(failure);
         }
         return latest;
     }
 
-    /** Returns the failure, or null. */
-    private UnknownHostException refreshConfigured() {
+    private void refreshConfigured() {
         try {
-            boolean isNew = configured.refresh();
+            InetAddress[] answer = service.lookUp(host);
+            boolean isNew = configured.recordAnswer(answer);
             if (isNew) {
+                latest = answer;
                 postponeVariant(FRESH_FOR);
             }
-            configuredFails = false;
-            return null;
+            failure = null;
         } catch (UnknownHostException e) {
             // A repeated failure may come from the cache, so only the first one overrides a variant's answer.
-            if (!configuredFails) {
+            if (failure == null) {
                 latest = null;
                 configured.previous = null;
                 postponeVariant(FRESH_FOR);
             }
-            configuredFails = true;
-            return e;
+            failure = Objects.toString(e.getMessage(), host);
         }
     }
 
-    private void refreshVariant() {
-        try {
-            variants[nextVariant].refresh();
-        } catch (UnknownHostException e) {
-            // On its own this proves nothing, because a DNS server may be case-sensitive after all.
-            if (configuredFails) {
-                latest = null;
-            }
-        }
-
+    /** Takes a variant's answer, or null after a failure, unless another result has come since its lookup began. */
+    private synchronized void variantEnded(Spelling variant, InetAddress[] answer, InetAddress[] before) {
         nextVariant = (nextVariant + 1) % variants.length;
+        nextVariantAt = PAST; // the clock can fail in a shortage, which must not leave this at NEVER
         postponeVariant(ROTATION / variants.length);
+
+        boolean isNew = answer != null && variant.recordAnswer(answer);
+        // On its own a variant's failure proves nothing, because a DNS server may be case-sensitive after all.
+        boolean bothFail = answer == null && failure != null;
+        boolean overtaken = latest != before;
+        if (!overtaken && (isNew || bothFail)) {
+            latest = answer;
+        }
     }
 
     private void postponeVariant(long pause) {
@@ -162,7 +183,7 @@ final class HostLookup {
     private Spelling[] chooseVariants() {
         long letters = host.chars().filter(Character::isLetter).count();
         boolean isIp = letters == 0 || host.contains(":");
-        if (isIp || !service.ignoresCase(host)) {
+        if (isIp || !service.allowsVariants(host)) {
             return new Spelling[0];
         }
 

@@ -6,7 +6,10 @@ import java.io.FileInputStream;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
+import java.security.Security;
 import java.util.Arrays;
+import java.util.Objects;
+import java.util.stream.Stream;
 
 /** The JVM's resolver. */
 final class JvmNameService implements HostLookup.NameService {
@@ -23,17 +26,34 @@ final class JvmNameService implements HostLookup.NameService {
      * others to DNS, whose answer could then lead to another cluster.
      */
     @Override
-    public boolean ignoresCase(String host) {
+    public boolean allowsVariants(String host) {
         try {
             boolean replaced = System.getProperty("jdk.net.hosts.file") != null || hasCustomResolver();
-            return !replaced && !isInHostsFile(host);
+            return !replaced && !cachesForever() && !isInHostsFile(host);
         } catch (SecurityException e) {
             return false;
         }
     }
 
+    /** Such a cache would use up the variants, and the last one's answer would stand even if it was temporary. */
+    @SuppressWarnings("removal")
+    private static boolean cachesForever() {
+        String seconds = Security.getProperty("networkaddress.cache.ttl");
+        if (seconds == null) {
+            seconds = System.getProperty("sun.net.inetaddr.ttl");
+        }
+        return seconds == null ? System.getSecurityManager() != null : seconds.startsWith("-");
+    }
+
     private static boolean hasCustomResolver() {
-        boolean onClassPath = ClassLoader.getSystemResource("META-INF/services/" + PROVIDER) != null;
+        // The JVM asks the context class loader of the thread that makes its first lookup. In an executable JAR with
+        // nested libraries, that is not the system class loader.
+        ClassLoader context = Thread.currentThread().getContextClassLoader();
+        ClassLoader own = JvmNameService.class.getClassLoader();
+        boolean onClassPath = Stream.of(context, own, ClassLoader.getSystemClassLoader())
+                .filter(Objects::nonNull)
+                .anyMatch(loader -> loader.getResource("META-INF/services/" + PROVIDER) != null);
+
         return onClassPath || ModuleLayer.boot().modules().stream()
                 .flatMap(module -> module.getDescriptor().provides().stream())
                 .anyMatch(provided -> PROVIDER.equals(provided.service()));

@@ -4,10 +4,10 @@ import static io.github.holdfastlock.Clock.SECOND;
 
 import java.net.InetAddress;
 import java.net.UnknownHostException;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 
 /** A DNS server with one record, behind a cache that works like the JVM's, in virtual time. */
@@ -21,9 +21,9 @@ final class CachedDns implements HostLookup.NameService {
     volatile CompletableFuture<Void> silence = CompletableFuture.completedFuture(null);
     long lifetime = 30 * SECOND;
     boolean knowsOnlyLowerCase;
-    boolean ignoresCase = true;
+    boolean allowsVariants = true;
 
-    private final Map<String, Entry> cache = new HashMap<>();
+    private final Map<String, Entry> cache = new ConcurrentHashMap<>();
 
     private record Entry(InetAddress address, long expiresAt) { }
 
@@ -53,7 +53,7 @@ final class CachedDns implements HostLookup.NameService {
     }
 
     @Override
-    public boolean ignoresCase(String host) {
-        return ignoresCase;
+    public boolean allowsVariants(String host) {
+        return allowsVariants;
     }
 }

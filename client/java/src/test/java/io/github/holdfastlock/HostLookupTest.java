@@ -7,13 +7,21 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.net.InetAddress;
+import java.net.URL;
+import java.net.URLClassLoader;
 import java.net.UnknownHostException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledOnOs;
 import org.junit.jupiter.api.condition.OS;
+import org.junit.jupiter.api.io.TempDir;
 
 class HostLookupTest {
     private static final String OLD = "127.0.0.1";
@@ -93,12 +101,64 @@ class HostLookupTest {
     void onlyANameInDnsIsVaried() throws Exception {
         List<String> names = List.of("10.0.0.1", "fe80::1%eth0", "overridden.test");
         for (String name : names) {
-            dns.ignoresCase = !name.startsWith("overridden");
+            dns.allowsVariants = !name.startsWith("overridden");
             host = dns.host(name);
             at(0, true);
             at(5, true);
         }
         assertEquals(names, dns.queries);
+    }
+
+    private FutureTask<String> startAt(long second) {
+        var lookup = new FutureTask<>(() -> at(second, true));
+        Workers.daemon("lookup", lookup).start();
+        return lookup;
+    }
+
+    @Test
+    void aSlowVariantHoldsUpNoOtherClientAndReplacesNoLaterAnswer() throws Exception {
+        at(0, false);
+        var silence = new CompletableFuture<Void>();
+        dns.silence = silence;
+        FutureTask<String> slow = startAt(2);
+        Node.eventually(() -> silence.getNumberOfDependents() > 0);
+        try {
+            assertEquals(OLD, startAt(4).get(10, TimeUnit.SECONDS));
+
+            dns.silence = CompletableFuture.completedFuture(null);
+            dns.ip = NEW;
+            assertEquals(NEW, at(31, false));
+            dns.ip = OLD; // what the delayed reply says
+        } finally {
+            silence.complete(null);
+        }
+        assertEquals(NEW, slow.get());
+    }
+
+    @Test
+    void aCacheWithoutExpiryIsNotBypassed() {
+        try {
+            for (int seconds : List.of(-1, 60)) {
+                System.setProperty("sun.net.inetaddr.ttl", Integer.toString(seconds));
+                assertEquals(seconds > 0, new JvmNameService().allowsVariants("node.test"));
+            }
+        } finally {
+            System.clearProperty("sun.net.inetaddr.ttl");
+        }
+    }
+
+    @Test
+    void aResolverOfTheContextClassLoaderIsNotBypassed(@TempDir Path dir) throws Exception {
+        Path services = Files.createDirectories(dir.resolve("META-INF/services"));
+        Files.writeString(services.resolve("java.net.spi.InetAddressResolverProvider"), "example.Resolver");
+
+        try (var loader = new URLClassLoader(new URL[] {dir.toUri().toURL()})) {
+            var allowed = new FutureTask<>(() -> new JvmNameService().allowsVariants("node.test"));
+            Thread thread = Workers.daemon("lookup", allowed);
+            thread.setContextClassLoader(loader);
+            thread.start();
+            assertFalse(allowed.get());
+        }
     }
 
     @Test
@@ -108,7 +168,7 @@ class HostLookupTest {
         InetAddress first = jvm.lookUp("localhost")[0];
         InetAddress second = jvm.lookUp("localhost")[0];
         assertTrue(first == second || second == jvm.lookUp("localhost")[0]); // the entry may expire once
-        assertFalse(jvm.ignoresCase("localhost"));
-        assertTrue(jvm.ignoresCase("node.test"));
+        assertFalse(jvm.allowsVariants("localhost"));
+        assertTrue(jvm.allowsVariants("node.test"));
     }
 }
