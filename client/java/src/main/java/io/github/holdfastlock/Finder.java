@@ -405,7 +405,7 @@ final class Finder {
     }
 
     /**
-     * Returns the names that a refill looks up, apart from its dials. Where the JVM's cache cannot be bypassed, it
+     * Returns the names that a refill looks up. Where the JVM's cache cannot be bypassed, it
      * would keep the old address of a node that is restarting, and give it to the next search. So a name is looked up
      * only if its node is still missing once the cluster is quiet.
      */

@@ -27,8 +27,6 @@ final class HostLookup {
     private static final long ROTATION = 31 * SECOND;
     /** Limits the additional entries in the JVM's cache, and with ROTATION the rate to one lookup a second. */
     private static final int MAX_VARIANTS = 31;
-    /** What a name of four letters has. With fewer, a new address can stay hidden for much of a lease. */
-    private static final int ENOUGH_VARIANTS = 15;
     private static final int MAX_VARIED_LETTERS = 30;
     /** For how long a new result for the configured spelling makes a variant needless. */
     private static final long FRESH_FOR = SECOND;
@@ -95,11 +93,6 @@ final class HostLookup {
             SHARED.remove(SHARED.keySet().iterator().next());
         }
         return lookup;
-    }
-
-    /** Reports whether a cached answer can hide a new address for only about two seconds. */
-    boolean canBypassCache() {
-        return variants.length >= ENOUGH_VARIANTS;
     }
 
     /** Returns the latest addresses. A caller asks to bypass the cache once they have failed. This may block. */

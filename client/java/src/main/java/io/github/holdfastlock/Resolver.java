@@ -32,8 +32,6 @@ final class Resolver {
         /** The sorted addresses, unless there is a failure. */
         List<InetSocketAddress> ips;
         String failure;
-        /** See {@link HostLookup#canBypassCache}. */
-        boolean canBypassCache;
 
         private Lookup(Endpoint name) {
             this.name = name;
@@ -71,7 +69,6 @@ final class Resolver {
     private void resolve(Lookup lookup, boolean bypassCache) {
         try {
             HostLookup host = engine.config.hosts().apply(lookup.name.host());
-            lookup.canBypassCache = host.canBypassCache();
             lookup.ips = Arrays.stream(host.addresses(bypassCache))
                     .sorted((a, b) -> Arrays.compareUnsigned(a.getAddress(), b.getAddress()))
                     .limit(MAX_IPS_PER_NAME)

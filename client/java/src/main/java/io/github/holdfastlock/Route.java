@@ -12,10 +12,8 @@ final class Route {
     private final Address address;
     /** The lookup for which the attempt waits, or null. */
     private Resolver.Lookup awaited;
-
-    // From the latest lookup of the name that has ended, whichever dialer started it.
+    /** From the latest lookup of the name that has ended, whichever dialer started it. */
     private String lookupFailure;
-    private boolean canBypassCache;
 
     Route(Task dialer, Address address) {
         this.dialer = dialer;
@@ -24,15 +22,14 @@ final class Route {
 
     void recordLookup(Resolver.Lookup lookup) {
         lookupFailure = lookup.failure;
-        canBypassCache = lookup.canBypassCache;
     }
 
     /**
      * Reports whether a refill had better use the last known IP. The node may be restarting, and a lookup would then
-     * put its old address into a cache that the next search cannot bypass.
+     * put its old address into the JVM's cache. Whether the next search can bypass that is not known in advance.
      */
     boolean lookupMayHideMove() {
-        return !canBypassCache && lookupFailure == null;
+        return lookupFailure == null;
     }
 
     /** Connects the session of a new attempt, or starts the lookup for it. */

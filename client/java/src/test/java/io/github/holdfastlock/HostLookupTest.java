@@ -62,7 +62,6 @@ class HostLookupTest {
         for (String name : limits.keySet()) {
             assertTrue(greatestAge(name, 30 * SECOND) <= limits.get(name), name);
             assertTrue(greatestAge(name, 50 * SECOND) <= 50, name);
-            assertEquals(name.length() > 3, dns.host(name).canBypassCache());
         }
     }
 

@@ -125,15 +125,20 @@ class ResolverTest extends NodeTestBase {
     }
 
     @Test
-    void aRefillBypassesTheCacheOrLeavesItAlone() throws Exception {
-        for (String name : List.of("node.test", "n1")) {
-            connect(name);
-            dns.queries.clear();
-            breakSessionAfter(2);
-            refillNow();
-            connections.acquire(2);
-            named.close();
-            assertEquals("n1".equals(name) ? 0 : 1, dns.queries.size(), name);
-        }
+    void aRefillPutsNoOldAddressIntoTheCache() throws Exception {
+        dns.knowsOnlyLowerCase = true;
+        connect("node.test");
+        dns.queries.clear();
+        breakSessionAfter(31);
+        refillNow();
+        connections.acquire(2);
+        assertEquals(List.of(), dns.queries);
+    }
+
+    @Test
+    void aSearchBypassesTheCacheAfterASessionHasBroken() throws Exception {
+        connect("node.test");
+        reconnectAfter(2);
+        Node.eventually(() -> dns.queries.stream().anyMatch(query -> !"node.test".equals(query)));
     }
 }
