@@ -68,6 +68,21 @@ var dnsCases = []testCase{
 		c.sent(next, a)
 		c.disconnected(unlisted)
 	}},
+	{"last-known-addresses:name-moves-while-at-a-member", func(c *trial) {
+		member := c.node(subscribable, term(2, 0xb))
+		balancer := c.node(subscribable, term(1, 0xa), members(member))
+		c.dns.SetRecord(serviceName, "127.0.0.1")
+		c.open(command{Endpoints: []string{withHost(serviceName, balancer.Addr)}})
+		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
+		c.sent(balancer, a)
+		settle()
+		balancer.Close()
+		c.sent(member, a)
+
+		next := c.moveName(balancer, otherID, term(1, 0xc))
+		c.sent(next, a) // before a cached answer expires
+		c.disconnected(member)
+	}},
 	{"last-known-addresses:fresh-answer-wins", func(c *trial) {
 		old, a := c.waitingAtFormerAddress()
 		next := c.moveName(old, term(2, 0xb))

@@ -27,9 +27,9 @@ type jobFault struct {
 var jobFaults = []jobFault{
 	{name: "new-ips:rolling-restart", inject: rollOntoNewIPs},
 
-	{name: "dns-silent:reset", inject: whileDNSFails(nameserver.Silent, resetConnections)},
-	{name: "dns-servfail:reset", inject: whileDNSFails(nameserver.ServFail, resetConnections)},
-	{name: "dns-nxdomain:reset", inject: whileDNSFails(nameserver.NXDomain, resetConnections)},
+	{name: "dns-silent:reset", inject: whileDNSFails(nameserver.Silent, forceLookups)},
+	{name: "dns-servfail:reset", inject: whileDNSFails(nameserver.ServFail, forceLookups)},
+	{name: "dns-nxdomain:reset", inject: whileDNSFails(nameserver.NXDomain, forceLookups)},
 	{name: "dns-silent:rolling-restart", inject: whileDNSFails(nameserver.Silent, rollingRestart)},
 	{name: "dns-servfail:rolling-restart", inject: whileDNSFails(nameserver.ServFail, rollingRestart)},
 	{name: "dns-nxdomain:rolling-restart", inject: whileDNSFails(nameserver.NXDomain, rollingRestart)},
@@ -77,14 +77,20 @@ func whileDNSFails(mode nameserver.Mode, reconnect func(*testbed)) func(*testbed
 		}
 		time.Sleep(cacheLifetime + time.Second)
 		reconnect(b)
-		b.t.Cleanup(func() {
-			for _, h := range b.exposed {
-				if len(h.dns.Lookups()) == 0 {
-					b.t.Errorf("the fault had no effect, because a client never asked DNS:\n%s", h.tail())
-				}
-			}
-		})
 	}
+}
+
+// forceLookups resets the connections, and requires that every client then asks DNS. A rolling restart need not cause a
+// lookup, because a client may refill its standby sessions from the last known addresses.
+func forceLookups(b *testbed) {
+	resetConnections(b)
+	b.t.Cleanup(func() {
+		for _, h := range b.exposed {
+			if len(h.dns.Lookups()) == 0 {
+				b.t.Errorf("the fault had no effect, because a client never asked DNS:\n%s", h.tail())
+			}
+		}
+	})
 }
 
 func breakFiles(damage func(*tlsFiles)) func(*testbed) {
