@@ -77,7 +77,7 @@ func TestLockOutlastsDNSFailures(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := openByName(newNetwork(t))
-				lock, err := c.Acquire(t.Context(), "k")
+				lock, err := c.Acquire(t.Context(), "k", WithLease(MinLease))
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -155,12 +155,7 @@ func (b *addressBook) setIPs(name string, ips []string) (grown bool) {
 	first.mostIPs = max(first.mostIPs, len(ips))
 
 	// An IP keeps its node when it moves to another position, or turns up under another name.
-	nodes := make(map[string]uint64)
-	for _, a := range *b {
-		if a.node != 0 {
-			nodes[a.IP] = a.node
-		}
-	}
+	nodes := b.nodesByIP()
 	b.truncate(name, len(ips))
 	for i, ip := range ips {
 		a := b.find(Target{Name: name, Index: i})
@@ -183,15 +178,27 @@ func (b *addressBook) setFormerIPs(name string, ips []string) {
 		return
 	}
 
+	nodes := b.nodesByIP()
 	*b = slices.DeleteFunc(*b, func(a *Address) bool {
 		return a.Name == name && a.Former && slices.Index(ips, a.IP) != a.Index
 	})
 	for i, ip := range ips {
 		t := Target{Name: name, Index: i, Former: true}
 		if b.find(t) == nil {
-			*b = append(*b, &Address{Target: t, Member: true, IP: ip})
+			*b = append(*b, &Address{Target: t, Member: true, IP: ip, node: nodes[ip]})
 		}
 	}
+}
+
+// nodesByIP returns the node that last answered at each IP.
+func (b addressBook) nodesByIP() map[string]uint64 {
+	nodes := make(map[string]uint64)
+	for _, a := range b {
+		if a.node != 0 {
+			nodes[a.IP] = a.node
+		}
+	}
+	return nodes
 }
 
 // hasShrunk reports whether the name whose first address is given has fewer addresses than it once had.

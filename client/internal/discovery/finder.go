@@ -29,6 +29,10 @@ const (
 	// has ended and its winner has announced itself, so such a leader change costs no connections to the other voters.
 	memberDelay = time.Second
 
+	// formerDelay is how long a former address waits instead, unless its node has a standby session. That gives the endpoints a
+	// head start, and still leaves time to renew the shortest lease.
+	formerDelay = 100 * time.Millisecond
+
 	// maxSpread limits how much a node can slow the client down.
 	maxSpread = 2 * time.Second
 
@@ -333,10 +337,13 @@ func (f *Finder) dialAt(a *Address, sessions []Session, refill bool) time.Durati
 			return Never
 		}
 		spared := a.sparedUntil(sessions)
+		delay := memberDelay + 2*f.spread
 		if a.Former && spared == Never {
 			spared = 0 // it may be a load balancer's, and the only route to the next leader
+		} else if a.Former {
+			delay = formerDelay
 		}
-		return max(a.retryAt, spared, f.lostAt+memberDelay+2*f.spread)
+		return max(a.retryAt, spared, f.lostAt+delay)
 	}
 	// A load balancer can lead to the leader although it has led to another node before. There are two signs of
 	// one, and the refills cover a load balancer that shows neither.

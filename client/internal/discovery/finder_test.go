@@ -380,11 +380,11 @@ func TestLastKnownAddresses(t *testing.T) {
 		d.expect(0, "dial a") // and it stays in flight, so any further dial is that of the former address
 		d.NotFound("a", []string{"10.0.0.1:1"})
 	}
-	searching(t, "dialed like a member, whatever the nodes name", "a", func(d *driver) {
+	searching(t, "dialed soon, whatever the nodes name", "a", func(d *driver) {
 		notFound(d)
 		d.Members(nil)
 		d.LeaderNamed("a", d.now)
-		d.expect(time.Second+2*d.spread, "dial a")
+		d.expect(100*ms, "dial a")
 		d.DialEnded(former, 0)
 		d.Failed(former, d.now)
 		d.NotFound("a", []string{"10.0.0.1:1"})
@@ -405,8 +405,9 @@ func TestLastKnownAddresses(t *testing.T) {
 		}
 	})
 	searching(t, "may be a load balancer", "a", func(d *driver) {
+		d.Resolved("a", []string{"10.0.0.1:1"}, d.now)
+		d.connect(at("a"), 1).Pinged = true
 		notFound(d)
-		d.connect(former, 1).Pinged = true
 		d.expect(time.Second+2*d.spread, "dial a")
 	})
 	for name, c := range map[string]struct {

@@ -201,7 +201,7 @@ def test_former_addresses_are_members_for_as_long_as_their_name_is_missing() -> 
     finder.members([])
     finder.leader_named("a", 0)
     former = Target("a", former=True)
-    assert [plan(finder, now).dial for now in (0, 1)] == [[Target("a")], [former]]
+    assert [plan(finder, now).dial for now in (0, 0.1)] == [[Target("a")], [former]]
     finder.resolved("a", [(0, "a")], 1)
     assert not finder.addresses.find(former) and finder.is_member(former)
 
@@ -211,5 +211,6 @@ def test_former_addresses_are_spared_only_by_a_silent_session() -> None:
     finder.resolved("a", [(0, "1")], 0)
     finder.dial_ended(Target("a"), 1)
     finder.not_found("a", keep_former=True)
-    assert plan(finder, 1, [standby("a", silent_since=1)]).dial == [Target("a")]
+    assert plan(finder, 0.9, [standby("a")]).dial == [Target("a")]
+    assert plan(finder, 1, [standby("a", silent_since=1)]).dial == []
     assert plan(finder, 1, [standby("a")]).dial == [Target("a", former=True)]

@@ -70,7 +70,7 @@ class Named(World):
         return str(ping.error or self.engine.sessions.leader().ip[1])
 
 
-@pytest.mark.parametrize("answer, delay", [(SERVFAIL, 0), (SILENCE, 0.3), (NXDOMAIN, 1)])
+@pytest.mark.parametrize("answer, delay", [(SERVFAIL, 0), (SILENCE, 0.3), (NXDOMAIN, 0.1)])
 def test_the_last_known_address_is_dialed(answer: Answer, delay: float) -> None:
     for within, expected in (delay - 0.01, "waiting"), (delay + 0.03, "old"):
         world = Named()

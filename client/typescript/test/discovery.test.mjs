@@ -166,13 +166,14 @@ describe("last-known-addresses", () => {
     finder.notFound("a", ["1", "2"]);
     finder.members(["b"]);
     finder.leaderNamed("a", 0);
-    assert.deepEqual([999, 1000].map((now) => formers(plan(finder, now).dial)), [[], ["a1", "a2"]]);
+    assert.deepEqual([99, 100].map((now) => formers(plan(finder, now).dial)), [[], ["a1", "a2"]]);
   });
 
   it("spares them for a silent session, but not for a standby session", () => {
     const finder = searching("a");
     finder.notFound("a", ["1"]);
     finder.dialEnded({ ...target("a"), former: true }, NODES.a);
+    assert.deepEqual(formers(plan(finder, 999, [standby("a")]).dial), []);
     const sessions = [standby("a", { silentSince: 900 }), standby("a")];
     assert.deepEqual(sessions.map((session) => formers(plan(finder, 1000, [session]).dial)), [[], ["a1"]]);
   });

@@ -33,7 +33,7 @@ var clientMutants = []mutant{
 		"./cluster/frontend", "TestClosingSubscriberGetsAFollowersView"},
 	// Every leader change costs a fleet a handshake with each node.
 	{"members are dialed at once", "client/internal/discovery/finder.go",
-		"f.lostAt+memberDelay+2*f.spread", "f.lostAt",
+		"f.lostAt+delay", "f.lostAt+0*delay",
 		"./client/internal/discovery", "TestMembers"},
 	// A client stays with the previous cluster after its load balancer has been moved, and both clusters grant its key.
 	{"a session at a member outlasts the endpoint's cluster", "client/connector.go",

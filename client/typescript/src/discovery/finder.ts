@@ -21,6 +21,11 @@ const LAST_REFILL_MS = 60_000;
  * winner has announced itself, so such a leader change costs no connections to the other voters.
  */
 const MEMBER_DELAY_MS = 1000;
+/**
+ * How long a former address waits instead, unless its node has a standby session. That gives the endpoints a
+ * head start, and still leaves time to renew the shortest lease.
+ */
+const FORMER_DELAY_MS = 100;
 /** Limits how much a node can slow the client down. */
 const MAX_SPREAD_MS = 2000;
 
@@ -278,8 +283,9 @@ export class Finder {
     if (address.member) {
       const endpointMoved = this.addresses.some(({ moved }) => moved);
       if (endpointMoved || postponed?.includes(address.name)) return Infinity;
-      const delayEnd = this.#lostAt + MEMBER_DELAY_MS + 2 * this.spreadMs;
-      return Math.max(address.retryAt, address.sparedUntil(sessions), delayEnd);
+      const hasStandby = sessions.some((session) => address.leadsTo(session) && standsBy(session));
+      const delay = address.former && !hasStandby ? FORMER_DELAY_MS : MEMBER_DELAY_MS + 2 * this.spreadMs;
+      return Math.max(address.retryAt, address.sparedUntil(sessions), this.#lostAt + delay);
     }
 
     // A load balancer can lead to the leader although it has led to another node before. There are two signs of one,

@@ -17,6 +17,9 @@ LAST_REFILL = 60.0
 # How long a search relies on the endpoints alone, besides two spreads. By then an ordinary election has ended and its
 # winner has announced itself, so such a leader change costs no connections to the other voters.
 MEMBER_DELAY = 1.0
+# How long a former address waits instead, unless its node has a standby session. That gives the endpoints a
+# head start, and still leaves time to renew the shortest lease.
+FORMER_DELAY = 0.1
 MAX_SPREAD = 2.0  # limits how much a node can slow the client down
 
 
@@ -266,6 +269,8 @@ class Finder:
             spared_until = address.spared_until(sessions)
             if address.target.former and spared_until == math.inf:
                 spared_until = -math.inf  # it may be a load balancer's, and the only route to the next leader
+            elif address.target.former:
+                delayed_until = self._lost_at + FORMER_DELAY
             return max(address.retry_at, spared_until, delayed_until)
 
         # A load balancer can lead to the leader although it has led to another node before. There are two signs of

@@ -46,6 +46,11 @@ final class Finder {
      * its winner has announced itself, so such a leader change costs no connections to the other voters.
      */
     private static final long MEMBER_DELAY = SECOND;
+    /**
+     * How long a former address waits instead, unless its node has a standby session. That gives the endpoints a
+     * head start, and still leaves time to renew the shortest lease.
+     */
+    private static final long FORMER_DELAY = SECOND / 10;
     /** Limits how much a node can slow the client down. */
     private static final long MAX_SPREAD = 2 * SECOND;
 
@@ -362,8 +367,9 @@ final class Finder {
             if (addresses.all.stream().anyMatch(other -> other.moved)) {
                 return NEVER;
             }
-            long delayedUntil = lostAt + MEMBER_DELAY + 2 * spread;
-            return Math.max(Math.max(address.retryAt, address.sparedUntil(sessions)), delayedUntil);
+            boolean hasStandby = sessions.stream().anyMatch(each -> address.leadsTo(each) && each.standsBy());
+            long delay = address.target.former() && !hasStandby ? FORMER_DELAY : MEMBER_DELAY + 2 * spread;
+            return Math.max(Math.max(address.retryAt, address.sparedUntil(sessions)), lostAt + delay);
         }
 
         // A load balancer can lead to the leader although it has led to another node before. There are two signs of

@@ -249,7 +249,7 @@ class FinderTest {
         "aabc".chars().forEach(host -> finder.notFound(name((char) host)));
         finder.leaderNamed(name('b'), now);
         members("");
-        expect("0: dial a, dial b, dial a'", "1000: dial former a, dial former a', dial former b", "nothing");
+        expect("0: dial a, dial b, dial a'", "100: dial former a, dial former a', dial former b", "nothing");
     }
 
     @Test
