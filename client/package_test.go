@@ -12,7 +12,14 @@ import (
 // The client depends only on wire, a few small internal packages and golang.org/x/sys, so that it can be
 // vendored anywhere.
 func TestDependencies(t *testing.T) {
-	out, err := exec.Command("go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", "./...").CombinedOutput()
+	all, err := exec.Command("go", "list", "./...").Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	// Only the conformance suite's tests can import its internal packages.
+	shipped := slices.DeleteFunc(strings.Fields(string(all)), func(p string) bool { return strings.Contains(p, "/conformance/internal/") })
+	list := append([]string{"list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}"}, shipped...)
+	out, err := exec.Command("go", list...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("go list: %v\n%s", err, out)
 	}
