@@ -11,7 +11,7 @@
 //   - spare: do not dial a node that has a session, so that a leader change needs no handshake.
 //   - balancer: dial its address anyway if that may also lead to other nodes.
 //   - members: dial the voters that the leader has listed once a search has outlasted an ordinary leader change.
-//   - last-known-addresses: once a name has ceased to exist, treat its former addresses like those of the voters.
+//   - last-known-addresses: once a name has ceased to exist, dial its former addresses as members, but sooner.
 //   - listen: in a fleet, a client whose calls can wait lets the next leader announce itself.
 //   - refill: replace missing standby sessions in the background.
 //
