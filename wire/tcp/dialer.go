@@ -163,8 +163,7 @@ func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
 			}
 		case r := <-results:
 			inFlight--
-			dnsErr := (*net.DNSError)(nil)
-			if errors.As(r.err, &dnsErr) && dnsErr.IsNotFound {
+			if isNotFound(r.err) {
 				resolved.Store(true) // "no such host" is a response too
 			}
 			superseded := !r.byName && resolved.Load() // DNS responded while the cached address was being dialed
@@ -180,7 +179,7 @@ func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
 			if failed == nil || r.byName {
 				failed = r.err
 			}
-			lookupFailed := dnsErr != nil && !resolved.Load()
+			lookupFailed := errors.As(r.err, new(*net.DNSError)) && !resolved.Load()
 			if lookupFailed && d.invalidFor(endpoint) <= 0 {
 				tryCached() // no response is coming, so skip the rest of the fallback delay
 			}
