@@ -123,7 +123,7 @@ func rollingRestart(b *testbed) {
 // delay holds the next restart back for a little longer.
 //
 // It forces the worst order of events: the clients reconnect just before DNS has a node's new address, so that a runtime
-// caches the old one anew, and that node becomes the next leader.
+// caches the old one again, and that node becomes the next leader.
 func rollOntoNewIPs(b *testbed) {
 	const serverCache = 30 * time.Second
 	const readyDelay = 35 * time.Second
@@ -162,7 +162,7 @@ func moveAllNodes(b *testbed) {
 }
 
 // moveAllNodesSilently leaves addresses behind that drop packets. It waits for the cached answers to expire first, so that
-// the lookups during the outage cache the old addresses anew.
+// the lookups during the outage cache the old addresses again.
 func moveAllNodesSilently(b *testbed) {
 	time.Sleep(cacheLifetime)
 	b.stopNodes((*clustertest.Node).Kill, b.cluster.Nodes...)

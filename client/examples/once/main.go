@@ -71,7 +71,7 @@ func run(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && !ran {
-		// Without this line, nobody would notice a period that is so long that it skips scheduled runs.
+		// Log each skip, because a period that is too long would otherwise skip scheduled runs silently.
 		log.Println("skipped: the report has already succeeded")
 	}
 	return err
