@@ -134,6 +134,10 @@ final class Starved {
                     files.add(new FileInputStream("/dev/null"));
                 }
             } catch (IOException e) {
+                // The first reply of its type. Loading a class from a directory now would need a descriptor.
+                if (CLIENT.tryLock(key + "/gate").isPresent()) {
+                    throw new AssertionError("a held key was granted");
+                }
                 CompletableFuture<HeldLock> future = unconnected.lockAsync(key, LONG);
                 Thread.sleep(300);
                 for (FileInputStream file : files) {
