@@ -4,9 +4,9 @@
 <module name="Checker">
   <property name="charset" value="UTF-8"/>
   <property name="fileExtensions" value="java"/>
-  <!-- Checkstyle 8 can parse neither a module declaration nor a sealed type. -->
+  <!-- Checkstyle 8 cannot parse a module declaration. -->
   <module name="BeforeExecutionExclusionFileFilter">
-    <property name="fileNamePattern" value="(module-info|Reply)\.java$"/>
+    <property name="fileNamePattern" value="module-info\.java$"/>
   </module>
   <module name="LineLength"><property name="max" value="120"/></module>
   <module name="FileTabCharacter"/>

@@ -2,8 +2,11 @@ package io.github.holdfastlock;
 
 import java.util.List;
 
-/** A decoded reply, with the fields that the client uses (PROTOCOL.md, section 5). */
-sealed interface Reply {
+/**
+ * A decoded reply, with the fields that the client uses (PROTOCOL.md, section 5). It is not sealed, because javac 17
+ * lists inferred subclasses in a varying order (JDK-8322477), and the jar must be reproducible.
+ */
+interface Reply {
     /** Returns the letter on the wire. Outside the codec it serves only for error messages. */
     char op();
 

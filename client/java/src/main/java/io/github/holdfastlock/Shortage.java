@@ -35,7 +35,7 @@ final class Shortage {
                     HostLookup.class, Config.Tls.class, Op.class, Frame.class)) {
                 Class.forName(type.getName());
             }
-            Reply.class.getPermittedSubclasses(); // loads them, which may need a descriptor
+            Reply.class.getDeclaredClasses(); // loads each type of reply, which may need a descriptor
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         } catch (ClassNotFoundException e) {
