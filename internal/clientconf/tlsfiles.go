@@ -126,7 +126,7 @@ type lastValid[T any] struct {
 	parse func(paths []string, texts [][]byte) (*T, error)
 
 	value    *T
-	complete bool // value was parsed from files that were not truncated
+	complete bool // value was parsed from files without a damaged block
 }
 
 // reload replaces the value, unless it returns an error.
@@ -144,11 +144,11 @@ func (l *lastValid[T]) reload() error {
 		}
 		texts = append(texts, text)
 
-		// The parsers skip an incomplete block, so a half-written bundle would pass without its last certificate. Files
+		// The parsers skip a damaged block, so a bundle would pass without that certificate. Files
 		// that have been like that from the start are accepted, because there is nothing better to keep.
-		if textfile.EndsInsidePEM(text) {
+		if textfile.HasDamagedPEM(text) {
 			if l.complete {
-				return fmt.Errorf("%s ends inside a PEM block", path)
+				return fmt.Errorf("%s has a PEM block that is cut off or malformed", path)
 			}
 			complete = false
 		}

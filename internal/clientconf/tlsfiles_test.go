@@ -120,12 +120,49 @@ func TestLastValidFiles(t *testing.T) {
 	}
 }
 
+// The parser would accept each of these bundles, without one of its two CAs.
+func TestDamagedBundleLosesNoCA(t *testing.T) {
+	whole := newFiles(t)
+	bundle := string(whole[ca])
+	second := strings.LastIndex(bundle, "-----BEGIN")
+	var damaged []string
+	for end := second + 1; end < len(bundle)-1; end++ {
+		damaged = append(damaged, bundle[:end])
+	}
+	for line := range strings.Lines(bundle) {
+		damaged = append(damaged, strings.Replace(bundle, line, "", 1), strings.Replace(bundle, line, "!"+line[1:], 1))
+	}
+	damaged = append(damaged, bundle[:100]+bundle[second:], bundle[:100]+"\n"+bundle[second:])
+
+	dir := t.TempDir()
+	followed, err := clientconf.FollowTLS(whole.save(t, dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range damaged {
+		if !strings.HasPrefix(text, "-----BEGIN") {
+			continue // without that line the block is a comment, which is a way to remove a CA
+		}
+		if err := os.WriteFile(pathOf(dir, ca), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		conf, err := followed.Config()
+		if err == nil {
+			t.Fatalf("accepted:\n%s", text)
+		}
+		wantConfig(t, conf, whole, whole)
+	}
+}
+
 func TestUntidyFilesTakeEffect(t *testing.T) {
 	const stub = "-----BEGIN CERTIFICATE-----\nMIIB"
 	for name, ends := range map[string][2]string{
 		"no final newline":         {"\n", ""},
 		"a block is commented out": {"\n", "\n# " + stub},
 		"a note at the end":        {"\n", "  \nrenewed on Monday\n"},
+		"a rule at the end":        {"\n", "\n-----\n"},
+		"a block of another type":  {"\n", "\n-----BEGIN X509 CRL-----\nMIIB\n-----END X509 CRL-----\n"},
+		"DER that Go cannot use":   {"\n", "\n-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n"},
 		"truncated from the start": {"\n" + stub, "\n" + stub},
 	} {
 		t.Run(name, func(t *testing.T) {

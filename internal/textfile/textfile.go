@@ -128,20 +128,6 @@ func diagnoseLine(line string) string {
 	return ""
 }
 
-// EndsInsidePEM reports whether the last PEM block in text lacks a complete END line, as in a truncated file.
-func EndsInsidePEM(text []byte) bool {
-	inside := false
-	for line := range strings.Lines(string(text)) {
-		switch {
-		case strings.HasPrefix(line, "-----BEGIN"):
-			inside = true
-		case strings.HasPrefix(line, "-----END") && strings.HasSuffix(strings.TrimSpace(line), "-----"):
-			inside = false
-		}
-	}
-	return inside
-}
-
 // HasCurlyQuote reports whether a value begins with a typographic quotation mark. A word processor puts
 // those in place of plain ones, and YAML takes them for a part of the value.
 func HasCurlyQuote(value string) bool { return strings.IndexAny(value, "“”‘’„") == 0 }

@@ -37,6 +37,7 @@ import javax.net.ssl.TrustManagerFactory;
 /** Reads and parses the files with secrets, certificates and keys. */
 final class Credentials {
     private static final int MAX_FILE = 1 << 20;
+    private static final String REST_OF_BLOCK = "(?<body>[\\w+/=\\s]+)-----END";
 
     // The tags of DER.
     private static final int INTEGER = 0x02;
@@ -135,7 +136,12 @@ final class Credentials {
     }
 
     private static Matcher blocks(String type, String pem) {
-        return Pattern.compile("-----BEGIN " + type + "-----(?<body>[\\w+/=\\s]+)-----END").matcher(pem);
+        return Pattern.compile("-----BEGIN " + type + "-----" + REST_OF_BLOCK).matcher(pem);
+    }
+
+    /** Reports whether a line begins a certificate that is too malformed to be found as a block. */
+    static boolean skipsACertificate(String pem) {
+        return Pattern.compile("(?m)^-----BEGIN CERTIFICATE-----(?!" + REST_OF_BLOCK + ")").matcher(pem).find();
     }
 
     private static Certificate[] certificates(Source file, String pem) {

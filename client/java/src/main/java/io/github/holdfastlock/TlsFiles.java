@@ -4,6 +4,7 @@ import io.github.holdfastlock.Credentials.Source;
 import java.security.GeneralSecurityException;
 import java.util.List;
 import java.util.Objects;
+import java.util.function.Function;
 import java.util.stream.Stream;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.SSLContext;
@@ -61,7 +62,8 @@ final class TlsFiles {
         }
 
         var bundle = new PemFile(ca);
-        return new LastValid<>(() -> List.of(bundle.read()), texts -> Credentials.trust(ca, texts.get(0)));
+        return new LastValid<>(() -> List.of(ca.read()),
+                texts -> bundle.parse(texts.get(0), pem -> Credentials.trust(ca, pem)));
     }
 
     private static LastValid<KeyManager[]> loadKeyPair(Source certificate, Source key) {
@@ -71,32 +73,29 @@ final class TlsFiles {
         }
 
         var chain = new PemFile(certificate);
-        return new LastValid<>(() -> List.of(chain.read(), key.read()),
-                texts -> Credentials.keyPair(certificate, texts.get(0), key, texts.get(1)));
+        return new LastValid<>(() -> List.of(certificate.read(), key.read()),
+                texts -> chain.parse(texts.get(0), pem -> Credentials.keyPair(certificate, pem, key, texts.get(1))));
     }
 
-    /** Rejects a partly written file, whose first certificates would pass for all of them. */
+    /** Rejects a damaged file, whose intact certificates would pass for all of them. */
     private static final class PemFile {
         private final Source file;
-        private boolean readBefore;
-        /** Such a file is exempt, because a program may have always run with it. */
-        private boolean cutOffAtStart;
+        /** Until a complete version has been parsed, a damaged one is accepted: there is nothing better to keep. */
+        private boolean complete;
 
         PemFile(Source file) {
             this.file = file;
         }
 
-        String read() {
-            String pem = file.read();
-            if (!readBefore) {
-                cutOffAtStart = isCutOff(pem);
-                readBefore = true;
+        <T> T parse(String pem, Function<String, T> parser) {
+            boolean damaged = isCutOff(pem) || Credentials.skipsACertificate(pem);
+            if (damaged && complete) {
+                throw file.invalid("has a PEM block that is cut off or malformed");
             }
 
-            if (!cutOffAtStart && isCutOff(pem)) {
-                throw file.invalid("ends inside a PEM block");
-            }
-            return pem;
+            T value = parser.apply(pem);
+            complete = !damaged;
+            return value;
         }
     }
 
@@ -110,6 +109,9 @@ final class TlsFiles {
                 inBlock = false;
             }
         }
-        return inBlock;
+
+        String lastLine = pem.substring(pem.lastIndexOf('\n') + 1);
+        boolean cutInBeginLine = !lastLine.isEmpty() && "-----BEGIN".startsWith(lastLine);
+        return inBlock || cutInBeginLine;
     }
 }

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
@@ -178,6 +179,39 @@ class SecurityTest {
         Path ca = copy("ca.pem");
         Files.writeString(ca, Files.readString(ca) + "-----BEGIN CERTIFICATE-----\nMIIB");
         with("TLS_CA", ca.toString()).connect().close();
+    }
+
+    @Test
+    void aDamagedBundleReplacesOnlyADamagedOne() throws Exception {
+        Path ca = copy("ca.pem");
+        String pem = Files.readString(ca);
+        String half = pem.substring(0, pem.length() / 2);
+        for (String damaged : List.of(pem + "-", pem + "-----BEG", pem + half, half + pem, half + "\n" + pem,
+                pem.replaceFirst("MII", "M!I") + pem)) {
+            Files.writeString(ca, damaged);
+            var files = new TlsFiles(new Credentials.Source("tls", ca), null, null);
+            assertFalse(takesEffect(files, ca, ""));
+            assertTrue(takesEffect(files, ca, pem + damaged), damaged);
+            assertTrue(takesEffect(files, ca, pem));
+            assertFalse(takesEffect(files, ca, damaged), damaged);
+        }
+    }
+
+    @Test
+    void anUntidyBundleTakesEffect() throws Exception {
+        Path ca = copy("ca.pem");
+        String pem = Files.readString(ca);
+        var files = new TlsFiles(new Credentials.Source("tls", ca), null, null);
+        for (String untidy : List.of(pem.strip(), pem.strip() + pem, pem.replace("\n", " \r\n"), pem + "-----\n",
+                pem.replaceAll("(?m)^", "# ") + pem, pem.replace("\n", " "), pem.repeat(200))) {
+            assertTrue(takesEffect(files, ca, untidy), untidy);
+        }
+    }
+
+    private static boolean takesEffect(TlsFiles files, Path path, String text) throws IOException {
+        Config.Tls before = files.load();
+        Files.writeString(path, text);
+        return files.load().context() != before.context();
     }
 
     @Test
