@@ -8,7 +8,8 @@ import type { Observer } from "./observer";
 import { readText } from "./textfile";
 
 const BEGIN = "-----BEGIN";
-const CERTIFICATE_BLOCK = /^-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*-----END [A-Z0-9 ]*CERTIFICATE-----/gm;
+/** Also matches a block without its END line, which then fails to parse. */
+const CERTIFICATE_BLOCK = /^-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*(-----END [A-Z0-9 ]*CERTIFICATE-----)?/gm;
 
 function readPem(file: string): string {
   const pem = readText(file);

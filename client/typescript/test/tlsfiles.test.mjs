@@ -93,6 +93,10 @@ const cases = [["cert", "renewed without the key", bob.cert], ["key", "of anothe
 for (const [file, pem] of Object.entries(VALID)) {
   for (const [how, damage] of Object.entries(damages)) cases.push([file, how, damage(pem)]);
 }
+for (const separator of ["", "\n"]) {
+  const bundle = otherRoot.cert + issuing.cert.slice(0, 100) + separator + root.cert;
+  cases.push(["ca", `cut off in a middle block, before ${JSON.stringify(separator)}`, bundle]);
+}
 
 describe("a client connects, and warns,", () => {
   for (const [file, how, content] of cases) {
