@@ -129,8 +129,12 @@ func TestDamagedBundleLosesNoCA(t *testing.T) {
 	for end := second + 1; end < len(bundle)-1; end++ {
 		damaged = append(damaged, bundle[:end])
 	}
+	start := 0
 	for line := range strings.Lines(bundle) {
-		damaged = append(damaged, strings.Replace(bundle, line, "", 1), strings.Replace(bundle, line, "!"+line[1:], 1))
+		if !strings.HasPrefix(line, "-----BEGIN") { // without that line, the block is a comment
+			damaged = append(damaged, bundle[:start]+bundle[start+len(line):], bundle[:start]+"!"+bundle[start+1:])
+		}
+		start += len(line)
 	}
 	damaged = append(damaged, bundle[:100]+bundle[second:], bundle[:100]+"\n"+bundle[second:])
 
@@ -140,9 +144,6 @@ func TestDamagedBundleLosesNoCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, text := range damaged {
-		if !strings.HasPrefix(text, "-----BEGIN") {
-			continue // without that line the block is a comment, which is a way to remove a CA
-		}
 		if err := os.WriteFile(pathOf(dir, ca), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
