@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
@@ -34,6 +35,20 @@ func grantMany(n *Node, prefix string, count int) {
 		conn.Lock(fmt.Sprint(prefix, i), 250)
 		time.Sleep(50 * time.Millisecond)
 	}
+}
+
+// awaitSnapshotState returns at an instant when the node is writing a snapshot, or when it is not. Raft starts them at
+// random times.
+func awaitSnapshotState(t *testing.T, n *Node, writing bool) {
+	t.Helper()
+	for start := time.Now(); time.Since(start) < 3*time.Minute; time.Sleep(n.DiskLatency() / 2) {
+		synctest.Wait()
+		unfinished, _ := filepath.Glob(filepath.Join(n.Config.Cluster.DataDir, "snapshots", "*.tmp"))
+		if (len(unfinished) > 0) == writing {
+			return
+		}
+	}
+	t.Fatalf("writing a snapshot: never %t", writing)
 }
 
 // checkLastCopyIsSafe checks that the node is alive, tells its operator, and serves a backup with at least this many locks.
@@ -73,6 +88,7 @@ func TestDeletedFilesAreNoticed(t *testing.T) {
 					n := c.Nodes[0]
 					grantMany(n, "before", 60)
 					reports(t, n)
+					awaitSnapshotState(t, n, false)
 					paths, _ := filepath.Glob(filepath.Join(n.Config.Cluster.DataDir, pattern))
 					for _, path := range paths {
 						check(t, os.RemoveAll(path))
@@ -89,6 +105,36 @@ func TestDeletedFilesAreNoticed(t *testing.T) {
 					if _, err := os.Stat(n.Config.Cluster.DataDir); pattern == "" && err == nil {
 						t.Error("the node has created another directory at the path")
 					}
+				})
+			})
+		}
+	}
+}
+
+// The snapshot cannot be finished, so the node fails before it has noticed the loss. It must still keep the last copy.
+func TestFilesDeletedDuringASnapshot(t *testing.T) {
+	t.Parallel()
+	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
+		for _, dir := range []string{"", "snapshots"} {
+			t.Run(store+":"+dir, func(t *testing.T) {
+				t.Parallel()
+				Run(t, frequentSnapshots(store), func(t *testing.T, c *Cluster) {
+					n := c.Nodes[0]
+					grantMany(n, "before", 60)
+					n.Stop()
+					n.Config.Cluster.SnapshotThreshold = 1
+					n.Config.Cluster.SnapshotInterval = time.Minute // so that the next one starts after the takeover
+					n.Start()
+					c.WaitReady()
+					n.SetDiskLatency(200 * time.Millisecond)
+
+					awaitSnapshotState(t, n, true)
+					check(t, os.RemoveAll(filepath.Join(n.Config.Cluster.DataDir, dir)))
+					time.Sleep(time.Minute)
+					if role := n.Status().Role; role != cluster.RoleStopped {
+						t.Fatalf("the node is %s, want it to have failed", role)
+					}
+					checkLastCopyIsSafe(t, n, 60)
 				})
 			})
 		}
