@@ -137,6 +137,9 @@ func TestDamagedBundleLosesNoCA(t *testing.T) {
 		start += len(line)
 	}
 	damaged = append(damaged, bundle[:100]+bundle[second:], bundle[:100]+"\n"+bundle[second:])
+	tooLong := bundle[:100] + "AAAA" + bundle[100:]
+	noSequence := strings.Replace(bundle, "\nM", "\nB", 1)
+	damaged = append(damaged, tooLong, noSequence)
 
 	dir := t.TempDir()
 	followed, err := clientconf.FollowTLS(whole.save(t, dir))
