@@ -52,6 +52,7 @@ type call struct {
 	attemptTimeout time.Duration // how long a retryable call waits before trying another session
 	abandonErr     error         // why the caller stopped waiting, if it has
 	session        *session
+	lastOverdue    *overdueAttempt // renewals only
 	callLinks
 	transmission
 	outcome
@@ -152,9 +153,12 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 
 	// Only this attempt is out of time.
 	s.drop(k)
+	if k.op == wire.OpKeep {
+		keepOutstanding(k, s)
+	}
 	s.suspect(now)
 	k.prepareRetry()
-	k.attemptTimeout *= 2 // otherwise a slow server's replies would always come too late
+	k.attemptTimeout *= 2 // a slow server needs more time, and fewer requests
 	c.logLocked(slog.LevelDebug, "no reply, retrying on another session", "op", opName(k.op), "key", k.key, "addr", s.addr.Name)
 	c.enqueue(k)
 	c.assignCalls(now)
@@ -199,6 +203,9 @@ func (k *call) conclude(kind, cause error) {
 	if k.kind == nil { // otherwise the caller already has its result; see acquisition.checkReplyDeadline
 		k.kind = kind
 		k.cause = cause
+	}
+	for a := k.lastOverdue; a != nil; a = a.previous {
+		a.forget()
 	}
 
 	// The callback runs before the call is counted as done, so that a closed client does not look idle between this

@@ -157,7 +157,8 @@ package client
 //     session cannot carry the request (session.rejectUnsendable), the search for a leader has found a
 //     misconfiguration, or there were too many redirects. A redirected request counts as unsent, and so does an acquire
 //     between attempts. A release or renewal ends as in 5 instead if an earlier attempt of it went unanswered.
-//  3. The leader has executed or refused the request, or has replied that the token is not held.
+//  3. The leader has executed or refused the request, or has replied that the token is not held. For a renewal, that
+//     may be the reply to an earlier attempt (overdueAttempt).
 //  4. The leader has replied Timeout or Busy.
 //  5. For an acquire, its session has ended, or it has aborted that session at its deadline. Other calls are sent again
 //     after the end of a session, and end this way at their deadline, or if a release or renewal is dropped.
@@ -183,7 +184,7 @@ package client
 //
 // # Concurrency
 //
-// Client.mu guards all calls, sessions, locks and timers. It is never held across I/O or calls into user
+// Client.mu guards all calls, sessions, locks and timers. It is never held across blocking I/O or calls into user
 // code. Closing a connection and cancelling a context are deferred to Client.unlock. Hooks and the logger
 // run on their own goroutine, so that a blocked one delays no lock. One scheduler goroutine and one heap hold
 // every deadline, so a pending acquire or a held lock costs no goroutine and no runtime timer.

@@ -108,7 +108,7 @@ func (s *session) onTimer(now time.Duration) {
 	switch {
 	case s.err != nil: // the session has ended
 	case idle: // the check stops until the next call or ping
-		if s.draining {
+		if s.drained() {
 			s.fail(errDrained)
 			s.c.afterUnlock(func() { _ = s.raw.Close() })
 		}
@@ -117,6 +117,12 @@ func (s *session) onTimer(now time.Duration) {
 		s.c.timers.schedule(&s.timer, s.silenceStart+silence)
 	case !pinged:
 		s.pingAll(now)
+	case hasUnreadData(s.raw):
+		// The server has responded, but the reader waits for the CPU. Beside a CPU-bound job that can outlast
+		// deadTimeout, and a new handshake would time out for the same reason.
+		s.recordResponse(now)
+		s.c.timers.schedule(&s.timer, now+pingAfter)
+		s.c.assignCalls(now)
 	case s.c.timers.postponeAfterPause(&s.timer, now):
 		s.pingAt += late // this process's own pause does not count against the server
 	case now-s.pingAt < s.pingTimeout():
@@ -130,6 +136,19 @@ func (s *session) onTimer(now time.Duration) {
 		s.c.timers.schedule(&s.timer, min(s.pingAt+timeout, now+pingAfter))
 	default:
 		s.abort(fmt.Errorf("%w for %v", why, (now - s.silenceStart).Round(time.Millisecond)))
+	}
+}
+
+// recordResponse notes that the server is alive. Anything that it sends counts as the answer to a ping. Requires c.mu.
+func (s *session) recordResponse(now time.Duration) {
+	s.silenceStart = now
+	s.lastRead = now
+	s.pingAt = 0
+	s.waitAddedSinceRead = false
+	s.suspected = false
+	if s.awaitsPong {
+		s.awaitsPong = false
+		poke(s.wake)
 	}
 }
 
@@ -174,6 +193,7 @@ func (s *session) ping(now time.Duration) {
 	s.pingAt = now
 	s.pingSentAt = now
 	s.pingDue = true
+	s.urgent.Store(true)
 	s.pingDelayed = false
 	if s.standby {
 		s.pingOwner = wire.ProbeOwner // a pong would not give the epoch

@@ -161,34 +161,6 @@ func TestRenewalLeavesASilentSession(t *testing.T) {
 	})
 }
 
-// A late reply to an earlier renewal attempt is not matched with the retry, even on the same session.
-func TestLateAnswerToAnEarlierKeep(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		w := newNetwork(t, "a:1")
-		cl, p := w.open()
-		lock := p.mustAcquire(cl, "k", 7, WithLease(6*time.Second))
-		w.set("a:1", func(n *node) { n.blackHole = true })
-		first := p.expect(wire.OpKeep) // after 2 s
-		if ping := p.expect(wire.OpPing); ping.Owner == first.Owner {
-			t.Fatal("the ping reuses the renewal's owner")
-		} // the attempt has timed out, so the session is pinged
-		time.Sleep(100 * time.Millisecond)
-		p.reply(wire.Reply{Op: wire.OpPong, Owner: 1}) // any reply will do
-		second := p.expect(wire.OpKeep)
-		before := time.Until(lock.Expires())
-		kept(p, first)
-		synctest.Wait()
-		if after := time.Until(lock.Expires()); after > before {
-			t.Errorf("was valid for %v, now for %v", before, after)
-		}
-		kept(p, second)
-		synctest.Wait()
-		if after := time.Until(lock.Expires()); after <= before {
-			t.Errorf("was valid for %v, still for %v", before, after)
-		}
-	})
-}
-
 func TestWithoutRenewal(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")

@@ -44,17 +44,8 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 	c := s.c
 	now := c.now()
 
-	// Any reply shows that the server is alive, so it counts as the answer to a ping.
-	s.silenceStart = now
-	s.lastRead = now
-	s.pingAt = 0
-	s.waitAddedSinceRead = false
-	if s.awaitsPong {
-		s.awaitsPong = false
-		poke(s.wake)
-	}
 	recovered := s.suspected
-	s.suspected = false
+	s.recordResponse(now)
 	if recovered && s.err == nil {
 		c.timers.schedule(&s.timer, now+pingAfter)
 	}
@@ -71,7 +62,7 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 		}
 	}
 
-	if s.draining && s.load == 0 && s.err == nil {
+	if s.drained() {
 		s.fail(errDrained)
 		c.afterUnlock(func() { _ = s.raw.Close() })
 	}
@@ -85,6 +76,13 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 // dispatch delivers one reply to its call. It returns an error if the server violates the protocol or
 // rejects the whole session.
 func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
+	if a := s.overdueAttempts[reply.Owner]; a != nil {
+		if a.decides(reply.Op, now) {
+			a.reinstate()
+		}
+		a.forget()
+	}
+
 	k := s.pending[reply.Owner]
 	if k == nil {
 		// The frame is about the session, or answers a ping of the health check or a call that was dropped.

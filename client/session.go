@@ -53,6 +53,7 @@ type session struct {
 	wake       chan struct{} // wakes the writer
 	readerDone chan struct{} // closed when the reader has exited
 	added      atomic.Uint32 // counts the calls added to out
+	urgent     atomic.Bool   // a renewal or a ping waits for the writer; see yieldToCallers
 
 	out      []*call          // unsent calls, oldest first; those that have left the session are skipped
 	next     int              // out[:next] is sent or skipped
@@ -62,6 +63,8 @@ type session struct {
 	acquires int              // how many of those are acquires
 	watches  int              // and how many are holders requests
 	cancels  []uint64         // owners to cancel
+
+	overdueAttempts map[uint64]*overdueAttempt // by owner
 
 	peer    identity
 	term    term // the epoch is the latest in which the node has led
@@ -99,6 +102,11 @@ func (s *session) usable() bool { return s.err == nil && !s.suspected && !s.drai
 // overdue reports whether calls are waiting for replies from a suspected server.
 func (s *session) overdue() bool { return s.err == nil && s.suspected && s.load > 0 }
 
+// drained reports whether the session is due to be closed, because it takes no calls and awaits no reply.
+func (s *session) drained() bool {
+	return s.err == nil && s.draining && s.load == 0 && len(s.overdueAttempts) == 0
+}
+
 // add queues a call. Requires c.mu.
 func (s *session) add(k *call, now time.Duration) {
 	k.state = queued
@@ -106,6 +114,9 @@ func (s *session) add(k *call, now time.Duration) {
 	s.count(k, 1)
 	s.out = append(s.out, k)
 	s.added.Add(1)
+	if k.op == wire.OpKeep && k.relay == nil { // a gateway runs no jobs, and has many renewals to batch
+		s.urgent.Store(true)
+	}
 
 	// Start the health check, or return it to its normal pace.
 	s.waitAddedSinceRead = s.waitAddedSinceRead || now-s.c.lastWaitAt < recentCall
@@ -189,9 +200,12 @@ func (s *session) writeLoop() {
 
 // yieldToCallers yields to runnable goroutines for as long as they keep adding calls, so that one Write
 // carries them all.
+//
+// A yield puts the writer behind every runnable goroutine, which takes seconds beside a CPU-bound job. So a renewal is
+// written at once. So is a ping, whose delay would count against the server.
 func (s *session) yieldToCallers() {
 	begun := time.Now()
-	for {
+	for !s.urgent.Load() {
 		before := s.added.Load()
 		runtime.Gosched()
 		if s.added.Load() == before || time.Since(begun) > maxYield {
@@ -260,6 +274,7 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	case s.next == len(s.out):
 		s.out = s.out[:0]
 		s.next = 0
+		s.urgent.Store(false)
 	case !s.awaitsPong:
 		poke(s.wake) // the rest goes with the next Write
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/nameserver"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
 )
 
 // A jobFault is a row of the table. inject returns when the nodes can serve again. Faults of DNS and of files last until
@@ -18,7 +19,7 @@ type jobFault struct {
 	inject func(*testbed)
 
 	eachChange bool // runs without -all-faults
-	outage     bool // the cluster is down for so long that a job may be told to stop
+	mayStop    bool // the cluster is down, or the job is starved, for so long that it may be told to stop
 	partition  bool // needs proxies between the nodes
 }
 
@@ -34,15 +35,20 @@ var jobFaults = []jobFault{
 	{name: "dns-servfail:rolling-restart", inject: whileDNSFails(nameserver.ServFail, rollingRestart)},
 	{name: "dns-nxdomain:rolling-restart", inject: whileDNSFails(nameserver.NXDomain, rollingRestart)},
 
-	{name: "new-ips:all-nodes", inject: moveAllNodes, outage: true, eachChange: true},
-	{name: "new-ips:old-ones-silent", inject: moveAllNodesSilently, outage: true},
+	{name: "new-ips:all-nodes", inject: moveAllNodes, mayStop: true, eachChange: true},
+	{name: "new-ips:old-ones-silent", inject: moveAllNodesSilently, mayStop: true},
 
-	{name: "crash:all-nodes", inject: deposing(crashAllNodes), outage: true},
-	{name: "crash:followers", inject: deposing(crashFollowers), outage: true},
+	{name: "busy-job", inject: starveJobs, mayStop: true},
+	{name: "late-replies:1.2s", inject: delayReplies(1200 * time.Millisecond)},
+	{name: "late-replies:3s", inject: delayReplies(3 * time.Second)},
+	{name: "silent-connection", inject: silenceLeaderConnections},
+
+	{name: "crash:all-nodes", inject: deposing(crashAllNodes), mayStop: true},
+	{name: "crash:followers", inject: deposing(crashFollowers), mayStop: true},
 	{name: "crash:leader", inject: deposing(crashLeader)},
-	{name: "freeze:all-nodes", inject: freezeAllNodes, outage: true},
+	{name: "freeze:all-nodes", inject: freezeAllNodes, mayStop: true},
 	{name: "freeze:leader", inject: deposing(freezeLeader)},
-	{name: "partition:all-nodes", inject: deposing(isolateAllNodes), outage: true, partition: true},
+	{name: "partition:all-nodes", inject: deposing(isolateAllNodes), mayStop: true, partition: true},
 	{name: "partition:leader", inject: deposing(isolateLeader), partition: true},
 
 	{name: "tls:deleted", inject: breakFiles((*tlsFiles).deleteAll)},
@@ -102,6 +108,49 @@ func breakFiles(damage func(*tlsFiles)) func(*testbed) {
 			h.logf("fault: %v", err)
 		}
 		resetConnections(b)
+	}
+}
+
+// starveJobs makes each job compute on many threads, under the CPU limit of a small container.
+func starveJobs(b *testbed) {
+	const busyTime = 2 * defaultLease
+	var limits []*cpuLimit
+	for _, h := range b.holders() {
+		limits = append(limits, limitCPU(h, 100))
+		h.send("spin", command{Threads: 32, WaitMS: int(busyTime.Milliseconds())}).optional().succeeds()
+	}
+	time.Sleep(busyTime)
+
+	for _, limit := range limits {
+		limit.requireThrottled(busyTime / 2)
+	}
+}
+
+// delayReplies delays all that the nodes send to the jobs. No new handshake succeeds meanwhile.
+func delayReplies(delay time.Duration) func(*testbed) {
+	return func(b *testbed) {
+		set := func(faults proxy.Faults) {
+			for _, h := range b.holders() {
+				for _, r := range h.routes {
+					r.Link("").Set(faults)
+				}
+			}
+		}
+		b.note("replies are %v late", delay)
+		set(proxy.Faults{Down: proxy.Flow{Delay: delay}})
+		time.Sleep(2 * defaultLease)
+		set(proxy.Faults{})
+	}
+}
+
+// silenceLeaderConnections drops all data on the open connections to the leader, as a firewall does that has lost its state.
+func silenceLeaderConnections(b *testbed) {
+	leader := b.cluster.WaitLeader()
+	b.note("the connections to %s drop everything", leader.ID)
+	for _, h := range b.exposed {
+		link := h.routes[leader].Link("")
+		h.require(link.Conns() > 0, "the fault had no effect: there is no connection to the leader")
+		link.End(proxy.HalfOpen)
 	}
 }
 

@@ -86,7 +86,7 @@ func TestJobs(t *testing.T) {
 		defer reportFailure(t)
 		for _, k := range runRow(t, rows[i], clients) {
 			table[i] = append(table[i], k.outcome)
-			stoppedNeedlessly := k.stopped && !rows[i].outage
+			stoppedNeedlessly := k.stopped && !rows[i].mayStop
 			if k.overlap || k.starved > 0 || stoppedNeedlessly {
 				t.Errorf("%s: %s\n%s", k.key, k.outcome, k.transcripts())
 			}

@@ -77,6 +77,11 @@ func (b *testbed) addHost(name, command string) *host {
 	return h
 }
 
+// holders returns the hosts that run a job.
+func (b *testbed) holders() []*host {
+	return slices.DeleteFunc(slices.Clone(b.exposed), func(h *host) bool { return h.granted.IsZero() })
+}
+
 // newIP returns an unused loopback address. Other testbeds use the same ones, but with other ports.
 func (b *testbed) newIP() netip.Addr {
 	b.lastIP = b.lastIP.Next()

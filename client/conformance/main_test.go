@@ -96,9 +96,9 @@ func (tc testCase) rule() string {
 
 // allCases returns the cases, with those that take longest first.
 func allCases() []testCase {
-	return slices.Concat(dnsCases, clusterCases, fleetCases, failoverCases, leaseCases, minimumCases, lifecycleCases, outageCases,
-		jobCases, maximumCases, deadlineCases, outcomeCases, attemptCases, memberCases, connectCases, identityCases, featureCases,
-		fileCases, frameCases)
+	return slices.Concat(dnsCases, clusterCases, fleetCases, failoverCases, overdueCases, leaseCases, minimumCases, lifecycleCases,
+		outageCases, jobCases, maximumCases, deadlineCases, outcomeCases, attemptCases, memberCases, connectCases, identityCases,
+		featureCases, fileCases, frameCases)
 }
 
 // caseSlots limits the number of adapters that run at once. Cases mostly wait, so -parallel would be too low.

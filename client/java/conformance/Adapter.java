@@ -96,6 +96,7 @@ final class Adapter {
                 client.campaign(text("key"), term, this::lead);
             }
             case "finish" -> ENDINGS.get(number("target")).add(flag("fail"));
+            case "spin" -> spin();
             case "close" -> client.close();
             case "events" -> {
                 return ",\"events\":" + RECORDER.events.stream().map(Adapter::quote).toList();
@@ -105,6 +106,17 @@ final class Adapter {
             default -> throw new UnsupportedOperationException(text("op"));
         }
         return "";
+    }
+
+    private void spin() {
+        long until = System.nanoTime() + millis("wait_ms").toNanos();
+        for (int i = 0; i < number("threads"); i++) {
+            new Thread(() -> {
+                while (System.nanoTime() < until) {
+                    Thread.onSpinWait();
+                }
+            }).start();
+        }
     }
 
     private void open() {

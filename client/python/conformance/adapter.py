@@ -6,7 +6,7 @@ import queue
 import sys
 import threading
 
-from messages import Failed, Message, events, lock_options, open_client, write, write_error, write_holders
+from messages import Failed, Message, events, lock_options, open_client, spin, write, write_error, write_holders
 
 import holdfast
 
@@ -46,6 +46,8 @@ def execute(command: Message) -> None:
                 endings[command["target"]].put_nowait(command.get("fail", False))
             case "close":
                 client.close(release=release_on_close)
+            case "spin":
+                spin(command)
             case "events":
                 reply = {"events": events}
             case "check":

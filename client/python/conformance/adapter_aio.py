@@ -5,7 +5,7 @@ import gc
 import json
 import sys
 
-from messages import Failed, Message, events, lock_options, open_client, write, write_error, write_holders
+from messages import Failed, Message, events, lock_options, open_client, spin, write, write_error, write_holders
 
 from holdfast import aio
 
@@ -49,6 +49,8 @@ async def execute(command: Message) -> None:
                 endings[command["target"]].put_nowait(command.get("fail", False))
             case "close":
                 await client.close(release=release_on_close)
+            case "spin":
+                spin(command)
             case "events":
                 reply = {"events": events}
             case "check":

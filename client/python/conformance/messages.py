@@ -5,6 +5,7 @@ import os
 import ssl
 import sys
 import threading
+import time
 from typing import Any, TypeVar
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "src"))
@@ -45,6 +46,20 @@ def write_error(command: Message, error: Exception) -> None:
 
 def write_holders(command: Message, holders: holdfast.Holders) -> None:
     write(id=command["id"], holders=[{"token": str(h.token), "value": h.value} for h in holders])
+
+
+def spin(command: Message) -> None:
+    until = time.monotonic() + command["wait_ms"] / 1000
+    all_started = threading.Event()  # or each start would wait for the GIL, and block an event loop meanwhile
+
+    def compute() -> None:
+        all_started.wait()
+        while time.monotonic() < until:
+            pass
+
+    for _ in range(command["threads"]):
+        threading.Thread(target=compute, daemon=True).start()
+    all_started.set()
 
 
 def open_client(kind: type[Client], command: Message) -> Client:

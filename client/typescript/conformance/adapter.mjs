@@ -26,6 +26,15 @@ function print(message) {
   console.log(JSON.stringify(message, (_, value) => (typeof value === "bigint" ? String(value) : value)));
 }
 
+/** Computes in slices of 10 ms, because no client can renew while the event loop is blocked. */
+async function compute(until) {
+  while (performance.now() < until) {
+    await nextTurn();
+    const sliceEnd = performance.now() + 10;
+    while (performance.now() < sliceEnd);
+  }
+}
+
 function signalFor(id) {
   controllers.set(id, new AbortController());
   return controllers.get(id).signal;
@@ -101,6 +110,9 @@ const commands = {
     });
   },
   finish: ({ target, fail }) => endings.get(target)(fail),
+  spin({ threads, wait_ms: waitMs }) {
+    for (let i = 0; i < threads; i++) compute(performance.now() + waitMs);
+  },
   close: () => client.close(),
   events: () => ({ events }),
   check: ({ target }) => ({ held: locks.get(target).held }),

@@ -12,6 +12,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"time"
 )
 
 // A Command is one line of an adapter's input.
@@ -38,6 +39,7 @@ type Command struct {
 	Target    int      `json:"target,omitempty"`
 	DelayMS   int      `json:"delay_ms,omitempty"`
 	Fail      bool     `json:"fail,omitempty"`
+	Threads   int      `json:"threads,omitempty"`
 	Hooks     bool     `json:"hooks,omitempty"`
 
 	ReleaseOnClose bool   `json:"release_on_close,omitempty"`
@@ -139,6 +141,11 @@ func Serve(in io.Reader, out io.Writer, handle Handler) error {
 			emit(Reply{ID: cmd.ID})
 			continue
 		}
+		if cmd.Op == "spin" {
+			emit(Reply{ID: cmd.ID})
+			spin(cmd.Threads, time.Now().Add(time.Duration(cmd.WaitMS)*time.Millisecond))
+			continue
+		}
 		ctx, cancel := context.WithCancel(context.Background())
 		cancels[cmd.ID] = cancel
 		go func() {
@@ -148,4 +155,14 @@ func Serve(in io.Reader, out io.Writer, handle Handler) error {
 		}()
 	}
 	return lines.Err()
+}
+
+// spin starts goroutines that compute until the given time.
+func spin(goroutines int, until time.Time) {
+	for range goroutines {
+		go func() {
+			for time.Now().Before(until) {
+			}
+		}()
+	}
 }

@@ -69,6 +69,8 @@ func (c *Client) quiet() bool {
 // renewalOverdue returns a channel that tells when to give up on a keep in a fleet, or nil for any other request.
 func (c *Client) renewalOverdue(req wire.Request) <-chan time.Time {
 	switch {
+	case req.Op == wire.OpKeep && c.has("discard-late-reply"):
+		return time.After(time.Second)
 	case req.Op != wire.OpKeep || c.spread() == 0:
 		return nil
 	case c.has("impatient-renewal"):

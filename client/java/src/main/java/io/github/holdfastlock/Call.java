@@ -81,7 +81,7 @@ final class Call extends Job<Session.Request> {
 
     @Override
     void advance() {
-        // The reply to any attempt will do, including one that has timed out.
+        // The reply to any attempt will do, including one that has timed out (overdue-renewal).
         for (Session.Request request : sent) {
             if (request.reply != null && !request.redirected()) {
                 answered(request);
@@ -97,7 +97,7 @@ final class Call extends Job<Session.Request> {
             if (inFleet) { // a handshake from each client would make a slow leader slower
                 latest.session().ping();
             } else {
-                latest.session().drain();
+                latest.session().suspect();
             }
         }
 

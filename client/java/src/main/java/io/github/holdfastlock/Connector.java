@@ -104,7 +104,7 @@ final class Connector extends Task {
 
     private static Finder.Session describe(Session session) {
         boolean standby = !session.promoted;
-        long silentSince = session.suspected() ? session.overdueAt() : NEVER;
+        long silentSince = session.suspected() ? session.suspectedAt() : NEVER;
         return new Finder.Session(
                 session.target, session.term.node(), standby, session.pingUnanswered(), silentSince, session.roundTrip);
     }

@@ -64,6 +64,8 @@ final class Session {
     long busySince;
     /** When the ping was sent since which nothing has arrived, or NEVER. */
     long pingAt = NEVER;
+    /** When a request became overdue since which nothing has arrived, or NEVER. */
+    private long requestOverdueAt = NEVER;
     long roundTrip;
     /** Whether nothing has arrived since a request that tolerates no delay. */
     private boolean expectsReply;
@@ -276,9 +278,20 @@ final class Session {
         return Math.min(MIN_PING_TIMEOUT + 2 * roundTrip, MAX_PING_TIMEOUT);
     }
 
-    /** Reports whether a ping is overdue. New calls then avoid the session until the node responds. */
+    /** Notes that a request is overdue. The session stays open, because it may be the only one that works. */
+    void suspect() {
+        ping();
+        requestOverdueAt = Math.min(requestOverdueAt, engine.loop.polledAt());
+        watcher.wake();
+    }
+
+    long suspectedAt() {
+        return Math.min(requestOverdueAt, overdueAt());
+    }
+
+    /** Reports whether a ping or a request is overdue. New calls then avoid the session until the node responds. */
     boolean suspected() {
-        return watcher.timedOut(overdueAt());
+        return watcher.timedOut(suspectedAt());
     }
 
     /** Keeps new calls away, and has the session closed after its last reply. */
@@ -371,6 +384,7 @@ final class Session {
         expectsReply = false;
         if (pingUnanswered() || draining) {
             pingAt = NEVER;
+            requestOverdueAt = NEVER;
             watcher.wake();
         }
 

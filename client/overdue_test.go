@@ -1,0 +1,124 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/relay"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// A late reply counts from when its own attempt was sent, wherever the call has got to since.
+func TestLateAnswerToAnEarlierKeep(t *testing.T) {
+	for name, meanwhile := range map[string]func(*network, *peer){
+		"searching":             func(*network, *peer) { time.Sleep(3 * time.Second) },
+		"repeated there":        func(_ *network, p *peer) { p.expect(wire.OpKeep); p.expect(wire.OpKeep) },
+		"repeated on a new one": func(w *network, _ *peer) { w.leader("a:1").expect(wire.OpKeep) },
+		"pong on the replaced session": func(w *network, p *peer) {
+			w.leader("a:1").expect(wire.OpKeep)
+			p.pong(p.expect(wire.OpPing))
+			synctest.Wait()
+		},
+	} {
+		for _, op := range []wire.Op{wire.OpKept, wire.OpNotHeld} {
+			t.Run(name+"/"+string(op), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					w := newNetwork(t, "a:1")
+					cl, p := w.open(WithSessions(1))
+					lock := p.mustAcquire(cl, "k", 7)
+					first := p.expect(wire.OpKeep)
+					want := time.Now().Add(DefaultLease - margin(DefaultLease))
+
+					meanwhile(w, p)
+					p.reply(wire.Reply{Op: op, Owner: first.Owner})
+					synctest.Wait()
+					if op == wire.OpKept && !lock.Expires().Equal(want) {
+						t.Errorf("valid until %v, want %v", lock.Expires(), want)
+					}
+					if lost := lock.Err() != nil; lost != (op == wire.OpNotHeld) {
+						t.Errorf("the lock's error is %v", lock.Err())
+					}
+					requireNothingOutstanding(t, cl)
+				})
+			})
+		}
+	}
+}
+
+func requireNothingOutstanding(t *testing.T, cl *Client) {
+	t.Helper()
+	cl.lock()
+	defer cl.unlock()
+	if cl.openCalls != 0 || cl.unassigned() != 0 {
+		t.Errorf("%d calls are open, and %d wait for a session", cl.openCalls, cl.unassigned())
+	}
+	for _, s := range cl.sessions {
+		if s.load != 0 || len(s.pending) != 0 || len(s.overdueAttempts) != 0 || s.draining {
+			t.Errorf("a session has the load %d, %d pending calls and %d overdue attempts; draining: %v",
+				s.load, len(s.pending), len(s.overdueAttempts), s.draining)
+		}
+	}
+}
+
+func TestAnsweredRepeatEndsTheOverdueAttempt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t, "a:1")
+		cl, old := w.open(WithSessions(1))
+		old.mustAcquire(cl, "k", 7)
+		old.expect(wire.OpKeep)
+		next := w.leader("a:1")
+		repeat := next.expect(wire.OpKeep)
+		old.expectQuiet(500 * time.Millisecond)
+
+		kept(next, repeat)
+		synctest.Wait()
+		requireNothingOutstanding(t, cl)
+	})
+}
+
+// After a stall that outlasts the lease, only the reply to a recent attempt gives the caller any time.
+func TestKeepTokenSkipsAnExpiredAttempt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cl, p := newNetwork(t, "a:1").open()
+		var end time.Time
+		done := background(func() (err error) {
+			end, err = cl.KeepToken(t.Context(), "k", 7, time.Second)
+			return err
+		})
+		var attempts []wire.Request
+		for begin := time.Now(); time.Since(begin) < 2*time.Second; {
+			attempts = append(attempts, p.expect(wire.OpKeep))
+		}
+		for _, attempt := range attempts {
+			kept(p, attempt)
+		}
+		if err := <-done; err != nil || time.Until(end) <= 0 {
+			t.Errorf("valid for %v, error %v", time.Until(end), err)
+		}
+	})
+}
+
+// A gateway reads from the leader that has answered its renewal, because only that one is known to be up to date.
+func TestRelayNamesTheLeaderThatAnswered(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t, "a:1")
+		cl, old := w.open()
+		results := make(chan relay.Result)
+		renew := func() {
+			result, _ := cl.Relay(t.Context(), relay.Request{Op: wire.OpKeep, Key: "k", Token: 7, Lease: time.Minute})
+			results <- result
+		}
+		go renew()
+		kept(old, old.expect(wire.OpKeepExt))
+		want := (<-results).Leader
+
+		go renew()
+		first := old.expect(wire.OpKeepExt)
+		w.leader("a:1").expect(wire.OpKeepExt)
+		kept(old, first)
+		if got := (<-results).Leader; got != want {
+			t.Errorf("the result names %v, want %v", got, want)
+		}
+	})
+}
