@@ -22,6 +22,8 @@ const (
 	// dnsFallbackDelay is how long to wait for DNS before trying cached addresses. It is generous because
 	// without TLS the client cannot tell whether a cached address now belongs to another host.
 	dnsFallbackDelay = 300 * time.Millisecond
+	// dnsVerdictDelay is how much longer a lookup gets if a cached address presents another cluster ID.
+	dnsVerdictDelay = 2 * time.Second
 	// A handshake that fails after slowFailure or more, on an open connection, suggests that the node is overloaded.
 	// Open then keeps trying for maxOverloadTime.
 	slowFailure     = 200 * time.Millisecond
@@ -194,6 +196,12 @@ func (n *connector) resolve(ctx context.Context, t target) (string, error) {
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
+	return n.recordLookup(t, begin, ips, err)
+}
+
+// recordLookup tells the finder the result of a lookup, and returns the address to dial for t.
+func (n *connector) recordLookup(t target, begin time.Duration, ips []string, err error) (string, error) {
+	c := n.c
 	dnsErr, ok := errors.AsType[*net.DNSError](err)
 	notFound := ok && dnsErr.IsNotFound
 	if notFound {
@@ -250,7 +258,36 @@ func (n *connector) handshake(ctx context.Context, t target) (*nodeConn, error) 
 	if err != nil {
 		return nil, dialError{err}
 	}
+	nc, err := n.handshakeAt(ctx, t, address)
+	if err != nil || !n.needsDNSVerdict(nc) {
+		return nc, err
+	}
 
+	// A recovered cluster has a new ID too, so the node is rejected only if DNS contradicts its address.
+	ips, err := c.cfg.dialer.LatestAddrs(ctx, t.Name, dnsFallbackDelay+dnsVerdictDelay)
+	contradicted := err != nil || (ips != nil && !slices.Contains(ips, address))
+	if !contradicted {
+		return nc, nil
+	}
+
+	reset(nc.raw)
+	address, err = n.recordLookup(t, c.now(), ips, err)
+	if err != nil {
+		return nil, dialError{err}
+	}
+	return n.handshakeAt(ctx, t, address)
+}
+
+// needsDNSVerdict reports whether nc leads to another cluster, at what may have been only the last known address of its name.
+func (n *connector) needsDNSVerdict(nc *nodeConn) bool {
+	n.c.lock()
+	defer n.c.unlock()
+	return n.verifier.replaces(nc.peer) && n.c.cfg.needsLookup(nc.addr.Name)
+}
+
+// handshakeAt performs the handshake with t at one resolved address.
+func (n *connector) handshakeAt(ctx context.Context, t target, address string) (*nodeConn, error) {
+	c := n.c
 	h := handshaker{cfg: &c.cfg, closers: &c.mayBlock, warn: c.warnUnlocked, target: t, address: address}
 	var known negotiation // a copy, because the handshake runs without c.mu
 	c.lock()

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/hex"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -189,6 +190,46 @@ func TestClientLeavesFormerAddressWhenTheNameMoves(t *testing.T) {
 				time.Sleep(3 * time.Second) // the longest pause between refills
 				if err := c.Ping(t.Context()); err != nil || c.Cluster().Name != staging.name {
 					t.Errorf("%v, in cluster %q", err, c.Cluster().Name)
+				}
+			})
+		})
+	}
+}
+
+// The last known address leads to another cluster ID, and the lookup is slow.
+func TestSlowLookupDecidesOnAnotherCluster(t *testing.T) {
+	const slow = 400 * time.Millisecond
+	for name, tc := range map[string]struct {
+		reply     dnsReply
+		redirects bool // the node at the old address is a follower
+		want      identity
+		within    time.Duration
+	}{
+		"moved":                   {reply: dnsReply{ip: "10.0.0.2", delay: slow}, want: prod, within: slow},
+		"moved, very slow answer": {reply: dnsReply{ip: "10.0.0.2", delay: 2 * time.Second}, want: prod, within: 2 * time.Second},
+		"moved, a follower there": {reply: dnsReply{ip: "10.0.0.2", delay: slow}, redirects: true, want: prod, within: slow},
+		"name is gone":            {reply: dnsReply{err: nxdomain.err, delay: slow}, want: prod, within: transportTimeout},
+		"recovered":               {reply: dnsReply{ip: "10.0.0.1", delay: slow}, want: rebuilt, within: slow},
+		"recovered, SERVFAIL":     {reply: servfail, want: rebuilt},
+		"recovered, silence":      {reply: silence, want: rebuilt, within: 2300 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				w := newNetwork(t)
+				c := openByName(w)
+				w.run("10.0.0.2:7420", obliging)
+				w.runAs("10.0.0.3:7420", rebuilt, obliging)
+				if tc.redirects {
+					w.runAs("10.0.0.1:7420", rebuilt, redirectTo("10.0.0.3:7420"))
+				} else {
+					w.runAs("10.0.0.1:7420", rebuilt, obliging)
+				}
+
+				begin := time.Now()
+				err := c.reconnectWith(tc.reply)
+				const backoff = 50 * time.Millisecond
+				if took := time.Since(begin); c.Cluster().ID != hex.EncodeToString(tc.want.id[:]) || took > tc.within+backoff {
+					t.Errorf("at %v after %v, with error %v; want %v within %v", c.Cluster(), took, err, tc.want, tc.within)
 				}
 			})
 		})

@@ -53,6 +53,16 @@ var dnsCases = []testCase{
 		c.dns.SetMode(nameserver.Healthy)
 		c.sent(n, a)
 	}},
+	{"last-known-addresses:reused-during-a-slow-lookup", func(c *trial) {
+		old, a := c.waitingByName()
+		next := c.moveName(old, term(2, 0xb))
+		c.replaceCluster(old, nameserver.Slow)
+		c.await("an acquire", func() bool { return len(old.Requests("A"))+len(next.Requests("A")) > 1 })
+		c.require(len(old.Requests("A")) == 1, "a request went to another cluster at the old address")
+		c.sent(next, a)
+	}},
+	{"last-known-addresses:recovered-during-a-slow-lookup", func(c *trial) { followsRecovery(c, nameserver.Slow) }},
+	{"last-known-addresses:recovered-during-a-silent-lookup", func(c *trial) { followsRecovery(c, nameserver.Silent) }},
 	{"last-known-addresses:name-returns-at-another-cluster", func(c *trial) {
 		old, a := c.waitingAtFormerAddress()
 		next := c.moveName(old, otherID, term(1, 0xb))
@@ -101,14 +111,38 @@ var dnsCases = []testCase{
 // pastMemberDelay is long enough for a search to dial the member addresses.
 const pastMemberDelay = 2 * time.Second
 
-// disconnectedWhileDNSFails returns a leader that the client knows only by name, and a call that was waiting there. The
-// session has been reset, and the client has asked the failing DNS server since.
-func (c *trial) disconnectedWhileDNSFails(mode nameserver.Mode) (*script.Node, *call) {
+// waitingByName returns a leader that the client knows only by name, and a call that waits there.
+func (c *trial) waitingByName() (*script.Node, *call) {
 	n := c.node(subscribable, term(1, 0xa))
 	c.dns.SetRecord(serviceName, "127.0.0.1")
 	c.open(command{Endpoints: []string{withHost(serviceName, n.Addr)}, Secret: secret})
 	a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
 	c.sent(n, a)
+	return n, a
+}
+
+// replaceCluster restarts a node with another cluster ID, while DNS has the given mode.
+func (c *trial) replaceCluster(n *script.Node, mode nameserver.Mode) {
+	time.Sleep(1500 * time.Millisecond) // a client may rely on an answer for a second
+	c.logf("DNS: %s", mode)
+	c.dns.SetMode(mode)
+	c.interrupt(n, otherID)
+}
+
+// followsRecovery requires that a new cluster ID at the name's own address is accepted, before a silent lookup has failed.
+func followsRecovery(c *trial, mode nameserver.Mode) {
+	n, a := c.waitingByName()
+	c.replaceCluster(n, mode)
+	recovered := time.Now()
+	took := c.sent(n, a).At.Sub(recovered)
+	c.t.Logf("the recovered cluster was accepted after %v", took)
+	c.require(took < 8*time.Second, "the client waited for the lookup to fail")
+}
+
+// disconnectedWhileDNSFails is like waitingByName, but the session has been reset, and the client has asked the failing DNS
+// server since.
+func (c *trial) disconnectedWhileDNSFails(mode nameserver.Mode) (*script.Node, *call) {
+	n, a := c.waitingByName()
 	cacheExpiry := time.Now().Add(cacheLifetime)
 	settle()
 

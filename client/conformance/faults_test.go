@@ -71,6 +71,8 @@ var faults = []fault{
 	{"clamp-lease", "arguments:on-the-wire", "differs from the call"},
 	{"first-tls-host", "tls-host:redirect", "must be rejected"},
 	{"wait-for-lookup", "last-known-addresses:silent-server", "for the lookup to fail"},
+	{"wait-for-lookup", "last-known-addresses:recovered-during-a-silent-lookup", "for the lookup to fail"},
+	{"ignore-slow-answer", "last-known-addresses:reused-during-a-slow-lookup", "went to another cluster"},
 	{"trust-former-addresses", "last-known-addresses:former-address-is-reused", "went to another cluster"},
 	{"failure-ends-distrust", "last-known-addresses:former-address-is-reused", "went to another cluster"},
 	{"first-answer-stays", "last-known-addresses:fresh-answer-wins", "had replaced"},

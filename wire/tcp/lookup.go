@@ -15,6 +15,7 @@ const LookupTimeout = time.Minute
 // lookup is a DNS lookup that all concurrent callers for one endpoint share.
 type lookup struct {
 	host   string
+	began  time.Time
 	cancel context.CancelFunc
 	done   chan struct{} // closed once addrs and err are set
 	addrs  []string      // ip:port; not empty if err is nil
@@ -31,7 +32,7 @@ func (d *Dialer) startLookup(endpoint string) *lookup {
 
 	host, port, _ := net.SplitHostPort(endpoint)
 	ctx, cancel := context.WithTimeout(context.Background(), LookupTimeout)
-	l := &lookup{host: host, cancel: cancel, done: make(chan struct{})}
+	l := &lookup{host: host, began: time.Now(), cancel: cancel, done: make(chan struct{})}
 	d.lookups[endpoint] = l
 	go func() {
 		defer close(l.done)
@@ -98,16 +99,35 @@ func (d *Dialer) Addrs(ctx context.Context, endpoint string) ([]string, error) {
 		return addrs, err
 	}
 
+	// An answer may have arrived since the wait ended, and cleared notFound. The older addresses must not pass for it.
+	if latest, err := d.latestResponse(endpoint); latest != nil || err != nil {
+		return latest, err
+	}
+	return cached, nil
+}
+
+// LatestAddrs returns the latest response of DNS for endpoint, like [Dialer.Addrs], but starts no lookup. It waits for one
+// that is in flight until that has run for limit. The result is nil if nothing is cached.
+func (d *Dialer) LatestAddrs(ctx context.Context, endpoint string, limit time.Duration) ([]string, error) {
+	d.mu.Lock()
+	l := d.lookups[endpoint]
+	d.mu.Unlock()
+	if l != nil {
+		ctx, cancel := context.WithDeadline(ctx, l.began.Add(limit))
+		defer cancel()
+		_, _ = l.wait(ctx) // a response is cached
+	}
+	return d.latestResponse(endpoint)
+}
+
+// latestResponse returns the cached addresses, or that the name has ceased to exist.
+func (d *Dialer) latestResponse(endpoint string) ([]string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.notFound[endpoint]; err != nil {
 		return nil, err
 	}
-	// An answer may have arrived since the wait ended, and cleared notFound. The older addresses must not pass for it.
-	if latest := d.cache[endpoint]; latest != nil {
-		return latest, nil
-	}
-	return cached, nil
+	return d.cache[endpoint], nil
 }
 
 // Refresh resolves the host name in endpoint and caches its addresses for use while DNS is unavailable. It

@@ -287,15 +287,28 @@ export class Connector {
     let session: Session | undefined;
     const cancel = searchEnded && onAbort(searchEnded, () => handshake?.stopConnecting());
 
-    try {
-      if (!target.former) await this.#resolve(host, skipSlowLookup);
+    const connect = async () => {
       const ip = host.ips[target.index];
-      if (ip === undefined || searchEnded?.aborted) return;
+      if (ip === undefined || searchEnded?.aborted) return undefined;
 
       const expected = this.#hosts.expectationFor(host, this.identity);
       handshake = new Handshake(this.config, { target, address: host.address, ip }, expected, this.closed);
       const silentEpoch = this.#sessions.overdue[0]?.term.epoch;
-      session = await handshake.run(silentEpoch);
+      return handshake.run(silentEpoch);
+    };
+
+    try {
+      if (!target.former) await this.#resolve(host, skipSlowLookup);
+      session = await connect();
+
+      // A recovered cluster has a new ID too, so the node is rejected only if DNS contradicts its address.
+      const contradicted = session && this.#isOtherCluster(session.peer) && !await host.stillHas(session.route.ip);
+      if (contradicted) {
+        session?.drain();
+        session = undefined; // in case the next handshake fails
+        session = await connect();
+      }
+      if (!session) return;
 
       if (host.endpoint) this.#leaveMembers(session);
       host.attempts[target.index] = { peer: session.peer };
@@ -319,6 +332,10 @@ export class Connector {
     }
   }
 
+  #isOtherCluster(peer: Identity | undefined): boolean {
+    return Boolean(peer?.id) && this.identity !== undefined && peer?.id !== this.identity.id;
+  }
+
   /**
    * Gives up the sessions at member addresses if a connection to an endpoint leads to the same leader, or to another
    * cluster. A client that stayed there after a load balancer was moved would take keys from one cluster while new
@@ -329,8 +346,7 @@ export class Connector {
     const atMembers = open.filter((each) => this.#finder.isMember(each.route.target));
     const anyAtEndpoint = open.some((each) => this.#hosts.get(each.route.target)?.endpoint);
 
-    const otherCluster = Boolean(peer?.id) && this.identity !== undefined && peer?.id !== this.identity.id;
-    const moved = otherCluster && !anyAtEndpoint;
+    const moved = this.#isOtherCluster(peer) && !anyAtEndpoint;
     this.#finder.setMoved(route.target, moved);
 
     for (const each of atMembers) {

@@ -8,6 +8,8 @@ import { now, until } from "./time";
 const MAX_IPS = 32;
 /** How long a dial waits for a lookup before it uses the last known addresses. */
 const DNS_FALLBACK_DELAY_MS = 300;
+/** How much longer a lookup gets if such an address presents another cluster ID. */
+const DNS_VERDICT_DELAY_MS = 2000;
 
 /** The pending lookup of Host.resolveInTurn, for all clients of the process. It never rejects. */
 let currentTurn: Promise<void> | undefined;
@@ -38,6 +40,8 @@ export class Host {
   /** How long the latest attempt to connect has taken, with its lookup. */
   dialMs = 0;
 
+  #lookupBegan = 0;
+
   constructor(
     readonly address: Address,
     readonly endpoint: boolean,
@@ -57,6 +61,7 @@ export class Host {
 
     if (!this.lookup) {
       this.slow = false;
+      this.#lookupBegan = now();
       this.lookup = this.#lookUp().finally(() => {
         this.lookup = undefined;
       });
@@ -67,6 +72,12 @@ export class Host {
     if (this.lookup === lookup) this.slow = true;
     // With no address to fall back on, wait for the answer or its error.
     if (this.ips.length === 0) await lookup;
+  }
+
+  /** Gives a lookup in flight more time, and reports whether the name still has an address that was dialed. */
+  async stillHas(ip: string): Promise<boolean> {
+    if (this.lookup) await until(this.lookup, this.#lookupBegan + DNS_FALLBACK_DELAY_MS + DNS_VERDICT_DELAY_MS);
+    return this.ips.includes(ip);
   }
 
   /**

@@ -23,8 +23,11 @@ func (r *resolver) resolve(addr string) (target string, former bool) {
 	if net.ParseIP(host) != nil {
 		return addr, false
 	}
-	timeout := 300 * time.Millisecond
-	if r.has("wait-for-lookup") {
+	timeout := 1500 * time.Millisecond // simpler than waiting again at another cluster ID, and the cases allow it
+	switch {
+	case r.has("ignore-slow-answer"):
+		timeout = 300 * time.Millisecond
+	case r.has("wait-for-lookup"):
 		timeout = 10 * time.Second
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
 )
@@ -21,10 +22,13 @@ type Mode string
 // The modes.
 const (
 	Healthy  Mode = "healthy"
+	Slow     Mode = "slow" // correct answers, after a client has turned to the last known addresses
 	Silent   Mode = "silent"
 	ServFail Mode = "SERVFAIL"
 	NXDomain Mode = "NXDOMAIN"
 )
+
+const slowDelay = 700 * time.Millisecond
 
 // A Server answers over UDP. It is safe for concurrent use.
 type Server struct {
@@ -98,9 +102,20 @@ func (s *Server) serve() {
 			continue
 		}
 		if packet, err := reply.Pack(); err == nil {
-			_, _ = s.conn.WriteTo(packet, from) // the resolver repeats its query
+			time.AfterFunc(s.delay(), func() {
+				_, _ = s.conn.WriteTo(packet, from) // the resolver repeats its query
+			})
 		}
 	}
+}
+
+func (s *Server) delay() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mode == Slow {
+		return slowDelay
+	}
+	return 0
 }
 
 // answer returns the reply to a query, or nil for none. Records have a TTL of 0.

@@ -133,9 +133,8 @@ class Connector:
         session = None
 
         try:
-            ip = yield from self._resolver.resolve(target)
-            if ip:
-                session = yield from Handshake(self.config, self.sessions, record, ip).run()
+            session = yield from self._connect(record)
+            if session:
                 self._leave_members(session)
                 record.note(session.peer, record.error)
                 yield from self._use(record, session)
@@ -151,6 +150,25 @@ class Connector:
             if self.finder.searching:  # a leader would have ended the search
                 self.finder.failed(target, self.scheduler.now())
             self.replan()
+
+    def _connect(self, record: Record) -> Steps[Session | None]:
+        """Resolve the target and shake hands. Return None if its name no longer has such an address."""
+        ip = yield from self._resolver.resolve(record.target)
+        if not ip:
+            return None
+        session = yield from Handshake(self.config, self.sessions, record, ip).run()
+        if not self._replaces(session.peer):
+            return session
+
+        # A recovered cluster has a new ID too, so the node is rejected only if DNS contradicts its address.
+        current = yield from self._resolver.confirm(record.target, ip)
+        if current == ip:
+            return session
+
+        session.close(Unavailable("the name no longer has this address"))
+        if not current:
+            return None
+        return (yield from Handshake(self.config, self.sessions, record, current).run())
 
     def _fail_if_misconfigured(self) -> None:
         if self.finder.searching and self._addresses.misconfigured(reached_leader=self.sessions.latest is not None):

@@ -14,6 +14,7 @@ from .sessions import Sessions
 MAX_ADDRESSES_PER_NAME = 32
 # How long to wait for DNS. It is generous, because a last known address may belong to another host by now.
 DNS_FALLBACK_DELAY = 0.3
+DNS_VERDICT_DELAY = 2.0  # how much longer a lookup gets if such an address presents another cluster ID
 
 
 @dataclass
@@ -50,24 +51,34 @@ class Resolver:
             return address.ip if address else None
 
         shared = self.start_lookup(target.name)
+        while not shared.ips:
+            slow = self._scheduler.now() >= shared.fallback_at
+            last_known = self._finder.last_known(target.name)
+            if last_known and (slow or shared.error):
+                return _address_of(target, last_known)
+            if shared.error:
+                raise shared.error
+            yield from self._wait(shared, shared.fallback_at if last_known else math.inf)
+        return _address_of(target, shared.ips)
+
+    def confirm(self, target: Target, dialed: IP) -> Steps[IP | None]:
+        """Give a lookup in flight more time. Return dialed, or what takes its place if DNS contradicts it."""
+        shared = self._in_flight.get(target.name)
+        if shared:
+            until = shared.fallback_at + DNS_VERDICT_DELAY
+            while not shared.ips and not shared.error and self._scheduler.now() < until:
+                yield from self._wait(shared, until)
+
+        ips = self._finder.last_known(target.name)
+        return dialed if dialed in ips else _address_of(target, ips)
+
+    def _wait(self, shared: _SharedLookup, until: float) -> Steps[None]:
         task = self._scheduler.task
         shared.waiters.append(task)
         try:
-            ips = yield from self._await_addresses(target.name, shared)
+            yield until
         finally:
             shared.waiters.remove(task)
-        return ips[target.position] if target.position < len(ips) else None
-
-    def _await_addresses(self, name: str, shared: _SharedLookup) -> Steps[list[IP]]:
-        while not shared.ips:
-            slow = self._scheduler.now() >= shared.fallback_at
-            last_known = self._finder.last_known(name)
-            if last_known and (slow or shared.error):
-                return last_known
-            if shared.error:
-                raise shared.error
-            yield shared.fallback_at if last_known else math.inf
-        return shared.ips
 
     def _look_up(self, name: str) -> Steps[None]:
         lookup = Lookup(name, self._scheduler.task)
@@ -87,3 +98,7 @@ class Resolver:
         self._on_result()
         for task in shared.waiters:
             self._scheduler.wake(task)
+
+
+def _address_of(target: Target, ips: list[IP]) -> IP | None:
+    return ips[target.position] if target.position < len(ips) else None

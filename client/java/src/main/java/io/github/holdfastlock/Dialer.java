@@ -84,6 +84,11 @@ final class Dialer extends Task {
     }
 
     private void dial(int newVersion) {
+        newSession(newVersion);
+        route.begin(session, skipsLookup);
+    }
+
+    private void newSession(int newVersion) {
         version = newVersion;
         helloSent = false;
         pingSent = false;
@@ -91,7 +96,6 @@ final class Dialer extends Task {
         unanswered.clear();
 
         session = new Session(engine, address.target, this);
-        route.begin(session, skipsLookup);
     }
 
     /** Advances the handshake, which ends with the answer to a ping (pong-first). */
@@ -130,6 +134,20 @@ final class Dialer extends Task {
         // A leader has a cluster ID, so its welcome is out of date, and only a new connection brings one (zero-id).
         if (session.leads() && version == 2 && !session.peer.hasId()) {
             throw new UnavailableException("the node has just joined a cluster");
+        }
+
+        // A recovered cluster has a new ID too, so the node is rejected only if DNS contradicts its address.
+        if (engine.connector.verifier.replaces(session.peer)) {
+            if (route.awaitsVerdict()) {
+                return;
+            }
+            if (route.contradicted()) {
+                session.close(new UnavailableException("the name no longer has this address"));
+                newSession(2);
+                route.followVerdict(session);
+                return;
+            }
+            progressAt = Clock.now(); // the wait must not use up the other endpoints' time (mixed-endpoints)
         }
 
         answered = true;

@@ -16,6 +16,8 @@ import java.util.Set;
 final class Resolver {
     /** How long to wait for DNS before dialing the last known address, which may belong to another host by now. */
     private static final long DNS_FALLBACK_DELAY = 300 * MILLI;
+    /** How much longer a lookup gets if that address presents another cluster ID. */
+    private static final long DNS_VERDICT_DELAY = 2000 * MILLI;
     private static final int MAX_IPS_PER_NAME = 32;
 
     private final Engine engine;
@@ -25,6 +27,7 @@ final class Resolver {
     static final class Lookup {
         final Endpoint name;
         final long fallbackAt = Clock.now() + DNS_FALLBACK_DELAY;
+        final long verdictBy = fallbackAt + DNS_VERDICT_DELAY;
         /** The tasks to wake when it is done. */
         final Set<Task> waiters = new HashSet<>();
         boolean done;

@@ -12,6 +12,9 @@ final class Route {
     private final Address address;
     /** The lookup for which the attempt waits, or null. */
     private Resolver.Lookup awaited;
+    /** The slow lookup without whose answer the attempt has gone to the last known IP, or null. */
+    private Resolver.Lookup overtaken;
+    private InetSocketAddress dialed;
     /** From the latest lookup of the name that has ended, whichever dialer started it. */
     private String lookupFailure;
 
@@ -34,6 +37,7 @@ final class Route {
 
     /** Connects the session of a new attempt, or starts the lookup for it. */
     void begin(Session session, boolean skipLookup) {
+        overtaken = null;
         if (skipLookup || address.target.former()) {
             connect(session, address.ip);
             return;
@@ -58,9 +62,33 @@ final class Route {
                 throw new UnavailableException(lookupFailure);
             }
             if (address.ip != null) {
+                overtaken = awaited;
                 connect(session, address.ip);
             }
         }
+    }
+
+    /** Reports whether a lookup may yet contradict the dialed IP. If so, the dialer is woken when that changes. */
+    boolean awaitsVerdict() {
+        if (overtaken == null || overtaken.done || dialer.timedOut(overtaken.verdictBy)) {
+            return false;
+        }
+
+        dialer.sleepUntil(overtaken.verdictBy);
+        return true;
+    }
+
+    /** Reports whether the name has turned out not to have the dialed IP. Every failure counts as NXDOMAIN. */
+    boolean contradicted() {
+        boolean answered = overtaken != null && overtaken.done;
+        return answered && (overtaken.failure != null || !overtaken.ips.contains(dialed));
+    }
+
+    /** Connects another session to the IP of the lookup that has contradicted the first. It throws if there is none. */
+    void followVerdict(Session session) {
+        awaited = overtaken;
+        overtaken = null;
+        advance(session);
     }
 
     private InetSocketAddress resolvedIp() {
@@ -75,6 +103,7 @@ final class Route {
 
     private void connect(Session session, InetSocketAddress ip) {
         session.connect(ip);
+        dialed = ip;
         awaited = null;
     }
 }
