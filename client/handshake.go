@@ -91,7 +91,11 @@ func (h handshaker) attempt(ctx context.Context, version uint8) (*nodeConn, erro
 		conn, kept, err = h.startTLS(ctx, in, t.Name)
 		if err != nil {
 			_ = raw.Close()
-			return nil, withKeptFiles(explainHandshake(t.Name, in.head, cmp.Or(context.Cause(ctx), err)), kept)
+			err = cmp.Or(context.Cause(ctx), err)
+			if errors.Is(err, context.DeadlineExceeded) {
+				err = explained{err, "connected, but the TLS handshake timed out"}
+			}
+			return nil, withKeptFiles(explainHandshake(t.Name, in.head, err), kept)
 		}
 		in = &headConn{Conn: conn}
 	}

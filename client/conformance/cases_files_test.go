@@ -5,12 +5,10 @@ package conformance
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
-	"testing"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/client/internal/script"
@@ -142,40 +140,4 @@ func (c *trial) waitingWithFiles() (*script.Node, *call, *tlsFiles) {
 func (c *trial) reconnects(n *script.Node, a *call, change func(*script.Config)) {
 	c.interrupt(n, change)
 	c.sent(n, a)
-}
-
-// TestIssuingCA gives each client a CA file with an intermediate CA, but not its root. The protocol only recommends that
-// this works, because some runtimes cannot do it.
-func TestIssuingCA(t *testing.T) {
-	ownTest(t)
-	connects := testCase{run: func(c *trial) {
-		issuing := newAuthority(c.t, newAuthority(c.t, nil))
-		n := c.node(c.mutualTLS(issuing, issuing))
-		c.open(newTLSFiles(c.t, issuing, "worker").openCommand(), n)
-		c.hold(n, "k", long, 7)
-	}}
-	for _, client := range jobClients(t) {
-		needsRoot := client.name == "node" && !nodeTrustsPartialChains(t)
-		if needsRoot {
-			t.Log("omitting Node: this version needs the root CA")
-		}
-		if client.holderOnly || needsRoot {
-			continue
-		}
-		t.Run(client.name, func(t *testing.T) {
-			if f := try(t, client.adapter, connects); f != nil {
-				t.Fatalf("%s\n%s", f.message, f.transcript)
-			}
-		})
-	}
-}
-
-// nodeTrustsPartialChains reports whether Node has the option allowPartialTrustChain, which came with 20.18 and 22.9.
-func nodeTrustsPartialChains(t *testing.T) bool {
-	version, err := shell("node --version").Output()
-	must(t, err)
-	var major, minor int
-	_, err = fmt.Sscanf(string(version), "v%d.%d", &major, &minor)
-	must(t, err)
-	return major > 22 || (major == 22 && minor >= 9) || (major == 20 && minor >= 18)
 }

@@ -3,9 +3,11 @@
 import pickle
 import re
 import shutil
+import ssl
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -116,12 +118,32 @@ def test_a_pickle_names_no_module_that_earlier_releases_lack(client: Client) -> 
     assert modules - {b"_threads", b"_hooks"} == {b"_settings"}
 
 
-def test_an_issuing_ca_is_enough(tmp_path: Path) -> None:
-    def issue(name: str, *flags: str) -> None:
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                        "-subj", f"/CN={name}", "-out", name, "-keyout", f"{name}.key", *flags],
-                       cwd=tmp_path, check=True)
+def issue_in(directory: Path, name: str, *flags: str) -> None:
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", f"/CN={name}", "-out", name, "-keyout", f"{name}.key", *flags],
+                   cwd=directory, check=True)
 
+
+def test_a_ca_needs_no_key_usage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    create_default_context = ssl.create_default_context
+
+    def as_in_python_3_13(cadata: str | None = None) -> ssl.SSLContext:
+        context = create_default_context(cadata=cadata)
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    monkeypatch.setattr(ssl, "create_default_context", as_in_python_3_13)
+    monkeypatch.setenv("SSL_CERT_FILE", f"{tmp_path}/root")
+    issue_in(tmp_path, "root")
+    issue_in(tmp_path, "node", "-CA", "root", "-CAkey", "root.key", "-addext", "subjectAltName=IP:127.0.0.1")
+    with start_node(tmp_path, f"--client-tls-cert={tmp_path}/node", f"--client-tls-key={tmp_path}/node.key") as node:
+        for ca in f"{tmp_path}/root", "system":
+            with Client.from_env({"HOLDFAST_TLS_CA": ca}, endpoints=node.endpoints) as client:
+                client.ping()
+
+
+def test_an_issuing_ca_is_enough(tmp_path: Path) -> None:
+    issue = partial(issue_in, tmp_path)
     issue("root")
     for name in "issuer", "sibling":
         issue(name, "-CA", "root", "-CAkey", "root.key", "-addext", "keyUsage=keyCertSign")

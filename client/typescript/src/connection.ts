@@ -70,7 +70,8 @@ export class Connection {
 
   #startTls(address: Address, security: Security, onSecure: () => void): void {
     // The certificate must be for the name, whichever of its IP addresses was dialed (rule tls-host).
-    const host = security.servername ?? address.host;
+    const name = security.servername ?? address.host;
+    const host = name.replace(/\.$/, ""); // SNI does not allow the final dot of an absolute name
     this.#stream = loadTls().connect({
       socket: this.#tcp,
       host,

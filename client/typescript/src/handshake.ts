@@ -61,7 +61,7 @@ export class Handshake {
     try {
       await this.#roundTrip(session.connection.connected);
       connected = !session.error;
-      await this.#roundTrip(session.connection.opened);
+      await this.#roundTrip(session.connection.opened, "connected, but the TLS handshake timed out");
       await this.#greet(session, version, probeOwner);
       return session;
     } catch (error) {
@@ -77,9 +77,10 @@ export class Handshake {
   }
 
   /** Waits for one round trip. Each has its own time limit, so that a distant node gets the time that it needs. */
-  async #roundTrip<T>(done: Promise<T>): Promise<T> {
+  async #roundTrip<T>(done: Promise<T>, timeoutMessage?: string): Promise<T> {
     const limitMs = this.config.connectTimeoutMs;
-    const cancel = at(now() + limitMs, () => this.session?.close(new Error(`no answer within ${limitMs} ms`)));
+    const message = timeoutMessage ?? `no answer within ${limitMs} ms`;
+    const cancel = at(now() + limitMs, () => this.session?.close(new Error(message)));
     try {
       return await done;
     } finally {

@@ -63,7 +63,8 @@ class Connection:
         return False
 
     def start_tls(self, context: ssl.SSLContext, host: str) -> None:
-        self.tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
+        name = host.removesuffix(".")  # neither SNI nor a certificate has the final dot of an absolute name
+        self.tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
 
     def shake_hands(self) -> bool:
         """Advance the TLS handshake, and report whether it is complete."""

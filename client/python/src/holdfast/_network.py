@@ -244,7 +244,7 @@ class Network:
         self._watch(fd, writing, partial(self.engine.wake, self.engine.task))
         while not done():
             if now() >= until:
-                raise TimeoutError("timed out" if writing else "the TLS handshake timed out")
+                raise TimeoutError("timed out" if writing else "connected, but the TLS handshake timed out")
             yield until
             if session.error:
                 raise ConnectionAbortedError

@@ -120,12 +120,13 @@ class TLSFiles:
         """Return a context that trusts the CA file, or the system's CAs if there is none."""
         with blame(_CA):
             if _CA not in texts:
-                return ssl.create_default_context()
+                return _default_context()
 
-            certificates = re.findall(rb"(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", texts[_CA])
+            uncommented = re.sub(rb"(?m)^[ \t]*#.*", b"", texts[_CA])
+            certificates = re.findall(rb"(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", uncommented)
             if not certificates:
                 raise ValueError(f"no certificate found in {self._paths[_CA]}; it must be a PEM file")
-            context = ssl.create_default_context(cadata=b"\n".join(certificates).decode())
+            context = _default_context(cadata=b"\n".join(certificates).decode())
 
         # Trust an issuing CA without its root. By default, OpenSSL ends a chain only at a self-signed certificate.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -141,6 +142,13 @@ class TLSFiles:
                    "as PEM"):
             with _as_file(texts[_CERT], cert_path) as cert, _as_file(texts[_KEY], key_path) as key:
                 context.load_cert_chain(cert, key, password=lambda: b"")  # or OpenSSL would ask on the terminal
+
+
+def _default_context(cadata: str | None = None) -> ssl.SSLContext:
+    context = ssl.create_default_context(cadata=cadata)
+    # Python 3.13 turns this on. It rejects a CA without a key usage, as from "openssl req -x509", which nodes accept.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def _problems(parts: list[_Part]) -> str:

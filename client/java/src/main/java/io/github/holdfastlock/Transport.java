@@ -4,6 +4,7 @@ import java.io.EOFException;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.net.SocketOption;
+import java.net.SocketTimeoutException;
 import java.net.StandardSocketOptions;
 import java.nio.ByteBuffer;
 import java.nio.channels.ClosedChannelException;
@@ -58,7 +59,11 @@ final class Transport {
         if (context != null) {
             channel.socket().setSoTimeout(timeoutMillis);
             String host = endpoint.host().replaceFirst("\\.$", ""); // a certificate's names have no final dot
-            handshake(context.createSSLEngine(host, endpoint.port()));
+            try {
+                handshake(context.createSSLEngine(host, endpoint.port()));
+            } catch (SocketTimeoutException e) {
+                throw new IOException("connected, but the TLS handshake timed out", e);
+            }
         }
         channel.configureBlocking(false);
     }
