@@ -46,8 +46,14 @@ final class Api {
                 .sorted().toList();
     }
 
+    /** The members of an interface are public, even if no other package can name that interface. */
+    private static boolean isExported(Class<?> type) {
+        Class<?> outer = type.getEnclosingClass();
+        return Modifier.isPublic(type.getModifiers()) && (outer == null || isExported(outer));
+    }
+
     private static void describe(Class<?> type, List<String> facts) {
-        if (!Modifier.isPublic(type.getModifiers())) {
+        if (!isExported(type)) {
             return;
         }
         String name = type.getName();
