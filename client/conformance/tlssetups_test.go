@@ -70,7 +70,10 @@ func TestTLSSetups(t *testing.T) {
 			t.Log("omitting the issuing CA: this version of Node needs the root")
 			setups = setups[1:]
 		}
-		t.Run(client.name, func(t *testing.T) { runCases(t, client.adapter, setups) })
+		t.Run(client.name, func(t *testing.T) {
+			t.Parallel()
+			runCases(t, client.adapter, setups)
+		})
 	}
 }
 

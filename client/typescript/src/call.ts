@@ -62,6 +62,17 @@ function nextOutcome(attempts: Exchange[]): Promise<unknown> {
   return Promise.race(inFlight.map(({ settled }) => settled));
 }
 
+/** Returns a signal that aborts when an attempt is answered, even if no leader is found (rule overdue-renewal). */
+function whenAnswered(attempts: Exchange[]): AbortSignal {
+  const answered = new AbortController();
+  for (const { settled } of attempts) {
+    void settled.then(() => {
+      if (findAnswer(attempts)) answered.abort();
+    });
+  }
+  return answered.signal;
+}
+
 /** Sends a request, on other sessions if necessary, until it is answered. It throws for Refused and Busy. */
 export async function call(connector: Connector, spec: Call): Promise<Answer> {
   const { name, deadline, signals = [], attemptTimeoutMs = MAX_ATTEMPT_TIMEOUT_MS, toleratesDelayUntil = 0 } = spec;
@@ -72,7 +83,8 @@ export async function call(connector: Connector, spec: Call): Promise<Answer> {
   try {
     while (!answer) {
       aborted(signals)?.throwIfAborted();
-      const session = connector.session ?? await connector.awaitLeader(deadline, signals, promptAt);
+      const session = connector.session
+        ?? await connector.awaitLeader(deadline, [...signals, whenAnswered(attempts)], promptAt);
       if (attempts.length > 0) answer = findAnswer(attempts); // it may have arrived during the search
       if (answer) break;
       if (now() >= deadline) throw new UnavailableError("the leader did not answer in time");

@@ -1,7 +1,7 @@
 """What all calls of a client share: waiting for a session, requests that are safe to repeat, and closing."""
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from logging import DEBUG, ERROR, WARNING
 from typing import TYPE_CHECKING
@@ -81,8 +81,12 @@ class Engine(Scheduler):
         for lease in list(self.leases):
             lease.lose(reason)
 
-    def await_session(self, until: float, *, urgent_at: float, ping_first: bool = False) -> Steps[Session]:
-        """Wait for a usable session with the leader. Before urgent_at, a search may just listen for an announcement."""
+    def await_session(self, until: float, *, urgent_at: float, ping_first: bool = False,
+                      sent: Sequence[Request] = ()) -> Steps[Session]:
+        """Wait for a usable session with the leader. Before urgent_at, a search may just listen for an announcement.
+
+        An answer to one of the attempts in sent ends the wait with an error. This is the rule overdue-renewal.
+        """
         task = self.task
         sessions = self.sessions
 
@@ -92,6 +96,8 @@ class Engine(Scheduler):
                 now = self.now()
                 if task.cancelled or sessions.closed:
                     raise self.interruption()
+                if sent and _outcome(sent):
+                    raise Unavailable("no session is needed any more")
                 if now >= until:
                     raise sessions.waiters.get(task) or self.connector.why_no_leader()
 
@@ -129,7 +135,7 @@ class Engine(Scheduler):
         try:
             while True:
                 try:
-                    session = yield from self.await_session(until, urgent_at=urgent_at)
+                    session = yield from self.await_session(until, urgent_at=urgent_at, sent=sent)
                 except Error:
                     yield from self._read_after_pause(sent, until)
                     outcome = _outcome(sent)
@@ -137,9 +143,6 @@ class Engine(Scheduler):
                         return outcome
                     raise
 
-                outcome = _outcome(sent)  # an earlier attempt may have been answered meanwhile
-                if outcome:
-                    return outcome
                 if generation not in (None, self.generation):
                     raise NotHeld("the token belongs to a cluster that has been replaced")
 
@@ -272,7 +275,7 @@ class Engine(Scheduler):
         self.sessions.close_all(self.interruption())
 
 
-def _outcome(sent: list[Request]) -> Outcome | None:
+def _outcome(sent: Sequence[Request]) -> Outcome | None:
     """Return the outcome of the first attempt that a leader has answered, or raise its refusal."""
     for request in sent:
         reply = request.reply
