@@ -52,7 +52,7 @@ type call struct {
 	attemptTimeout time.Duration // how long a retryable call waits before trying another session
 	abandonErr     error         // why the caller stopped waiting, if it has
 	session        *session
-	lastOverdue    *overdueAttempt // renewals only
+	lastOverdue    *overdueAttempt
 	callLinks
 	transmission
 	outcome
@@ -153,7 +153,7 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 
 	// Only this attempt is out of time.
 	s.drop(k)
-	if k.op == wire.OpKeep {
+	if k.servesRenewal() {
 		keepOutstanding(k, s)
 	}
 	s.suspect(now)
@@ -170,6 +170,11 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 func (k *call) prepareRetry() {
 	k.retried = !k.readOnly()
 	k.owner = 0
+}
+
+// servesRenewal reports whether the call is a renewal, or the read with which a gateway begins one.
+func (k *call) servesRenewal() bool {
+	return k.op == wire.OpKeep || (k.op == wire.OpHolders && k.relay != nil)
 }
 
 // readOnly reports whether the call changes nothing on the server.

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// An overdueAttempt is an attempt to renew whose reply is still accepted while its call goes on to other attempts. This
-// is the rule overdue-renewal in wire/PROTOCOL.md. It keeps a draining session open, but is no part of the session's
-// load: the call does not depend on that session, so the health check need not either. Guarded by Client.mu.
+// An overdueAttempt is an attempt whose reply is still accepted while its call goes on to other attempts. See
+// call.servesRenewal, and the rule overdue-renewal in wire/PROTOCOL.md. It keeps a draining session open. But it is no
+// part of the session's load, for whose sake the health check would close the session early. Guarded by Client.mu.
 type overdueAttempt struct {
 	transmission
 	call     *call
@@ -31,7 +31,7 @@ func keepOutstanding(k *call, s *session) {
 // caller, while a later attempt may yet bring a valid one.
 func (a *overdueAttempt) decides(reply wire.Op, now time.Duration) bool {
 	renewed := reply == wire.OpKept && now < leaseDeadline(a.sentAt, a.call.lease)
-	return renewed || reply == wire.OpNotHeld
+	return renewed || reply == wire.OpNotHeld || reply == wire.OpPage
 }
 
 // reinstate withdraws the call's current attempt, and makes this one pending in its place. The lease thus counts from

@@ -122,3 +122,19 @@ func TestRelayNamesTheLeaderThatAnswered(t *testing.T) {
 		}
 	})
 }
+
+func TestRelayAcceptsALatePage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cl, p := newNetwork(t, "a:1").open()
+		done := background(func() error {
+			_, err := cl.Relay(t.Context(), relay.Request{Op: wire.OpHolders, Key: "k"})
+			return err
+		})
+		first := p.expect(wire.OpHolders)
+		time.Sleep(3 * time.Second)
+		p.reply(wire.Reply{Op: wire.OpPage, Owner: first.Owner, HoldersVersion: 1, Text: []byte("[]")})
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}
