@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import socket
 import time
 from collections.abc import Awaitable, Callable
 
@@ -105,3 +106,20 @@ def test_closing_the_client_stops_its_leader(cluster: Cluster, key: str, release
                 await asyncio.wait_for(client.campaign(key, lead), 30)
 
     asyncio.run(main())
+
+
+def test_a_connection_that_closed_between_two_loops_is_not_used(cluster: Cluster, key: str) -> None:
+    client = aio.Client(cluster.endpoints)
+
+    async def connect() -> list[socket.socket]:
+        await client.ping()
+        return [connection.sock for connection in client._network()._connections.values()]
+
+    async def try_lock() -> None:
+        async with client.lock(key, wait=0):
+            pass
+        await client.close()
+
+    for sock in asyncio.run(connect()):
+        sock.shutdown(socket.SHUT_RD)
+    asyncio.run(try_lock())

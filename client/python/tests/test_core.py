@@ -272,3 +272,20 @@ def test_replaced_cluster_ends_locks_and_gets_no_token(world: World) -> None:
     release = world.engine.start(Task(lease[0].release(0)))
     world.advance(1)
     assert isinstance(release.error, holdfast.NotHeld) and world.ops == "A"
+
+
+def test_a_wait_for_the_gil_does_not_count_against_the_node(world: World) -> None:
+    world.acquire(lease=15)
+    world.reply("A", 7, 0)
+    world.advance(5.01)
+    assert world.ops == "AK"
+    session = world.session
+
+    world.time += 2  # nothing is read meanwhile
+    world.engine.wake(session.task)
+    world.engine.run()
+    assert session.pinged_at is None
+
+    session.ping()
+    world.time += 2
+    assert not session.suspected()

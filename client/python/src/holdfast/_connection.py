@@ -104,9 +104,12 @@ class Connection:
                 return
             with suppress(BlockingIOError):
                 self._fill()
-            while data := self.tls.read(_CHUNK):
+            # A read takes one whole record. One that finds none would release the GIL for nothing.
+            while self._incoming.pending or self._incoming.eof:
+                data = self.tls.read(_CHUNK)
                 yield data
-            yield b""
+                if not data:
+                    return
         except (BlockingIOError, ssl.SSLWantReadError):
             pass
         except (ssl.SSLEOFError, ssl.SSLZeroReturnError):

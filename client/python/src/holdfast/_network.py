@@ -141,17 +141,24 @@ class Network:
     def _tick(self) -> None:
         self._timer = None
         self._timer_at = math.inf
-        self.engine.tick(self._read_all)
+        self.engine.tick(self._read_replies)
 
-    def _read_all(self) -> None:
+    def _read_replies(self) -> None:
+        """Read the replies that could otherwise time out. The loop reports any other input.
+
+        Each read releases the GIL, and beside CPU-bound threads it can take a second to get it back.
+        """
         for session in list(self._connections):
-            self._read(session)
+            if session.pending:
+                self._read(session)
 
     def move_to(self, loop: "asyncio.AbstractEventLoop") -> None:
         """Continue on another loop, after the previous one was closed."""
         self.loop = loop
         for (fd, writing), action in list(self._watched.items()):
             self._watch(fd, writing, action)
+        for session in list(self._connections):  # no loop has reported what arrived meanwhile, such as a close
+            self._read(session)
         self.step(self._tick)
         self.step(self._run_posted)
 

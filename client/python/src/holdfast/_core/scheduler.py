@@ -69,7 +69,7 @@ class Scheduler:
             yield until
 
     def tick(self, read_all: Callable[[], object]) -> None:
-        """Read every connection, and wake the tasks whose time had come before that."""
+        """Read the replies that have arrived, and wake the tasks whose time had come before that."""
         now = self.now()  # first, because the process may be paused at any point
         read_all()
         self.polled_at = now

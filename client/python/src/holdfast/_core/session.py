@@ -109,7 +109,11 @@ class Request:
 
 def new_owner() -> int:
     """Ask the kernel every time: a process restored from a memory image would repeat any state of its own."""
-    return int.from_bytes(os.urandom(8)) or 1
+    try:
+        random = os.getrandom(8)  # unlike urandom it keeps the GIL, which a busy job gives back only slowly
+    except (AttributeError, OSError):  # the system lacks it
+        random = os.urandom(8)
+    return int.from_bytes(random) or 1
 
 
 def refusal(reply: wire.Refused) -> Refused:
@@ -225,7 +229,7 @@ class Session:
         return min(self._suspected_since, self.overdue_at())
 
     def suspected(self) -> bool:
-        return self.pinged_at is not None and self.scheduler.now() >= self.suspected_at()
+        return self._suspected_since < math.inf or self.scheduler.polled_at >= self.overdue_at()
 
     def opened(self) -> None:
         self.connected = True

@@ -259,7 +259,7 @@ class Sessions:
         if session.pinged_at is None:
             silence_start = max(session.last_read, session.busy_at)
             ping_at = silence_start + self._allowed_silence(session)
-            if now >= ping_at:
+            if self.scheduler.polled_at >= ping_at:
                 session.ping()
             return min(ping_at, now + PING_AFTER)
 
