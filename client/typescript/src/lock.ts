@@ -17,7 +17,7 @@ import { keep } from "./requests";
 import type { Runtime } from "./runtime";
 import { CheckedSignal } from "./signal";
 import { StillRenewedWarning } from "./stillrenewed";
-import { at, now, until } from "./time";
+import { at, now, promptlyAt, until } from "./time";
 import type { Cancel } from "./time";
 
 /** A key that waited this long for the others starts a new lease, unless renewal is automatic. */
@@ -312,7 +312,9 @@ export class HeldLock implements Lock {
 
     const renewalAt = this.#wantsRenewal ? this.#nextRenewal : Infinity;
     const expiryAt = this.#lost ? this.#validUntil : this.#validUntil - this.#warningLeadMs;
-    this.#cancelTimer = at(Math.min(renewalAt, expiryAt, this.#maximumHoldEnd), () => this.#onTimer());
+    const next = Math.min(renewalAt, expiryAt, this.#maximumHoldEnd);
+    const schedule = next === renewalAt ? promptlyAt : at;
+    this.#cancelTimer = schedule(next, () => this.#onTimer());
   }
 
   #onTimer(): void {
@@ -391,7 +393,7 @@ export class HeldLock implements Lock {
     // A keep never shortens a lease, such as one that was extended for the minimum hold.
     this.#validUntil = Math.max(this.#validUntil, leaseDeadline(leaseStart, leaseMs));
     this.#nextRenewal = this.#minimumDue ? 0 : leaseStart + renewalInterval(this.#settings.leaseMs);
-    this.#arm();
+    this.#onTimer(); // after a long synchronous step the next renewal is due, and a timer would wait for another step
   }
 
   /**
@@ -406,7 +408,10 @@ export class HeldLock implements Lock {
     const { signal } = this.#renewals;
     this.#signalLoss(why);
 
-    if (!this.#renewing) await until(undefined, this.#nextRenewal, [signal]);
+    const untilDue = async (time: number) => {
+      if (now() < time) await until(undefined, time, [signal], promptlyAt);
+    };
+    if (!this.#renewing) await untilDue(this.#nextRenewal);
     while (!signal.aborted && !this.#unreachable) {
       if (now() >= this.#maximumHoldEnd) {
         // Stay tracked while the grant may last, so that even a closed client releases it when the job ends.
@@ -424,7 +429,7 @@ export class HeldLock implements Lock {
       } catch (error) {
         if (error instanceof NotHeldError) break;
       }
-      await until(undefined, next, [signal]);
+      await untilDue(next);
     }
     this.#finish();
   }

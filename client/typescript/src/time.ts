@@ -58,28 +58,38 @@ function detectSuspension(time: number): void {
 
 export type Cancel = () => void;
 
-/** Calls back with a time, no earlier than the given one, once the replies that had arrived by then have been read. */
-export function at(time: number, callback: (polledAt: number) => void): Cancel {
-  let cancelled = false;
+/**
+ * Calls back with a time, no earlier than the given one. It is not for timeouts, because replies may still be unread.
+ * But unlike `at`, it does not wait for another synchronous step of the program.
+ */
+export function promptlyAt(time: number, callback: (firedAt: number) => void): Cancel {
   const arm = () => {
     const leftMs = Math.max(Math.ceil(time - now()), 1);
     return startTimer(fire, Math.min(leftMs, MAX_TIMER_MS));
   };
   const fire = () => {
-    const polledAt = now(); // before the poll, because the process may be paused at any point
-    if (polledAt < time) {
-      timer = arm();
-      return;
-    }
-    afterInput(() => {
-      if (!cancelled) callback(polledAt);
-    });
+    const firedAt = now();
+    if (firedAt < time) timer = arm();
+    else callback(firedAt);
   };
 
   let timer = arm();
+  return () => timer.close();
+}
+
+/** Calls back with a time, no earlier than the given one, once the replies that had arrived by then have been read. */
+export function at(time: number, callback: (polledAt: number) => void): Cancel {
+  let cancelled = false;
+  // The time is read before the poll, because the process may be paused at any point.
+  const cancelTimer = promptlyAt(time, (polledAt) => {
+    afterInput(() => {
+      if (!cancelled) callback(polledAt);
+    });
+  });
+
   return () => {
     cancelled = true;
-    timer.close();
+    cancelTimer();
   };
 }
 
@@ -105,7 +115,12 @@ export function aborted(signals: Signals): AbortSignal | undefined {
 }
 
 /** Waits until the promise settles, the deadline passes or a signal aborts. It never rejects. */
-export function until(promise: Promise<unknown> | undefined, deadline: number, signals: Signals = []): Promise<void> {
+export function until(
+  promise: Promise<unknown> | undefined,
+  deadline: number,
+  signals: Signals = [],
+  schedule = at,
+): Promise<void> {
   return new Promise((resolve) => {
     if (aborted(signals)) {
       resolve();
@@ -117,7 +132,7 @@ export function until(promise: Promise<unknown> | undefined, deadline: number, s
       resolve();
     };
     const cancels = signals.map((signal) => onAbort(signal, finish));
-    cancels.push(at(deadline, finish));
+    cancels.push(schedule(deadline, finish));
     promise?.then(finish, finish);
   });
 }
