@@ -42,6 +42,7 @@ type otherClusters struct {
 
 	superseded atomic.Pointer[supersession] // nil unless the node has given way
 	deciding   sync.Mutex                   // held while superseded and its file change
+	noGrants   atomic.Bool                  // see giveway.Node; true only during probeAsElected, while the lock table cannot change
 
 	mu      sync.Mutex
 	foreign map[Peer]foreignPeer // guarded by mu; from each peer's latest probe
@@ -122,6 +123,7 @@ func (o *otherClusters) detect(ctx context.Context, res probeResult) probeResult
 	found := foreignPeer{peer: res.peer, answer: answer, facts: giveway.Peer{
 		Cluster:   origin.NewCluster(answer.Cluster, answer.Origin),
 		HasLeader: answer.LeaderID != "",
+		Members:   len(answer.Servers),
 		ListsNode: listsThisNode,
 	}}
 	o.foreign[res.peer] = found
@@ -141,7 +143,12 @@ func (o *otherClusters) isRehearsal(ctx context.Context) bool {
 
 // self describes this node to package giveway.
 func (o *otherClusters) self() giveway.Node {
-	return giveway.Node{Cluster: origin.NewCluster(o.n.clusterID(), o.n.origin.get()), Serving: o.isServing()}
+	return giveway.Node{
+		Cluster:  origin.NewCluster(o.n.clusterID(), o.n.origin.get()),
+		Serving:  o.isServing(),
+		Members:  len(o.n.servers()),
+		NoGrants: o.noGrants.Load(),
+	}
 }
 
 // foreignPeers returns the peers that belonged to another cluster at their latest probe, sorted by node ID.
@@ -239,17 +246,10 @@ func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 		return nil
 	}
 
-	// During an outage clients are waiting, so a dead peer must not delay the Takeover for long. A recovered node, which
-	// has no cluster ID yet, has no waiting clients and can give slow peers more time.
-	timeout := min(n.cfg.HeartbeatTimeout, probeTimeout)
-	if !n.clusterID().Known() {
-		timeout = n.cfg.PeerTimeout
-	}
-
 	term := n.term()
 	mayTakeOver := make(chan struct{})
 	n.spawn(func() {
-		n.probes.allWithin(n.ctx, timeout)
+		o.probeAsElected()
 		for o.isSuperseded() {
 			if !sleep.For(n.ctx, memberPollInterval) || n.deposed(term) {
 				return
@@ -258,6 +258,31 @@ func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 		close(mayTakeOver)
 	})
 	return mayTakeOver
+}
+
+// probeAsElected runs the round of probes between an election and its Takeover.
+func (o *otherClusters) probeAsElected() {
+	n := o.n
+	listsPeers := len(n.cfg.Peers) > 1
+	if o.isOnlyMember() && listsPeers {
+		// Raft replays the log only after the election. A barrier returns once all of it has been applied.
+		err := n.wait(n.ctx, n.raft.Load().Barrier(0))
+		o.noGrants.Store(err == nil && n.table.Len() == 0)
+	}
+
+	// During an outage holders are waiting to renew, so a dead peer must not delay the Takeover for long. A blank node has
+	// no holders, and a recovered one, which has no cluster ID yet, has no clients. Both can give slow peers more time.
+	timeout := min(n.cfg.HeartbeatTimeout, probeTimeout)
+	if !n.clusterID().Known() || o.self().IsBlank() {
+		timeout = n.cfg.PeerTimeout
+	}
+	n.probes.allWithin(n.ctx, timeout)
+
+	// A concurrent round must not give way for lack of grants once the Takeover may begin. A cluster of one commits
+	// without peers, so it would serve although it is superseded.
+	o.deciding.Lock()
+	defer o.deciding.Unlock()
+	o.noGrants.Store(false)
 }
 
 // withholdsClusterID reports whether the node presents no cluster ID, so that clients can use the peers' cluster.

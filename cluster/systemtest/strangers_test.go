@@ -102,6 +102,72 @@ func TestProductionIgnoresANodeThatWasStartedAlone(t *testing.T) {
 	})
 }
 
+// startAlone makes a node a cluster of one on a new volume, and kills it after use. It then has its former peer list again.
+func startAlone(t *testing.T, n *Node, use func()) {
+	t.Helper()
+	peers := n.Config.Cluster.Peers
+	n.Config.Cluster.Peers = []cluster.Peer{{ID: n.ID, Addr: n.Peer}}
+	startOnVolume("-alone", n)
+	Eventually(t, n.Parts().Cluster.Ready)
+	use()
+	n.Kill()
+	n.Config.Cluster.Peers = peers
+}
+
+func TestReplacementThatWasStartedAloneGivesWay(t *testing.T) {
+	t.Parallel()
+	for _, latency := range []time.Duration{0, 100 * time.Millisecond} {
+		t.Run(latency.String(), func(t *testing.T) {
+			t.Parallel()
+			Run(t, Config{}, func(t *testing.T, c *Cluster) {
+				n, production := c.Nodes[2], c.Nodes[:2]
+				c.Leader().Dial().Lock("job", 250)
+				c.Isolate(n)
+				startAlone(t, n, func() {
+					n.Dial().Lock("trial", 1)
+					time.Sleep(2 * time.Second) // until it has expired
+				})
+				c.Net.Heal()
+				c.WaitReady()
+
+				for _, peer := range production {
+					c.Net.SetLatency(n.Host, peer.Host, latency)
+				}
+				n.Start()
+				onlyLeads(t, c, production...)
+				reports(t, n, problem.Outdated)
+				servesWithOneHolder(t, c)
+
+				c.Net.Heal()
+				startOnVolume("-empty", n)
+				reports(t, c.WaitReady())
+			})
+		})
+	}
+}
+
+// The mirror case: the single node is production, and the larger cluster is empty. The grant is only in the log, so the
+// node starts with an empty lock table.
+func TestSingleProductionNodeIgnoresEmptyOnes(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		n := c.Nodes[2]
+		c.Isolate(n)
+		var token uint64
+		startAlone(t, n, func() { token = n.Dial().Lock("job", 250) })
+		c.Net.Heal()
+		c.WaitReady()
+
+		n.SetDiskLatency(50 * time.Millisecond) // its peers answer before the replay begins
+		n.Start()
+		Eventually(t, n.Parts().Cluster.Ready)
+		heldBy(t, n.Dial(), "job", token)
+		reports(t, n, problem.SecondCluster)
+		refusesClientsOfBoth(t, c, n, c.Nodes[0])
+		callNoneOutdated(t, c.Nodes...)
+	})
+}
+
 func TestVolumesReturnOneByOne(t *testing.T) {
 	t.Parallel()
 	withStoppedProduction(t, func(t *testing.T, c *Cluster, token uint64) {

@@ -19,15 +19,17 @@ type subject struct {
 	name   string
 	source string // the cluster in which its locks were first granted
 	traced bool   // release 0.8 has had no part in its descent
+	single bool   // it has one member, and not three
+	idle   bool   // it holds no grant
 }
 
 func formed(name string) subject {
-	return subject{origin.Cluster{ID: name, Origin: origin.Empty()}, name, name, true}
+	return subject{Cluster: origin.Cluster{ID: name, Origin: origin.Empty()}, name: name, source: name, traced: true}
 }
 
 func (s subject) descendant(step string, o origin.Origin) subject {
 	name := s.name + "+" + step
-	return subject{origin.Cluster{ID: name, Origin: o}, name, s.source, s.traced}
+	return subject{Cluster: origin.Cluster{ID: name, Origin: o}, name: name, source: s.source, traced: s.traced}
 }
 
 func (s subject) recovered() subject { return s.descendant("recover", s.Recovered()) }
@@ -46,7 +48,26 @@ func (s subject) unserved() subject {
 // byRelease returns the cluster as release 0.8 would have made it.
 func (s subject) byRelease() subject {
 	name := s.name + "(0.8)"
-	return subject{origin.Cluster{ID: name}, name, s.source, false}
+	return subject{Cluster: origin.Cluster{ID: name}, name: name, source: s.source}
+}
+
+func (s subject) alone() subject {
+	s.name += ",single"
+	s.single = true
+	return s
+}
+
+func (s subject) withoutGrants() subject {
+	s.name += ",idle"
+	s.idle = true
+	return s
+}
+
+func (s subject) members() int {
+	if s.single || s.ID == "" {
+		return 1
+	}
+	return 3
 }
 
 func subjects() []subject {
@@ -58,6 +79,28 @@ func subjects() []subject {
 		q, q.recovered(),
 		u, u.unserved(), u.recovered(), u.restored(), u.recovered().byRelease(),
 		formed("V").byRelease(),
+	}
+}
+
+// singleMeetings returns the pairs in which size or grants could matter. The first of each is production.
+func singleMeetings() [][2]subject {
+	p := formed("P")
+	empty := formed("Q").withoutGrants()
+	startedAlone := formed("Q").alone().withoutGrants()
+	return [][2]subject{
+		{p, startedAlone},
+		{p.withoutGrants(), startedAlone},
+		{p.recovered(), startedAlone},
+		{p.byRelease(), startedAlone},
+		{p, formed("Q").alone()},
+		{p, formed("Q").byRelease().alone().withoutGrants()},
+		{p.alone().withoutGrants(), startedAlone},
+
+		// The mirror cases: a single production node beside three empty ones.
+		{p.alone(), empty},
+		{p.alone().withoutGrants(), empty},
+		{p.recovered().alone().withoutGrants(), empty},
+		{p.restored().alone().withoutGrants(), empty},
 	}
 }
 
@@ -75,8 +118,8 @@ const (
 
 // view returns what a node of the cluster own sees of the other.
 func view(own, other subject, ownState, otherState state, listed bool) (Node, Peer) {
-	return Node{Cluster: own.Cluster, Serving: ownState == serving},
-		Peer{Cluster: other.Cluster, HasLeader: otherState != leaderless, ListsNode: listed}
+	return Node{Cluster: own.Cluster, Serving: ownState == serving, Members: own.members(), NoGrants: own.idle},
+		Peer{Cluster: other.Cluster, HasLeader: otherState != leaderless, Members: other.members(), ListsNode: listed}
 }
 
 // survivors returns which of two clusters that list each other stay in service.
@@ -101,18 +144,24 @@ func TestMeetings(t *testing.T) {
 	var table strings.Builder
 	table.WriteString("# Which of two clusters that list each other stay in service: with release 0.8 / now.\n" +
 		"# P and Q were formed empty. (0.8) marks a step of that release, which records no origin.\n" +
+		"# A cluster that has served has three members unless it is single, and holds grants unless it is idle.\n" +
 		"# \"together\" is the worst case, in which both have elected a leader before either has probed the other.\n")
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "A\tB\tA starts first\tB starts first\ttogether\tboth serve before they meet")
+	var pairs [][2]subject
 	all := subjects()
 	for i, a := range all {
 		for _, b := range all[i+1:] {
-			fmt.Fprintf(w, "%s\t%s", a.name, b.name)
-			for _, s := range [][2]state{{serving, elected}, {elected, serving}, {elected, elected}, {serving, serving}} {
-				fmt.Fprintf(w, "\t%s / %s", survivors(releasedRule, a, b, s[0], s[1]), survivors(Node.GivesWayTo, a, b, s[0], s[1]))
-			}
-			fmt.Fprintln(w)
+			pairs = append(pairs, [2]subject{a, b})
 		}
+	}
+	for _, pair := range append(pairs, singleMeetings()...) {
+		a, b := pair[0], pair[1]
+		fmt.Fprintf(w, "%s\t%s", a.name, b.name)
+		for _, s := range [][2]state{{serving, elected}, {elected, serving}, {elected, elected}, {serving, serving}} {
+			fmt.Fprintf(w, "\t%s / %s", survivors(releasedRule, a, b, s[0], s[1]), survivors(Node.GivesWayTo, a, b, s[0], s[1]))
+		}
+		fmt.Fprintln(w)
 	}
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
@@ -131,19 +180,25 @@ func TestMeetings(t *testing.T) {
 
 // The rule differs from that of release 0.8 only toward a cluster that cannot have this one's locks.
 func TestEveryCombination(t *testing.T) {
-	for _, own := range subjects() {
-		for _, other := range subjects() {
-			if own.name == other.name {
+	var all []subject
+	for _, s := range subjects() {
+		all = append(all, s, s.alone(), s.withoutGrants(), s.alone().withoutGrants())
+	}
+	for _, own := range all {
+		for _, other := range all {
+			if own.Cluster == other.Cluster {
 				continue
 			}
 			// A recovery by release 0.8 has no record of its source. It stays, and its relatives give way to it.
-			hasForgotten := own.name == "P+recover(0.8)"
+			hasForgotten := own.ID == "P+recover(0.8)"
 			stranger := other.traced && (own.source != other.source || hasForgotten)
-			exempt := stranger && own.ID != ""
+			blank := own.name == "P,single,idle" || own.name == "Q,single,idle"
 
 			for ownState := range serving + 1 {
 				for otherState := range serving + 1 {
 					for _, listed := range []bool{false, true} {
+						displaced := blank && listed && other.members() > 1
+						exempt := stranger && own.ID != "" && !displaced
 						n, p := view(own, other, ownState, otherState, listed)
 						if want := releasedRule(n, p) && !exempt; n.GivesWayTo(p) != want {
 							t.Errorf("%+v gives way to %+v: want %v", n, p, want)
