@@ -15,6 +15,7 @@
 //
 // A new peer certificate also counts as invalid while peers would refuse it but accept the one in use
 // ([Port.CheckPeerCertificate]). A valid CA file takes effect even if the certificate beside it does not.
+// A CA file or a chain with a damaged PEM block counts as invalid once an intact one has loaded.
 //
 // # Invariants
 //

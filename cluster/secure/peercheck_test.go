@@ -242,8 +242,11 @@ func TestCAFileTakesEffectBesideABadCertificate(t *testing.T) {
 					t.Fatalf("an empty CA file took effect: %v", err)
 				}
 
+				fx.wantLogged("the previous version stays in use")
+
 				fx.trust(fx.ca)
 				fx.wantInUse(p, old, 1)
+				fx.wantLogged("the previous certificate and key stay in use")
 				if echo(evicted) == nil {
 					t.Error("a connection outlived its CA")
 				}

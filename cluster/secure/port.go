@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/handshake"
+	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // Files are the PEM files of one side of TLS.
@@ -43,6 +44,7 @@ const peerPort = "peer"
 // Port holds the reloadable TLS configuration of one of a node's ports. Create it with Keeper.Port.
 type Port struct {
 	name       string
+	files      Files
 	keeper     *Keeper
 	demand     Demand
 	minVersion uint16
@@ -63,6 +65,10 @@ type credentials struct {
 	cas      *x509.CertPool    // nil if client certificates are not requested
 	caDigest string
 	config   *tls.Config
+
+	// The file had no damaged PEM block. See checkIntact.
+	certIntact bool
+	casIntact  bool
 }
 
 // Port loads a port's TLS files and reloads them when they change. name is the port's name as used in
@@ -72,17 +78,17 @@ func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*
 		return nil, fmt.Errorf("--%s-tls-cert and --%s-tls-key must be set together", name, name)
 	}
 
-	p := &Port{name: name, keeper: k, demand: demand, minVersion: minVersion, conns: make(map[*conn]struct{})}
+	p := &Port{name: name, files: f, keeper: k, demand: demand, minVersion: minVersion, conns: make(map[*conn]struct{})}
 	if name != peerPort {
 		p.gate = handshake.NewGate(cmp.Or(k.Log, slog.Default()).With("port", name), runtime.GOMAXPROCS(0))
 	}
 
 	set := &fileSet{
-		what:     "TLS files of the " + name + " port",
-		paths:    []string{f.Cert, f.Key, f.CA},
-		load:     p.load,
-		loadPart: p.loadCAs,
-		onPoll:   p.warnExpiry,
+		what:    "TLS files of the " + name + " port",
+		paths:   []string{f.Cert, f.Key, f.CA},
+		load:    p.load,
+		loadCAs: p.loadCAs,
+		onPoll:  p.warnExpiry,
 	}
 	if err := k.add(set); err != nil {
 		return nil, err
@@ -114,7 +120,11 @@ func (p *Port) load(files [][]byte) error {
 	if err != nil {
 		return err
 	}
+	next.certIntact = !textfile.HasDamagedPEM(files[0])
 	if old != nil {
+		if err := p.checkIntact(old, next); err != nil {
+			return err
+		}
 		if err := p.checkReplacement(old, next); err != nil {
 			return err
 		}
@@ -123,17 +133,37 @@ func (p *Port) load(files [][]byte) error {
 	return nil
 }
 
-// loadCAs applies only the CA file, if it is valid and has changed. Removing a CA revokes its certificates, which must
-// not wait until the port's own certificate and key can be loaded.
-func (p *Port) loadCAs(files [][]byte) {
+// checkIntact refuses to replace an intact file with a damaged one. The parsers skip a damaged block, so a bundle would
+// load without that CA, and a chain without that intermediate. As in clients, a file that has been damaged from the start
+// is accepted, because there is nothing better to keep.
+func (p *Port) checkIntact(old, next *credentials) error {
+	const damaged = "%s has a PEM block that is cut off or malformed; write the file again before the next restart"
+	switch {
+	case old.casIntact && !next.casIntact:
+		return fmt.Errorf(damaged, p.files.CA)
+	case old.certIntact && !next.certIntact:
+		return fmt.Errorf(damaged, p.files.Cert)
+	}
+	return nil
+}
+
+// loadCAs applies only the CA file, if it is valid and has changed, and reports whether it did. Removing a CA revokes its
+// certificates, which must not wait until the port's own certificate and key can be loaded.
+func (p *Port) loadCAs(files [][]byte) bool {
 	old := p.current.Load()
 	next, err := p.newCredentials(old.cert, files[2])
-	if err != nil || next.caDigest == old.caDigest {
-		return
+	if err != nil {
+		return false
+	}
+	next.certIntact = old.certIntact
+
+	unchanged := next.caDigest == old.caDigest && next.casIntact == old.casIntact
+	if unchanged || p.checkIntact(old, next) != nil {
+		return false
 	}
 	// A file without a current CA would refuse everyone. It can come from an issuer whose clock is ahead.
 	if !slices.ContainsFunc(parseCAs(files[2]), isWithinValidity) {
-		return
+		return false
 	}
 
 	p.use(next)
@@ -141,6 +171,7 @@ func (p *Port) loadCAs(files [][]byte) {
 	if refusal := p.CheckPeerCertificate(); refusal != nil {
 		p.warnOfRefusal(refusal)
 	}
+	return true
 }
 
 func isWithinValidity(c *x509.Certificate) bool {
@@ -150,13 +181,17 @@ func isWithinValidity(c *x509.Certificate) bool {
 
 // use applies credentials to new connections, and then to the open ones. Handshake relies on that order.
 func (p *Port) use(m *credentials) {
+	if !m.casIntact {
+		cmp.Or(p.keeper.Log, slog.Default()).Warn("ignoring a PEM block of the CA file that is cut off or malformed; write the file again",
+			"port", p.name, "file", p.files.CA)
+	}
 	p.current.Store(m)
 	p.closeUntrusted()
 }
 
 // newCredentials combines a certificate with the content of a CA file, which is nil if the port has none.
 func (p *Port) newCredentials(cert tls.Certificate, caFile []byte) (*credentials, error) {
-	m := &credentials{cert: cert}
+	m := &credentials{cert: cert, casIntact: !textfile.HasDamagedPEM(caFile)}
 	if caFile != nil {
 		m.cas = x509.NewCertPool()
 		m.caDigest = digestCAs(caFile)

@@ -24,6 +24,10 @@ var secureMutants = []mutant{
 		"./cluster/secure", "TestPeerCertificateIsKeptOnlyWhileAccepted"},
 	// An evicted node stays connected, because the new CA file came with a bad certificate.
 	{"a bad certificate holds back the CA file", "cluster/secure/reloader.go",
-		"s.loadPart(files)", "_ = files",
+		"s.loadCAs(files)", "false",
 		"./cluster/secure", "TestCAFileTakesEffectBesideABadCertificate"},
+	// A full disk cuts off the CA in use, and the cluster loses its leader.
+	{"a damaged bundle replaces an intact one", "cluster/secure/port.go",
+		"case old.casIntact && !next.casIntact:", "case false:",
+		"./cluster/secure", "TestDamagedBundleKeepsTheIntactOne"},
 }
