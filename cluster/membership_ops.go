@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
@@ -101,7 +102,8 @@ func (m *membership) locate(ctx context.Context, node, addr string) (serverid.Na
 
 // ReplaceMember replaces a node's lost data directory with its new, empty one. It is needed when the
 // leader cannot verify that the old one is gone, usually because the node has moved; the caller asserts
-// that it is. The old incarnation never votes again, even if it returns.
+// that it is. The old incarnation never votes again, even if it returns. If the member already runs at addr, the call
+// does nothing, so it can be repeated.
 func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 	return n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
 		members, err := incarnationsOf(conf, node)
@@ -117,12 +119,14 @@ func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 			if err != nil {
 				return err
 			}
-			_, err = m.probeAs(ctx, name, peer.Addr)
+			answer, err := m.probeAs(ctx, name, peer.Addr)
 			running := err == nil
 			isSuccessor := i > 0 // raft appends new servers to the configuration
 			switch {
 			case running && isSuccessor:
 				return nil // the replacement is already in progress, and advance completes it
+			case running && m.reachesProcess(ctx, addr, answer):
+				return nil // an earlier call has replaced it, or it has rejoined by itself
 			case running || old.ID == n.id.Self.ID():
 				return fmt.Errorf("%w: %s is running with its data intact at %s: there is nothing to replace", ErrRefused, name, peer.Addr)
 			}
@@ -134,6 +138,16 @@ func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 		}
 		return m.replace(ctx, members, server, addr, conf, index)
 	})
+}
+
+// reachesProcess reports whether addr leads to the process that has given the answer. A comparison of addresses would miss
+// another name for the same host, and one of identities would accept a copy of the data directory.
+func (m *membership) reachesProcess(ctx context.Context, addr string, answer transport.ProbeResponse) bool {
+	if checkAddr(addr, true) != nil {
+		return false
+	}
+	found, err := m.probeAs(ctx, answer.Server, addr)
+	return err == nil && found.Run == answer.Run
 }
 
 // replace adds a server and removes the previous incarnations of its node.

@@ -229,6 +229,16 @@ func TestReplacedAtAnotherAddress(t *testing.T) {
 		c.change(replace)
 		c.voters(c.nodes...)
 
+		// A repeated call succeeds, even if the member has become the leader.
+		replaceAt := func(id, addr string) error {
+			return c.operate(func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, id, addr) })
+		}
+		for _, tn := range c.nodes {
+			if err := replaceAt(tn.cfg.NodeID, tn.cfg.PeerAddr); err != nil {
+				t.Errorf("replace %s at its own address: %v", tn.cfg.NodeID, err)
+			}
+		}
+
 		// The old disk returns. The node reports that it was replaced, and has no vote.
 		replaced := &testNode{t: t, cfg: victim.cfg, lines: &logBuffer{}}
 		replaced.cfg.DataDir, replaced.cfg.PeerAddr, replaced.cfg.Peers = oldDir, oldAddr, c.nodes[0].cfg.Peers
@@ -241,6 +251,11 @@ func TestReplacedAtAnotherAddress(t *testing.T) {
 			t.Fatalf("the old disk is %s, want %s", replaced.n.id.Self, was)
 		}
 		eventually(t, "the old incarnation to report its replacement", func() bool { return strings.Contains(replaced.n.Status().Waiting, "an operator") })
+		for _, addr := range []string{oldAddr, newAddr(t)} {
+			if err := replaceAt(id, addr); !errors.Is(err, ErrRefused) {
+				t.Errorf("replace a running member from %s: %v", addr, err)
+			}
+		}
 		c.voters(c.nodes...)
 	})
 }
