@@ -121,6 +121,13 @@ func (r recipe) await(key string, holders, waiters int) []client.Holder {
 var recipes = map[string]func(r recipe){
 	"Queue deploys": func(r recipe) {
 		first := r.hold("production")
+
+		// A CI system signals only the step's shell. The added line keeps that shell from using exec by itself.
+		canceled := r.start(r.blocks[0] + "exit\n")
+		r.await("production", 1, 1)
+		r.check(canceled.cmd.Process.Signal(syscall.SIGTERM))
+		r.await("production", 1, 0)
+
 		deploy := r.start(r.blocks[0])
 		r.await("production", 1, 1)
 		r.check(first.Release(r.Context()))
@@ -192,6 +199,19 @@ var recipes = map[string]func(r recipe){
 			r.Errorf("the waiter printed %q", output)
 		}
 		mustSkip()
+
+		// A machine that skips the job leaves its output alone.
+		dumps := matches("`([^`\n]* -c 'pg_dump [^`]*)`", read(r.T, scheduledJobsPage))
+		if len(dumps) == 0 {
+			r.Error("the page has no example of a dump")
+		}
+		for i, command := range dumps {
+			command = strings.NewReplacer("pg_dump", "echo", "upload", "cat >dump.sql").Replace(command)
+			run := fmt.Sprintf("holdfast lock dump%d --once 10m -- %s\n", i, command)
+			if dump := r.start(run + run + "cat dump.sql").finish(); dump != "billing\n" {
+				r.Errorf("%s has left %q", command, dump)
+			}
+		}
 	},
 	"Never repeat a run": func(r recipe) {
 		if first, second := r.start(r.blocks[0]).finish(), r.start(r.blocks[0]).finish(); first != "./digest.sh\n" || second != "" {
