@@ -141,7 +141,7 @@ func (q *sequencer) admitHead(k *keyState) bool {
 	// A grant that takes one of the freed slots does not grow the table, so MaxGrants does not apply to it.
 	holders, freed := q.holdersAfter(k, q.admission.ending[k])
 	for w := k.head; w != nil; w = k.head {
-		blocked := !holders.Admits(w.limit) || q.awaitsReturningWaiters(w)
+		blocked := !holders.Admits(w.limit) || q.awaitsReturningWaiters(w) || q.grantPause.active()
 		if blocked {
 			if !w.mustTimeOut() {
 				return true // the queue is FIFO, so no later waiter may pass w

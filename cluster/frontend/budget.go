@@ -149,7 +149,7 @@ func (c *Config) maxUnread() int64 {
 	return min(maxUnreadBytes, max(int64(c.MemoryBudget)/2, 8<<20))
 }
 
-// limit is a capacity limit for which a request is answered Busy.
+// limit is a capacity limit, or the grant pause, for which a request is answered Busy.
 type limit uint8
 
 const (
@@ -166,6 +166,7 @@ const (
 	limitQuotaGrants
 	limitQuotaBytes
 	limitQuotaWaiters
+	limitGrantPause
 	limitCount
 )
 
@@ -183,6 +184,7 @@ var limits = [limitCount]struct{ name, reason string }{
 	limitQuotaGrants:   {"quota-grants", "this client holds as many locks as it may (its quota of grants in --access-file)"},
 	limitQuotaBytes:    {"quota-bytes", "this client's locks, waiters and watches take as much memory as they may (its quota of bytes in --access-file)"},
 	limitQuotaWaiters:  {"quota-waiters", "this client has as many waiters as it may (its quota of waiters in --access-file)"},
+	limitGrantPause:    {name: "no-grants-until"}, // its reason has the time; see busyReason
 }
 
 // busyLogInterval is the shortest time between two log lines about the same limit.
@@ -214,12 +216,12 @@ func (q *sequencer) replyBusy(s *session, owner uint64, key string, l limit) {
 	}
 
 	if call, ok := s.conn.(*callConn); ok {
-		call.busyReason = limits[l].reason
+		call.busyReason = q.busyReason(l)
 	}
 
 	// A notice applies to every Busy that follows it, so one is needed only when the limit changes.
 	if s.subscribed.Load() && s.lastLimit != l {
-		reason := []byte(limits[l].reason)
+		reason := []byte(q.busyReason(l))
 		notice := wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: wire.StandbyOwner, Text: reason}
 		if s.out.put(&notice, grantRef{}) {
 			s.lastLimit = l
@@ -228,6 +230,13 @@ func (q *sequencer) replyBusy(s *session, owner uint64, key string, l limit) {
 	}
 
 	q.reply(s, &wire.Reply{Op: wire.OpBusy, Owner: owner}, grantRef{})
+}
+
+func (q *sequencer) busyReason(l limit) string {
+	if l == limitGrantPause {
+		return q.grantPause.reason
+	}
+	return limits[l].reason
 }
 
 // BusyReplies returns the number of requests that were answered Busy since the process started, by the name

@@ -46,6 +46,9 @@ type Config struct {
 	// MaxLease is the longest lease or delayed release, from 255 s to 24 h; 0 means 24 h. A request for more
 	// is refused, unless it renews a grant that has such a lease already.
 	MaxLease time.Duration
+	// NoGrantsUntil pauses grants until that time on the wall clock. An acquire whose wait ends sooner is answered
+	// Busy, and the others queue. The zero time, like any in the past, means no pause.
+	NoGrantsUntil time.Time
 	// MaxQueue is the maximum number of operations waiting to be proposed (1 or more). An acquire that
 	// would exceed it is answered Busy.
 	MaxQueue int
@@ -79,6 +82,7 @@ type Config struct {
 	Logger *slog.Logger
 
 	rawClock     func() (time.Duration, error) // nil in tests that run in virtual time
+	wallClock    func() time.Time              // replaced in tests
 	liveMemory   func(fresh bool) int          // replaced in tests
 	noPollers    bool                          // set in tests that run in virtual time, which epoll would stop
 	overloadedAt func() time.Time              // of the handshake gate; that of TLS unless a test models the handshakes

@@ -231,6 +231,11 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 	}
 
 	q.stats.acquires.Add(1)
+	if q.endsInGrantPause(r) {
+		q.busyAcquire(s, r.owner, key, limitGrantPause)
+		return
+	}
+
 	k := q.stateFor(key)
 	tryLock := r.wait == 0
 	// A request that tolerates other holders may join the decision that is already pending.

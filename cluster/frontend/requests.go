@@ -101,7 +101,7 @@ func (q *sequencer) cancel(s *session, owner uint64) {
 		if w.isWatcher() {
 			q.reply(s, &wire.Reply{Op: wire.OpTimeout, Owner: owner}, grantRef{})
 		} else {
-			q.timeOut(s, owner, w.key.key)
+			q.replyTimeout(s, owner, w.key.key)
 		}
 	})
 }
@@ -126,8 +126,18 @@ func (q *sequencer) refuse(s *session, owner uint64, code wire.Code, reason stri
 	q.reply(s, &wire.Reply{Op: wire.OpRefused, Code: code, Owner: owner, Text: []byte(reason)}, grantRef{})
 }
 
-// timeOut answers an acquire with Timeout.
+// timeOut answers an acquire whose wait has ended. That happens during a grant pause if the wall clock was set back.
+// The answer is then Busy, because callers take Timeout to mean that another one holds the key.
 func (q *sequencer) timeOut(s *session, owner uint64, key string) {
+	if q.grantPause.active() {
+		q.busyAcquire(s, owner, key, limitGrantPause)
+		return
+	}
+	q.replyTimeout(s, owner, key)
+}
+
+// replyTimeout answers an acquire with Timeout.
+func (q *sequencer) replyTimeout(s *session, owner uint64, key string) {
 	q.contention.Add(key, activity.Waiting{Failed: 1}, q.mono)
 	q.stats.timeouts.Add(1)
 	q.reply(s, &wire.Reply{Op: wire.OpTimeout, Owner: owner}, grantRef{})

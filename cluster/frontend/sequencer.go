@@ -65,6 +65,7 @@ type sequencer struct {
 	renewalsAt   time.Duration // monotonic; an entry of nothing but renewals is not proposed before it
 	reservations []reservation // quota held by operations in ops, in order
 	reconnect    reconnectPause
+	grantPause   grantPause
 	probes       heldProbes
 	announcer    announcer
 	dirty        []*session // those with replies that flush has yet to send
@@ -181,10 +182,13 @@ func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, onResu
 // to it.
 func (q *sequencer) advanceClock(at timestamp) {
 	q.timestamp = at
-	if !q.leading {
-		return
+	if q.leading {
+		q.advanceLeaderClock(at)
 	}
+	q.updateGrantPause()
+}
 
+func (q *sequencer) advanceLeaderClock(at timestamp) {
 	noLeases := q.inflight == 0 && q.table.Len() == 0 // an entry in flight may hold a grant
 	if noLeases {
 		q.clock.skip(at)
@@ -285,6 +289,16 @@ func (q *sequencer) full() bool { return len(q.ops) >= q.cfg.maxPending() }
 // there is no such time.
 func (q *sequencer) nextWake() (time.Duration, bool) {
 	wake, ok := q.announcer.nextWake(q.mono)
+	wakeBy := func(t time.Duration) {
+		if !ok || t < wake {
+			wake = t
+			ok = true
+		}
+	}
+	if q.grantPause.active() {
+		wakeBy(q.mono + min(q.grantPause.left, grantPausePoll))
+	}
+
 	if !q.leading {
 		// Redirects and held probes wait for the next leader's address, and nothing signals its arrival.
 		if len(q.redirects)+len(q.probes.list) > 0 {
@@ -293,12 +307,6 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 		return wake, ok
 	}
 
-	wakeBy := func(t time.Duration) {
-		if !ok || t < wake {
-			wake = t
-			ok = true
-		}
-	}
 	if len(q.waits) > 0 && q.waits[0].waitEnd != never {
 		wakeBy(q.waits[0].waitEnd)
 	}

@@ -95,6 +95,9 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	if cfg.liveMemory == nil {
 		cfg.liveMemory = liveMemory
 	}
+	if cfg.wallClock == nil {
+		cfg.wallClock = time.Now
+	}
 
 	s := &Server{
 		cfg:       cfg,
@@ -188,7 +191,7 @@ func (s *Server) Alive(d time.Duration) error {
 // run is the sequencer's goroutine.
 func (s *Server) run() {
 	defer close(s.stopped)
-	timer := time.NewTimer(time.Hour)
+	timer := time.NewTimer(0) // a first iteration without input logs a grant pause
 	defer timer.Stop()
 
 	for {

@@ -2,6 +2,14 @@ package mutants
 
 // Each comment states what a user would suffer.
 var frontendMutants = []mutant{
+	// After a recovery, a waiter gets a key whose grant was lost while its holder still works.
+	{"waiters are granted during a grant pause", "cluster/frontend/admission.go",
+		" || q.grantPause.active()", "",
+		"./cluster/systemtest", "TestGrantPauseSurvivesLeadersAndRestarts"},
+	// A scheduler skips its job in silence, although nobody runs it.
+	{"a wait times out during a grant pause", "cluster/frontend/requests.go",
+		"if q.grantPause.active() {", "if false {",
+		"./cluster/frontend", "TestGrantPauseFollowsTheWallClock"},
 	// A lock stays taken for its whole lease by an HTTP caller that never received it.
 	{"a failed HTTP response counts as delivered", "cluster/frontend/gateway.go",
 		"return 0, c.err", "return len(p), c.err",

@@ -1,0 +1,55 @@
+package frontend
+
+import "time"
+
+// grantPausePoll is how often an idle sequencer reads the wall clock during a grant pause. Timers run on the monotonic
+// clock, so a single one would miss a step of the wall clock.
+const grantPausePoll = time.Second
+
+// grantPause is the sequencer's view of Config.NoGrantsUntil. It follows the wall clock in both directions, so a node
+// that starts with its clock ahead pauses once that is corrected.
+type grantPause struct {
+	left   time.Duration // as of the latest advanceClock
+	reason string        // what a client is told with Busy
+}
+
+func (p *grantPause) active() bool { return p.left > 0 }
+
+// grantPauseLeft returns the time until NoGrantsUntil by the wall clock, or 0 if that is unset or has passed.
+func (c *Config) grantPauseLeft() time.Duration {
+	if c.NoGrantsUntil.IsZero() {
+		return 0
+	}
+	until := c.NoGrantsUntil.Round(0) // without a monotonic reading, which Sub would prefer
+	return max(until.Sub(c.wallClock()), 0)
+}
+
+// updateGrantPause reads the wall clock, and begins or ends the pause.
+func (q *sequencer) updateGrantPause() {
+	p := &q.grantPause
+	wasActive := p.active()
+	p.left = q.cfg.grantPauseLeft()
+	if p.active() == wasActive {
+		return
+	}
+
+	until := q.cfg.NoGrantsUntil.UTC().Format(time.RFC3339Nano)
+	if p.active() {
+		p.reason = "the leader grants no new locks until " + until + " (--no-grants-until)"
+		q.log.Warn("grants are paused by --no-grants-until", "until", until, "left", p.left.Round(time.Second).String())
+		return
+	}
+
+	q.log.Info("grants are no longer paused; remove --no-grants-until", "until", until, "waiters", q.queuedAcquires())
+	for _, w := range q.waits { // not q.keys, whose order is random
+		if !w.isWatcher() && w == w.key.head {
+			q.reconcileKey(w.key)
+		}
+	}
+}
+
+// endsInGrantPause reports whether the wait of a new acquire ends before anything can be granted.
+func (q *sequencer) endsInGrantPause(r *request) bool {
+	waitLeft := r.readAt.mono + r.wait - q.mono
+	return q.grantPause.active() && waitLeft < q.grantPause.left
+}

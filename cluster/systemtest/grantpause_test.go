@@ -1,0 +1,119 @@
+package systemtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+// pauseGrants sets --no-grants-until with a rolling restart.
+func pauseGrants(c *Cluster, until time.Time) {
+	for _, n := range c.Nodes {
+		n.Stop()
+		n.Config.FrontEnd.NoGrantsUntil = until
+		n.Start()
+		c.WaitReady()
+	}
+}
+
+func TestGrantPauseSurvivesLeadersAndRestarts(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		ctx := t.Context()
+		holder := c.Client()
+		renewed, err := holder.Acquire(ctx, "renewed")
+		check(t, err)
+		released, err := holder.Acquire(ctx, "released")
+		check(t, err)
+		_, err = holder.Acquire(ctx, "expired", client.WithoutRenewal())
+		check(t, err)
+
+		const pause = 40 * time.Second
+		begin := time.Now()
+		pauseGrants(c, begin.Add(pause))
+		rival := c.Client()
+		var waiters sync.WaitGroup
+		defer waiters.Wait()
+		for _, key := range []string{"free", "released", "expired"} {
+			waiters.Go(func() {
+				_, err := rival.Acquire(ctx, key, client.WithWait(time.Minute), client.WithRetry())
+				if took := time.Since(begin); err != nil || took < pause || took > pause+2*Prompt {
+					t.Errorf("%s: after %v: %v; want a grant after %v", key, took, err, pause)
+				}
+			})
+		}
+
+		crash := func(nodes ...*Node) {
+			for _, n := range nodes {
+				n.Kill()
+			}
+			time.Sleep(time.Second)
+			for _, n := range nodes {
+				n.Start()
+			}
+		}
+		reason := begin.Add(pause).UTC().Format(time.RFC3339Nano) + " (--no-grants-until)"
+		for _, event := range []func(){
+			func() { c.Transfer(c.Others(c.Leader())[0]) },
+			func() { crash(c.Leader()) },
+			func() { crash(c.Nodes...) },
+			func() { check(t, released.Release(ctx)) },
+		} {
+			event()
+			leader := c.WaitReady()
+			_, err := rival.TryAcquire(ctx, "renewed")
+			if !errors.Is(err, client.ErrBusy) || !strings.Contains(err.Error(), reason) {
+				t.Errorf("the client reports %v", err)
+			}
+			request := strings.NewReader(`{"key": "other", "wait": "1s"}`)
+			code, body, err := ReadResponse(c.HTTPClient().Post(c.URL(leader.HTTP, "/v1/acquire"), "application/json", request))
+			if code != http.StatusTooManyRequests || !strings.Contains(body, reason) {
+				t.Errorf("HTTP %d: %s, %v", code, body, err)
+			}
+		}
+
+		time.Sleep(pause - time.Since(begin) - time.Second)
+		if n := c.Leader().Parts().Cluster.Table().Len(); n != 1 {
+			t.Errorf("%d grants near the end of the pause, want only the renewed one", n)
+		}
+		check(t, renewed.Err())
+	})
+}
+
+// Campaigns retry on Busy. That must add nothing to the log, on which the renewals wait.
+func TestCampaignsInAGrantPauseCostNoRenewal(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		held, err := c.Client().Acquire(t.Context(), "held", client.WithLease(3*time.Second))
+		check(t, err)
+		pauseGrants(c, time.Now().Add(time.Hour))
+
+		const campaigns = 1000
+		rival := c.Client()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		var wg sync.WaitGroup
+		for i := range campaigns {
+			wg.Go(func() {
+				err := rival.Campaign(ctx, fmt.Sprint("job", i), func(context.Context, uint64) error { return nil })
+				if err == nil {
+					t.Error("a campaign was elected")
+				}
+			})
+		}
+		wg.Wait()
+
+		check(t, held.Err())
+		if s := c.Leader().Parts().FrontEnd.Stats(); s.Busy < 10*campaigns || s.EntryOps > campaigns/10 {
+			t.Errorf("%d Busy replies, and %d operations in the log", s.Busy, s.EntryOps)
+		}
+	})
+}
