@@ -122,6 +122,9 @@ func (h *handler) newStatus() Status {
 	s.CertificatesDue = h.certificatesDue(node.NodeID)
 	s.RejectedFiles = h.rejectedFiles(node.NodeID)
 	s.Problems = node.Problems
+	if clients.GrantPauseLeft > 0 {
+		s.Problems = append(s.Problems, grantPauseProblem(node.NodeID, clients.NoGrantsUntil, clients.GrantPauseLeft))
+	}
 	if limit := clients.SessionLimitWarning; limit != "" {
 		s.Problems = append(s.Problems, problem.Problem{Kind: problem.SessionLimit, Text: "node " + node.NodeID + " " + limit})
 	}

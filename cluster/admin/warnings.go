@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"fmt"
 	"strings"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/problem"
@@ -47,6 +49,7 @@ var problemTitles = map[problem.Kind]string{
 	problem.OtherCluster:  "A peer belongs to another cluster",
 	problem.SessionLimit:  "Connections are at their limit",
 	problem.Undialable:    "The next leader change may fail",
+	problem.GrantsPaused:  "Grants are paused",
 }
 
 // withProblems adds a node's problems to its summary. One that can lose locks is more urgent than the quorum, so it
@@ -61,6 +64,12 @@ func withProblems(health Health, problems []problem.Problem) Health {
 		}
 	}
 	return health
+}
+
+func grantPauseProblem(node string, until time.Time, left time.Duration) problem.Problem {
+	text := fmt.Sprintf("node %s grants no new locks until %s (--no-grants-until), which is in %s by its clock; "+
+		"renewals and releases go on", node, until.UTC().Format(time.RFC3339Nano), max(left.Round(time.Second), time.Second))
+	return problem.Problem{Kind: problem.GrantsPaused, Text: text}
 }
 
 // rejectedFiles lists the failed reloads of the whole cluster or, if the node does not know the other members', its own.

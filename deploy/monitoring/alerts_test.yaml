@@ -450,6 +450,36 @@ tests:
       - {eval_time: 10m, expr: 'ALERTS{alertstate="firing", alertname!="HoldfastNotWatched"}', exp_samples: []}
       - {eval_time: 15m, expr: 'ALERTS{alertstate="firing", alertname!="HoldfastNotWatched"}', exp_samples: []}
 
+  - name: a grant pause is no limit, and hides none
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_grant_pause_remaining_seconds{job="holdfast", instance="n1"}', values: '480-60x8 0'}
+      - {series: 'holdfast_grant_pause_remaining_seconds{job="holdfast", instance="n2"}', values: '0x9'}
+      - {series: 'holdfast_answers_total{job="holdfast", instance="n1", answer="busy"}', values: '0+600x8 4800'}
+      - {series: 'holdfast_busy_total{job="holdfast", instance="n1", limit="no-grants-until"}', values: '0+600x8 4800'}
+      - {series: 'holdfast_busy_total{job="holdfast", instance="n1", limit="max-waiters"}', values: '0x9'}
+      - {series: 'holdfast_answers_total{job="holdfast-full", instance="n1", answer="busy"}', values: '0+720x9'}
+      - {series: 'holdfast_busy_total{job="holdfast-full", instance="n1", limit="no-grants-until"}', values: '0+600x9'}
+      - {series: 'holdfast_busy_total{job="holdfast-full", instance="n1", limit="max-waiters"}', values: '0+120x9'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastGrantsPaused
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast}
+            exp_annotations:
+              summary: Cluster holdfast is set to grant no new locks
+              description: The pause of --no-grants-until ends in 7m 0s. Renewals and releases go on.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastgrantspaused
+      - {eval_time: 9m, alertname: HoldfastGrantsPaused, exp_alerts: []}
+      - eval_time: 9m
+        alertname: HoldfastBusy
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-full}
+            exp_annotations:
+              summary: Cluster holdfast-full rejects acquires because a limit is reached
+              description: 2 acquires per second get a Busy reply.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbusy
+
   - name: limits are reached
     interval: 5s
     input_series:

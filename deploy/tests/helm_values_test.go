@@ -19,6 +19,7 @@ func TestChartRejectsMistakes(t *testing.T) {
 	for values, want := range map[string]string{
 		"replicas: 2": "'/replicas': value must be one of 1, 3, 5",
 		"{tls: {secretName: nodes}, redisGateway: {enabled: true}}": "redisGateway.tlsSecretName is missing",
+		"settings: {no-grants-until: 2026-01-31T03:15}":             "/settings/no-grants-until",
 		"replicaCount: 3":                              "'replicaCount' not allowed",
 		"backup: {enable: true}":                       "'enable' not allowed",
 		"backup: {schedule: hourly}":                   "/backup/schedule",
@@ -158,6 +159,10 @@ func TestChartEnvironment(t *testing.T) {
 		"settings: {founders: 0}":                   "HOLDFAST_FOUNDERS=0",
 		chartVariants["customized"]:                 "HOLDFAST_MAX_GRANTS=2000000",
 		chartVariants["minimal"]:                    "HOLDFAST_PEERS=holdfast-0=holdfast-0.holdfast-peers:7421",
+
+		// Without quotes, these are timestamps in YAML.
+		"settings: {no-grants-until: 2026-01-31T03:15:00Z}":      "HOLDFAST_NO_GRANTS_UNTIL=2026-01-31T03:15:00Z",
+		"settings: {no-grants-until: 2026-01-31 04:15:00+01:00}": "HOLDFAST_NO_GRANTS_UNTIL=2026-01-31 04:15:00+01:00",
 	} {
 		set := helmRelease{values: values}.render(t).set(t)
 		env := podEnv(t, set, "holdfast-0")

@@ -26,6 +26,17 @@ const (
 // Settings are the values that must agree, by flag name. A file is represented by its digest.
 type Settings map[string]string
 
+// Unset is the value of a setting that is not in effect.
+const Unset = "unset"
+
+// Deadline returns the value of a setting that is in effect until t.
+func Deadline(t time.Time) string {
+	if !t.After(time.Now()) {
+		return Unset
+	}
+	return t.UTC().Format(time.RFC3339Nano)
+}
+
 // Difference is a setting on which the members disagree.
 type Difference struct {
 	Setting string              `json:"setting"`
@@ -118,6 +129,9 @@ func compare(members map[string]Settings) (found []Difference) {
 	values := map[string]map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(members)) {
 		for setting, value := range members[node] {
+			if t, err := time.Parse(time.RFC3339, value); err == nil {
+				value = Deadline(t) // it may have passed since an unreachable member reported it
+			}
 			if values[setting] == nil {
 				values[setting] = map[string][]string{}
 			}

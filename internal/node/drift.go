@@ -64,7 +64,8 @@ func (m *monitoredMember) fetch(ctx context.Context, node string) drift.Settings
 		m.credentials.forgetConnections(node)
 		return nil
 	}
-	report := memberReport{Report: drift.Report{Settings: drift.Settings{}}}
+	// A version that lacks --no-grants-until would grant during the pause, so it must show up as a difference.
+	report := memberReport{Report: drift.Report{Settings: drift.Settings{"no-grants-until": drift.Unset}}}
 	_ = json.Unmarshal(answer, &report) // an older version's answer has no settings
 	m.credentials.learn(node, report.credentialReport)
 	return report.Settings
@@ -85,7 +86,7 @@ func (m *monitoredMember) OnRelay(next cluster.RelayFunc) {
 // the memory budget. Other versions compare the values as text, so their format must not change.
 func sharedSettings(cfg *Config) drift.Settings {
 	f := &cfg.FrontEnd
-	isSet := map[bool]string{true: "set", false: "unset"}
+	isSet := map[bool]string{true: "set", false: drift.Unset}
 	cas := func(p *secure.Port) string {
 		if p == nil || !p.Asks() {
 			return isSet[false]
@@ -113,5 +114,6 @@ func sharedSettings(cfg *Config) drift.Settings {
 		"max-waiters":           fmt.Sprint(f.MaxWaiters),
 		"max-waiters-per-key":   fmt.Sprint(f.MaxWaitersPerKey),
 		"max-watchers":          fmt.Sprint(f.MaxWatchers),
+		"no-grants-until":       drift.Deadline(f.NoGrantsUntil),
 	}
 }

@@ -19,6 +19,8 @@ const (
 	SessionLimit Kind = "session_limit"
 	// Undialable means that the node cannot open new connections to a voter that is running.
 	Undialable Kind = "undialable"
+	// GrantsPaused means that the node, as the leader, grants no new locks until the time in --no-grants-until.
+	GrantsPaused Kind = "grants_paused"
 )
 
 // Problem is one such condition.

@@ -120,7 +120,7 @@ var exitCodes = []struct {
 	{exit.Usage, "usage: invalid command line"},
 	{exit.Unavailable, "unavailable: no leader could be reached; nothing was changed"},
 	{exit.Failed, "failure: the node stopped after a storage failure or another fatal error;\nother commands: a file or the output could not be read or written"},
-	{exit.Busy, "busy: rejected because a capacity limit was reached"},
+	{exit.Busy, "busy: rejected because a capacity limit was reached or grants are paused"},
 	{exit.Lost, "the lock was lost while the command ran, regardless of its exit code,\nor the command was terminated by --at-most"},
 	{exit.Timeout, "timeout: the lock was not acquired within --wait"},
 	{exit.Indeterminate, "indeterminate: the request may or may not have taken effect"},

@@ -41,6 +41,26 @@ func TestDurationForms(t *testing.T) {
 	}
 }
 
+func TestTimeForms(t *testing.T) {
+	want := time.Date(2026, 1, 31, 3, 15, 0, 0, time.UTC)
+	for _, text := range []string{
+		"2026-01-31T03:15:00Z", " 2026-01-31t03:15:00z\r\n", "2026-01-31T04:15:00+01:00", "2026-01-30 22:15:00 -0500",
+		"2026-01-31T03:15:00.000Z", "2026-01-31T03:15:00,000000000+00:00", "2026-01-31 03:15 UTC", "2026-01-31T05:15+02",
+	} {
+		if got, err := parseTime(text); err != nil || !got.Equal(want) {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{
+		"2026-01-31T03:15:00", "2026-01-31", "03:15Z", "10m", "1769829300", "2026-01-31 03:15 CST", "2026-01-31 03:15 UTC+2",
+		"2026-02-30T03:15:00Z",
+	} {
+		if got, err := parseTime(text); err == nil {
+			t.Errorf("%q is read as %v", text, got)
+		}
+	}
+}
+
 func TestWholeSecondsRoundsUp(t *testing.T) {
 	for text, want := range map[string]time.Duration{"0": 0, "1ms": 1, "1": 1, "1.5s": 2, "2000ms": 2, "254.001": 255} {
 		var lease time.Duration

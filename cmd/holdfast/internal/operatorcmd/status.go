@@ -45,7 +45,8 @@ node's HTTP API for locks, if it has one.
 Warnings name the nodes whose data files are missing or outdated, those at a limit
 on connections, the running peers that a node cannot dial, the files that a node
 has failed to reload, the settings that differ between nodes, and the
-certificates that are due for renewal.`,
+certificates that are due for renewal. While --no-grants-until pauses grants, they
+also show the time left by each node's own clock.`,
 		Args: cli.ExactArgs(),
 	}
 	o, shared := connect.AdminFlags(env, cmd)

@@ -20,7 +20,7 @@ func CheckFile(ctx context.Context, file, user string, staged map[string]string)
 	}
 	c.file = file
 	properties := c.unitProperties(ctx)
-	warnings = slices.Concat(c.prefixWarnings(), c.reachabilityWarnings(),
+	warnings = slices.Concat(c.prefixWarnings(), c.grantPauseWarnings(), c.reachabilityWarnings(),
 		c.loopbackNameWarnings(ctx, net.DefaultResolver.LookupIP),
 		sandboxWarnings(properties, file, absolute(c.node.DataDir)))
 	var groups []string

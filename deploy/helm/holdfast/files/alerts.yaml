@@ -80,6 +80,15 @@ groups:
           description: Do not restart any node. Run "holdfast snapshot save FILE" first.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfilesmissing
 
+      - alert: HoldfastGrantsPaused
+        # Followers count too, because any of them can become the leader.
+        expr: max by (job) (holdfast_grant_pause_remaining_seconds) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.job }} is set to grant no new locks
+          description: "The pause of --no-grants-until ends in {{ $value | humanizeDuration }}. Renewals and releases go on."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastgrantspaused
+
       - alert: HoldfastNodeDown
         expr: up{job=~"holdfast.*"} == 0
         for: 1m
@@ -185,7 +194,12 @@ groups:
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowgrants
 
       - alert: HoldfastBusy
-        expr: sum by (job) (rate(holdfast_answers_total{answer="busy"}[5m])) > 0
+        # A grant pause is no limit. While it causes Busy replies, only those that name a limit count.
+        expr: |
+          sum by (job) (rate(holdfast_answers_total{answer="busy"}[5m])) > 0
+            unless sum by (job) (rate(holdfast_busy_total{limit="no-grants-until"}[5m])) > 0
+          or sum by (job) (rate(holdfast_busy_total{limit!="no-grants-until"}[5m])) > 0
+            and sum by (job) (rate(holdfast_busy_total{limit="no-grants-until"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
