@@ -1,0 +1,87 @@
+package client
+
+// Beside CPU-bound goroutines, one that yields or is woken by its socket waits seconds for its turn.
+
+import (
+	"io"
+	"net"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// unservedSession returns a session with a leader that has no reader, writer or scheduler.
+func unservedSession(conn net.Conn) *session {
+	c := &Client{now: func() time.Duration { return time.Hour }}
+	c.connector = newConnector(c, nil)
+	s := &session{c: c, raw: conn, term: term{1, 1}, pending: map[uint64]*call{}}
+	c.sessions = sessionList{s}
+	return s
+}
+
+func TestWriterYieldsOnlyForCallsThatCanWait(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var turns atomic.Int32
+	go func() {
+		for t.Context().Err() == nil {
+			turns.Add(1)
+			runtime.Gosched()
+		}
+	}()
+
+	s := unservedSession(nil)
+	wantYields := func(want bool, before string) {
+		const writes = 1000
+		turns.Store(0)
+		for range writes {
+			s.yieldToCallers()
+		}
+		if yields := turns.Load() > writes/2; yields != want {
+			t.Errorf("before %s, the writer yields: %v", before, yields)
+		}
+		s.encode(nil)
+	}
+
+	s.add(&call{c: s.c, op: wire.OpKeep, key: "k", lease: 1, deadline: 2 * time.Hour}, time.Hour)
+	wantYields(false, "a renewal")
+	s.ping(time.Hour)
+	wantYields(false, "a ping")
+	s.add(&call{c: s.c, op: wire.OpRelease, key: "k", deadline: 2 * time.Hour}, time.Hour)
+	wantYields(true, "a release")
+}
+
+func TestUnreadRepliesDoNotCountAgainstTheNode(t *testing.T) {
+	must := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(err)
+	defer listener.Close()
+	conn, err := net.Dial("tcp", listener.Addr().String())
+	must(err)
+	defer conn.Close()
+	server, err := listener.Accept()
+	must(err)
+	defer server.Close()
+	_, err = server.Write([]byte("ab"))
+	must(err)
+
+	for _, unread := range []bool{true, false} {
+		_, err = io.ReadFull(conn, make([]byte, 1))
+		must(err)
+
+		s := unservedSession(conn)
+		s.load = 1
+		for now := time.Hour; now < time.Hour+2*deadTimeout && s.err == nil; now = s.timer.at {
+			s.onTimer(now)
+		}
+		if s.usable() != unread {
+			t.Errorf("with unread data: %v; the session's error is %v", unread, s.err)
+		}
+	}
+}
