@@ -14,8 +14,8 @@ var (
 	// ErrTimeout means that the wait expired and the lock was definitely not granted. Usually the key was
 	// held throughout; the request may also have been queued in this client behind thousands of others.
 	ErrTimeout = errors.New("timed out waiting for the lock")
-	// ErrBusy means that the server rejected the acquire because it is at capacity. The lock was definitely
-	// not granted.
+	// ErrBusy means that the server rejected the acquire because it is at capacity, or because an operator has paused
+	// grants. The lock was definitely not granted.
 	ErrBusy = errors.New("server is at capacity")
 	// ErrIndeterminate means that the request may or may not have taken effect. After an acquire, do not
 	// enter the critical section.
