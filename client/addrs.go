@@ -23,10 +23,11 @@ type addr struct {
 	refused  int   // consecutive rejections of the secret or the TLS handshake
 	stalled  bool  // the latest handshake failed after slowFailure or more, on an open connection
 
-	tried       bool              // a handshake or a probe has finished in this search
-	seen        presentedIdentity // endpoints only
-	referral    referral          // of all addresses of the name; kept with the first
-	negotiation negotiation
+	tried          bool              // a handshake or a probe has finished in this search
+	seen           presentedIdentity // endpoints only
+	referral       referral          // of all addresses of the name; kept with the first
+	negotiation    negotiation
+	uncontradicted [16]byte // the latest new cluster ID here that DNS has had its time to contradict
 }
 
 // addrTable has an entry for each address that discovery knows. The connector writes it, and the verifier and the

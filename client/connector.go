@@ -267,6 +267,12 @@ func (n *connector) handshake(ctx context.Context, t target) (*nodeConn, error) 
 	ips, err := c.cfg.dialer.LatestAddrs(ctx, t.Name, dnsFallbackDelay+dnsVerdictDelay)
 	contradicted := err != nil || (ips != nil && !slices.Contains(ips, address))
 	if !contradicted {
+		// The search may have ended meanwhile. If the next one waited again, no call with a short wait would succeed.
+		c.lock()
+		defer c.unlock()
+		if a := n.addrs[t]; a != nil {
+			a.uncontradicted = nc.peer.id
+		}
 		return nc, nil
 	}
 
@@ -282,7 +288,9 @@ func (n *connector) handshake(ctx context.Context, t target) (*nodeConn, error) 
 func (n *connector) needsDNSVerdict(nc *nodeConn) bool {
 	n.c.lock()
 	defer n.c.unlock()
-	return n.verifier.replaces(nc.peer) && n.c.cfg.needsLookup(nc.addr.Name)
+	a := n.addrs[nc.addr]
+	decided := a != nil && a.uncontradicted == nc.peer.id
+	return !decided && n.verifier.replaces(nc.peer) && n.c.cfg.needsLookup(nc.addr.Name)
 }
 
 // handshakeAt performs the handshake with t at one resolved address.

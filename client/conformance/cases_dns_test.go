@@ -6,8 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/nameserver"
 	"github.com/holdfast-lock/holdfast/client/internal/script"
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // dnsRule is the rule whose cases get a DNS server of their own.
@@ -63,6 +65,19 @@ var dnsCases = []testCase{
 	}},
 	{"last-known-addresses:recovered-during-a-slow-lookup", func(c *trial) { followsRecovery(c, nameserver.Slow) }},
 	{"last-known-addresses:recovered-during-a-silent-lookup", func(c *trial) { followsRecovery(c, nameserver.Silent) }},
+	{"last-known-addresses:recovered-during-a-short-wait", func(c *trial) {
+		n, first := c.waitingByName()
+		n.Requests("A")[0].Answer(wire.OpBusy)
+		first.fails(adapter.Busy)
+		c.replaceCluster(n, nameserver.Slow)
+		c.await("an acquire", func() bool {
+			time.Sleep(time.Second) // the previous search and its lookup end
+			a := c.acquire(command{Key: "k", WaitMS: 600})
+			sent := func() bool { return len(n.Requests("A")) > 1 }
+			c.await("the call's end", func() bool { return a.done() || sent() })
+			return sent()
+		})
+	}},
 	{"last-known-addresses:name-returns-at-another-cluster", func(c *trial) {
 		old, a := c.waitingAtFormerAddress()
 		next := c.moveName(old, otherID, term(1, 0xb))

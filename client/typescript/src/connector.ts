@@ -302,7 +302,8 @@ export class Connector {
       session = await connect();
 
       // A recovered cluster has a new ID too, so the node is rejected only if DNS contradicts its address.
-      const contradicted = session && this.#isOtherCluster(session.peer) && !await host.stillHas(session.route.ip);
+      const contradicted = session && this.#isOtherCluster(session.peer)
+        && await host.contradicts(session.route.ip, session.peer?.id);
       if (contradicted) {
         session?.drain();
         session = undefined; // in case the next handshake fails

@@ -41,6 +41,8 @@ export class Host {
   dialMs = 0;
 
   #lookupBegan = 0;
+  /** The latest new cluster ID here that DNS has had its time to contradict. */
+  #uncontradicted?: string;
 
   constructor(
     readonly address: Address,
@@ -74,10 +76,18 @@ export class Host {
     if (this.ips.length === 0) await lookup;
   }
 
-  /** Gives a lookup in flight more time, and reports whether the name still has an address that was dialed. */
-  async stillHas(ip: string): Promise<boolean> {
+  /** Gives DNS more time, and reports whether the name has lost an address at which another cluster has answered. */
+  async contradicts(ip: string, clusterId: string | undefined): Promise<boolean> {
+    // The search may have ended during an earlier wait. If each waited again, no call with a short wait would succeed.
+    if (clusterId === this.#uncontradicted) return false;
+
+    const mayHaveSkippedLookup = this.slow && !this.lookup;
+    if (mayHaveSkippedLookup) await this.resolve().catch(() => undefined);
     if (this.lookup) await until(this.lookup, this.#lookupBegan + DNS_FALLBACK_DELAY_MS + DNS_VERDICT_DELAY_MS);
-    return this.ips.includes(ip);
+    if (!this.ips.includes(ip)) return true;
+
+    this.#uncontradicted = clusterId;
+    return false;
   }
 
   /**

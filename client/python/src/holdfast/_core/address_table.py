@@ -24,6 +24,7 @@ class Record:
     referral: Referral  # shared by all addresses of the name
     member: bool = False  # as in Address
     v1_until: float = -math.inf  # until then, the address is polled with version 1
+    uncontradicted: int = 0  # the latest new cluster ID here that DNS has had its time to contradict
 
     # The rest is about the latest handshake or probe in this search.
     tried: bool = False

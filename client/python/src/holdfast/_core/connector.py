@@ -157,12 +157,13 @@ class Connector:
         if not ip:
             return None
         session = yield from Handshake(self.config, self.sessions, record, ip).run()
-        if not self._replaces(session.peer):
+        if not self._replaces(session.peer) or session.peer.id == record.uncontradicted:
             return session
 
         # A recovered cluster has a new ID too, so the node is rejected only if DNS contradicts its address.
         current = yield from self._resolver.confirm(record.target, ip)
         if current == ip:
+            record.uncontradicted = session.peer.id  # the search may have ended, and the next must not wait again
             return session
 
         session.close(Unavailable("the name no longer has this address"))

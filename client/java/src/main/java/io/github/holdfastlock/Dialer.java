@@ -16,6 +16,8 @@ final class Dialer extends Task {
     final Route route;
     /** All addresses of the name share it, except the former ones. */
     final Verifier.Referral referral;
+    /** The latest new cluster here that DNS has had its time to contradict. */
+    private Identity uncontradicted = Identity.NONE;
 
     // The outcome of the latest attempt in this search. Only an endpoint's identity counts as seen.
     boolean tried;
@@ -137,7 +139,7 @@ final class Dialer extends Task {
         }
 
         // A recovered cluster has a new ID too, so the node is rejected only if DNS contradicts its address.
-        if (engine.connector.verifier.replaces(session.peer)) {
+        if (engine.connector.verifier.replaces(session.peer) && !session.peer.id().equals(uncontradicted.id())) {
             if (route.awaitsVerdict()) {
                 return;
             }
@@ -147,6 +149,7 @@ final class Dialer extends Task {
                 route.followVerdict(session);
                 return;
             }
+            uncontradicted = session.peer; // the search may have ended, and the next must not wait again
             progressAt = Clock.now(); // the wait must not use up the other endpoints' time (mixed-endpoints)
         }
 
