@@ -108,3 +108,17 @@ func TestDamagedChainKeepsTheIntactOne(t *testing.T) {
 	fx.wantInUse(p, renewed, 1)
 	fx.wantLogged("the previous version stays in use")
 }
+
+func TestCertificateIsRenewedBesideADamagedBundle(t *testing.T) {
+	fx := newFixture(t)
+	p := fx.peerPort(fx.peerPair(fx.ca, peerHost))
+	fx.save("ca", Pair{Cert: fx.must(fx.ca.Pair()).Cert[:200]})
+
+	renewed := fx.peerPair(fx.ca, peerHost)
+	fx.save("node", renewed)
+	fx.wantInUse(p, renewed, 1)
+	fx.wantLogged("the previous CA file stays in use")
+
+	fx.save("node", fx.peerPair(fx.newCA(), peerHost)) // the kept bundle lacks its CA
+	fx.wantInUse(p, renewed, 1)
+}

@@ -63,6 +63,7 @@ type credentials struct {
 	earliest *x509.Certificate // the first to expire in the chain from cert to its CA, inclusive
 	expiries []Expiry          // of cert, and then of the CAs
 	cas      *x509.CertPool    // nil if client certificates are not requested
+	caFile   []byte
 	caDigest string
 	config   *tls.Config
 
@@ -84,11 +85,11 @@ func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*
 	}
 
 	set := &fileSet{
-		what:    "TLS files of the " + name + " port",
-		paths:   []string{f.Cert, f.Key, f.CA},
-		load:    p.load,
-		loadCAs: p.loadCAs,
-		onPoll:  p.warnExpiry,
+		what:     "TLS files of the " + name + " port",
+		paths:    []string{f.Cert, f.Key, f.CA},
+		load:     p.load,
+		loadPart: p.loadPart,
+		onPoll:   p.warnExpiry,
 	}
 	if err := k.add(set); err != nil {
 		return nil, err
@@ -147,6 +148,29 @@ func (p *Port) checkIntact(old, next *credentials) error {
 	return nil
 }
 
+// loadPart applies the CA file or the key pair by itself. It returns what is then in use, or "" if it has changed nothing.
+func (p *Port) loadPart(files [][]byte) string {
+	switch {
+	case p.loadCAs(files):
+		return "the previous certificate and key stay in use, with the CA file as last reloaded"
+	case p.loadPair(files):
+		return "the previous CA file stays in use, with the certificate and key as last reloaded"
+	}
+	return ""
+}
+
+// loadPair applies a new key pair beside a damaged CA file, and reports whether it did. The certificate in use could
+// otherwise expire before the repair.
+func (p *Port) loadPair(files [][]byte) bool {
+	old := p.current.Load()
+	cert, err := tls.X509KeyPair(files[0], files[1])
+	renewed := err == nil && !cert.Leaf.Equal(old.cert.Leaf)
+	if !renewed || !textfile.HasDamagedPEM(files[2]) {
+		return false
+	}
+	return p.load([][]byte{files[0], files[1], old.caFile}) == nil
+}
+
 // loadCAs applies only the CA file, if it is valid and has changed, and reports whether it did. Removing a CA revokes its
 // certificates, which must not wait until the port's own certificate and key can be loaded.
 func (p *Port) loadCAs(files [][]byte) bool {
@@ -191,7 +215,7 @@ func (p *Port) use(m *credentials) {
 
 // newCredentials combines a certificate with the content of a CA file, which is nil if the port has none.
 func (p *Port) newCredentials(cert tls.Certificate, caFile []byte) (*credentials, error) {
-	m := &credentials{cert: cert, casIntact: !textfile.HasDamagedPEM(caFile)}
+	m := &credentials{cert: cert, caFile: caFile, casIntact: !textfile.HasDamagedPEM(caFile)}
 	if caFile != nil {
 		m.cas = x509.NewCertPool()
 		m.caDigest = digestCAs(caFile)

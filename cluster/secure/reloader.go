@@ -1,6 +1,7 @@
 package secure
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -36,16 +37,16 @@ type Keeper struct {
 
 // fileSet is a group of files that are loaded together, such as a certificate and its key.
 type fileSet struct {
-	what    string // description for errors and logs
-	paths   []string
-	load    func(files [][]byte) error // applies the content, or changes nothing on error
-	loadCAs func(files [][]byte) bool  // after a failed reload, tries to apply only a new CA file; may be nil
-	onPoll  func(now time.Time)        // called on every poll; may be nil
+	what     string // description for errors and logs
+	paths    []string
+	load     func(files [][]byte) error  // applies the content, or changes nothing on error
+	loadPart func(files [][]byte) string // after a failed reload, applies what is valid by itself; may be nil
+	onPoll   func(now time.Time)         // called on every poll; may be nil
 
 	lastSum [sha256.Size]byte // hash of the content last read
 	stale   bool              // that content has not been applied
 	logged  bool              // the failure to apply it has been logged
-	newCAs  bool              // loadCAs has applied a file since the whole set was last loaded
+	inUse   string            // as loadPart has described it since the whole set was last loaded
 }
 
 // add loads the files and registers them for reloading. An empty path is read as an empty file.
@@ -124,24 +125,20 @@ func (k *Keeper) reload(s *fileSet) {
 		err = textfile.Explain(s.load(files), s.paths, files)
 	}
 	s.stale = err != nil
-	if s.stale && s.loadCAs != nil {
-		applied := s.loadCAs(files)
-		s.newCAs = s.newCAs || applied
+	if s.stale && s.loadPart != nil {
+		s.inUse = cmp.Or(s.loadPart(files), s.inUse)
 	}
 
 	switch {
 	case !s.stale:
-		s.newCAs = false
+		s.inUse = ""
 		for _, p := range k.ports {
 			p.closeRevoked()
 		}
 		k.Log.Info("reloaded security files", "what", s.what, "files", strings.Join(s.paths, " "))
 	case !changed && !s.logged:
 		s.logged = true
-		inUse := "the previous version stays in use"
-		if s.newCAs {
-			inUse = "the previous certificate and key stay in use, with the CA file as last reloaded"
-		}
+		inUse := cmp.Or(s.inUse, "the previous version stays in use")
 		k.Log.Error("failed to reload security files; "+inUse, "what", s.what, "err", err)
 	}
 }

@@ -24,7 +24,7 @@ var secureMutants = []mutant{
 		"./cluster/secure", "TestPeerCertificateIsKeptOnlyWhileAccepted"},
 	// An evicted node stays connected, because the new CA file came with a bad certificate.
 	{"a bad certificate holds back the CA file", "cluster/secure/reloader.go",
-		"s.loadCAs(files)", "false",
+		"s.loadPart(files)", `""`,
 		"./cluster/secure", "TestCAFileTakesEffectBesideABadCertificate"},
 	// A full disk cuts off the CA in use, and the cluster loses its leader.
 	{"a damaged bundle replaces an intact one", "cluster/secure/port.go",
