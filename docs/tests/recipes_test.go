@@ -200,7 +200,7 @@ var recipes = map[string]func(r recipe){
 		}
 		mustSkip()
 
-		// A machine that skips the job leaves its output alone.
+		// A machine that skips the job leaves its output alone, and so does a dump that fails.
 		dumps := matches("`([^`\n]* -c 'pg_dump [^`]*)`", read(r.T, scheduledJobsPage))
 		if len(dumps) == 0 {
 			r.Error("the page has no example of a dump")
@@ -208,7 +208,8 @@ var recipes = map[string]func(r recipe){
 		for i, command := range dumps {
 			command = strings.NewReplacer("pg_dump", "echo", "upload", "cat >dump.sql").Replace(command)
 			run := fmt.Sprintf("holdfast lock dump%d --once 10m -- %s\n", i, command)
-			if dump := r.start(run + run + "cat dump.sql").finish(); dump != "billing\n" {
+			failing := "! " + strings.Replace(command, "echo", "false", 1) + "\n"
+			if dump := r.start(run + run + failing + "cat dump.sql").finish(); dump != "billing\n" {
 				r.Errorf("%s has left %q", command, dump)
 			}
 		}
