@@ -151,7 +151,8 @@ func TestJoinAcceptsEveryAddressForm(t *testing.T) {
 			_ = json.NewDecoder(r.Body).Decode(&c)
 			sent <- c.Addr
 		}
-		fmt.Fprint(w, `{"role": "leader", "cluster": "c", "members": [{"node": "n4", "voter": true}]}`)
+		joined := len(sent) > 0
+		fmt.Fprintf(w, `{"role": "leader", "cluster": "c", "members": [{"node": "n4", "voter": %v}]}`, joined)
 	}))
 	defer srv.Close()
 	for verb, done := range map[string]string{"add": "added n4 ", "replace": "replaced n4;"} {

@@ -81,9 +81,10 @@ func onlyLeader(leader, what string) string {
 
 // joining is a way to add a node.
 type joining struct {
-	send   func(o *adminclient.Client, ctx context.Context, node, peerAddr string) (admin.Changed, error)
-	verb   string
-	result string // a format for the node's name
+	send      func(o *adminclient.Client, ctx context.Context, node, peerAddr string) (admin.Changed, error)
+	verb      string
+	result    string // a format for the node's name
+	unchanged string // replaces result, if set and if the node was a voter with this data directory before
 }
 
 // memberJoin completes a command that adds NODE [PEER-ADDRESS] through the admin API and waits until
@@ -116,7 +117,11 @@ and four tolerate one failure, like three.`,
 		Example: "  holdfast member add n4\n  holdfast member add n4 10.0.0.4:7421",
 		Args:    cli.RangeArgs(1, "NODE", "PEER-ADDRESS"),
 	}
-	return memberJoin(env, cmd, joining{(*adminclient.Client).AddMember, "added", "added %s as a voting member"})
+	return memberJoin(env, cmd, joining{
+		send:   (*adminclient.Client).AddMember,
+		verb:   "added",
+		result: "added %s as a voting member",
+	})
 }
 
 func newMemberReplace(env *cli.Env) *cobra.Command {
@@ -131,7 +136,12 @@ cluster cannot verify that the old node is gone, and this command confirms that
 it is. The old identity can never vote again, even if it comes back.`,
 		Args: cli.RangeArgs(1, "NODE", "PEER-ADDRESS"),
 	}
-	return memberJoin(env, cmd, joining{(*adminclient.Client).ReplaceMember, "replaced", "replaced %s; the new node is a voting member"})
+	return memberJoin(env, cmd, joining{
+		send:      (*adminclient.Client).ReplaceMember,
+		verb:      "replaced",
+		result:    "replaced %s; the new node is a voting member",
+		unchanged: "%s is already a voting member with the data that it has now; nothing was changed",
+	})
 }
 
 func newMemberPromote(env *cli.Env) *cobra.Command {
@@ -182,6 +192,10 @@ func memberChange(env *cli.Env, cmd *cobra.Command, send func(*adminclient.Clien
 
 // addAndWait sends a change that adds a node, then reports the node's progress until it is a voter.
 func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Client, node, addr string, wait time.Duration) (admin.Changed, error) {
+	var before admin.Members
+	if j.unchanged != "" {
+		before, _ = o.Members(ctx) // the change reports any failure
+	}
 	done, err := j.send(o, ctx, node, addr)
 	if err != nil || wait == 0 {
 		return done, err
@@ -201,7 +215,7 @@ func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Cl
 				}
 				text = "not a member yet; repeated the request"
 			case m.Members[i].Voter && m.Members[i].Problem == "":
-				done.Done = fmt.Sprintf(j.result, node)
+				done.Done = j.describe(before, m.Members[i].Member)
 				return done, nil
 			default:
 				text = progress(m, m.Members[i])
@@ -218,6 +232,15 @@ func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Cl
 			return done, ctx.Err()
 		}
 	}
+}
+
+// describe says what the change has done to a member that is now a voter.
+func (j joining) describe(before admin.Members, voter admin.Member) string {
+	wasVoter := slices.ContainsFunc(before.Members, func(s admin.MemberState) bool { return s.Member == voter })
+	if wasVoter {
+		return fmt.Sprintf(j.unchanged, voter.Node)
+	}
+	return fmt.Sprintf(j.result, voter.Node)
 }
 
 // progress describes how far a new member has caught up.

@@ -101,7 +101,7 @@ func TestMemberCommands(t *testing.T) {
 		all.exits(exit.Refused, "member remove n9", "unknown member n9; the members are n1, n2, n3")
 		all.exits(exit.Refused, "member add n4", "node n4 has not asked to join")
 		all.exits(exit.Refused, "member replace n1", "nothing to replace")
-		all.exits(0, "member replace n1 "+c.Nodes[0].Peer, "is a voting member")
+		all.exits(0, "member replace n1 "+c.Nodes[0].Peer, "nothing was changed")
 		all.exits(0, "member remove n3", `^removed member n3 \(cluster test\)$`)
 		virtual.Eventually(all.t, func() error {
 			if list := all.exits(0, "member list"); !regexp.MustCompile(`n3 +pending`).MatchString(list) {
