@@ -1,0 +1,17 @@
+// Package recovery decides and orders the steps of "cluster.sh recover". It does no I/O: [Run] works through a [Site].
+//
+// The saved plan is the nodes' settings. Their new data directory lies inside the old one, and its name identifies the
+// survivor and its last log entry (see [Lineage]). Each run derives the progress from what the hosts have, so no record
+// can go stale, and any copy of the setup directory comes to the same result.
+//
+// Invariants:
+//
+//   - A recovery is committed once its directory has a cluster ID, which its first leader gives it. Until then, a repeat
+//     compares the survivors and computes the pause again, because old nodes may have run since. From the same data it
+//     gets the same directory.
+//   - After that, a repeat only adds the missing nodes. A later loss is recovered from the new cluster's data.
+//   - If any settings name a recovery, older data is used only if that recovery's survivor proves it uncommitted.
+//   - No node that has a leader or has lost its files is stopped. The hosts are checked again after each question.
+//   - No node starts before all that are to start have the new directory, join-only and the pause.
+//   - No data or backup is deleted, moved or overwritten.
+package recovery

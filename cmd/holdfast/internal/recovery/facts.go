@@ -1,0 +1,164 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/cluster/backup"
+)
+
+// Request is what the operator has stated.
+type Request struct {
+	Lost, Reverted []string
+	Backups        []Backup
+	Until          time.Time // the end of the pause; zero = compute it
+	NoPause        bool
+	Confirmed      bool // ask no questions
+}
+
+// Backup is a verified backup file.
+type Backup struct {
+	File string
+	backup.Manifest
+}
+
+// Node is what is known of one node in cluster.yaml.
+type Node struct {
+	ID      string
+	DataDir string // according to cluster.yaml
+
+	Host      *Host // nil unless the host has reported
+	HostError string
+	Absent    bool // ssh does not reach the host
+
+	Status      *admin.Status // nil unless the admin port has reported
+	StatusError string
+	Refuses     bool // the admin port answers, but with a refusal
+}
+
+// Host is a host's report. It passes between releases as JSON, so fields may only be added.
+type Host struct {
+	Clock   time.Time `json:"clock"`
+	Running bool      `json:"running"`
+
+	// The installed settings. DataDir is empty on a new host.
+	DataDir       string        `json:"data_dir"`
+	JoinOnly      bool          `json:"join_only"`
+	NoGrantsUntil time.Time     `json:"no_grants_until"`
+	MaxLease      time.Duration `json:"max_lease"`
+
+	Data map[Lineage]Data `json:"data"` // the base directory, and every data directory inside it
+}
+
+// Data describes a data directory.
+type Data struct {
+	Incarnation string `json:"incarnation"`
+	ClusterID   string `json:"cluster_id"` // empty until its cluster has had a leader
+	Diverged    bool   `json:"diverged"`
+	Superseded  bool   `json:"superseded"`
+	Reverted    bool   `json:"reverted"` // an earlier run has marked it
+
+	Problem      string            `json:"problem"` // why the following are unknown
+	Voters       map[string]string `json:"voters"`  // incarnations by node ID
+	Term         uint64            `json:"term"`
+	Index        uint64            `json:"index"`
+	LastWrite    time.Time         `json:"last_write"`
+	Locks        int               `json:"locks"`
+	LongestLease time.Duration     `json:"longest_lease"`
+}
+
+func (d Data) hasServed() bool { return d.ClusterID != "" }
+func (d Data) isUsable() bool  { return d.hasServed() && d.Problem == "" }
+
+// isUnstarted reports whether the directory is as a recovery has left it.
+func (d Data) isUnstarted() bool { return !d.hasServed() && d.Problem == "" && len(d.Voters) == 1 }
+
+// compare orders logs as a Raft election does.
+func (d Data) compare(other Data) int {
+	return cmp.Or(cmp.Compare(d.Term, other.Term), cmp.Compare(d.Index, other.Index))
+}
+
+// data describes one of the node's directories. A running node locks its own, so its status stands in for that.
+func (n Node) data(l Lineage) Data {
+	if n.Host == nil {
+		return Data{}
+	}
+	d := n.Host.Data[l]
+	if !n.runsFrom(l) {
+		return d
+	}
+
+	d.Problem = ""
+	d.ClusterID = cmp.Or(d.ClusterID, n.Status.ClusterID)
+	d.Term = n.Status.Term
+	d.Index = n.Status.LastIndex
+	d.Voters = map[string]string{}
+	for _, m := range n.Status.Members {
+		if m.Voter {
+			d.Voters[m.Node] = m.Incarnation
+		}
+	}
+	return d
+}
+
+func (n Node) runsFrom(l Lineage) bool {
+	return n.Host != nil && n.Status != nil && n.Status.Incarnation == n.Host.Data[l].Incarnation
+}
+
+func (n Node) isRunning() bool {
+	return n.Status != nil || n.Refuses || (n.Host != nil && n.Host.Running)
+}
+
+// hasLeader is false until the cluster has an ID, before which it grants nothing.
+func (n Node) hasLeader() bool {
+	return n.Status != nil && n.Status.Leader.Node != "" && n.Status.ClusterID != ""
+}
+
+// dir returns the path of a lineage on the node's host.
+func (n Node) dir(l Lineage) string {
+	base, _ := SplitDir(n.DataDir)
+	return l.In(base)
+}
+
+// installed returns the lineage that the node would start with.
+func (n Node) installed() Lineage {
+	if n.Host == nil {
+		return ""
+	}
+	_, l := SplitDir(n.Host.DataDir)
+	return l
+}
+
+// nodeList is in the order of cluster.yaml.
+type nodeList []Node
+
+func (list nodeList) where(keep func(Node) bool) nodeList {
+	return slices.DeleteFunc(slices.Clone(list), func(n Node) bool { return !keep(n) })
+}
+
+func (list nodeList) reached() nodeList {
+	return list.where(func(n Node) bool { return n.Host != nil })
+}
+func (list nodeList) absent() nodeList { return list.where(func(n Node) bool { return n.Absent }) }
+
+// get returns the zero Node for an unknown ID.
+func (list nodeList) get(id string) Node {
+	for _, n := range list {
+		if n.ID == id {
+			return n
+		}
+	}
+	return Node{}
+}
+
+func (list nodeList) ids() (ids []string) {
+	for _, n := range list {
+		ids = append(ids, n.ID)
+	}
+	return ids
+}
+
+func (list nodeList) String() string { return strings.Join(list.ids(), " ") }

@@ -1,0 +1,48 @@
+package recovery
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"path"
+	"regexp"
+	"strings"
+)
+
+// Lineage is the part of a data directory's path that recoveries have added, such as "/recovered-from-n1-0a1b2c3d4e".
+// It has one element for each, and is the same on all nodes. It is empty before the first recovery.
+type Lineage string
+
+var recoveredName = regexp.MustCompile(`^recovered-from-(.+)-[0-9a-f]{10}$`)
+
+// SplitDir splits a data directory into the one that the operator has chosen, and the rest.
+func SplitDir(dir string) (base string, l Lineage) {
+	dir = path.Clean(dir)
+	base = dir
+	for recoveredName.MatchString(path.Base(base)) {
+		base = path.Dir(base)
+	}
+	return base, Lineage(strings.TrimPrefix(dir, base))
+}
+
+// In returns the data directory under a base directory.
+func (l Lineage) In(base string) string { return path.Join(base, string(l)) }
+
+// Includes reports whether l is other, or descends from it.
+func (l Lineage) Includes(other Lineage) bool {
+	return strings.HasPrefix(string(l)+"/", string(other)+"/")
+}
+
+// next returns the lineage after a recovery from a node's data.
+func (l Lineage) next(node string, d Data) Lineage {
+	sum := sha256.Sum256(fmt.Appendln(nil, d.ClusterID, d.Incarnation, d.Term, d.Index))
+	return Lineage(fmt.Sprintf("%s/recovered-from-%s-%x", l, node, sum[:5]))
+}
+
+// survivor returns the node that the latest recovery was made from, or "".
+func (l Lineage) survivor() string {
+	m := recoveredName.FindStringSubmatch(path.Base(string(l)))
+	if m == nil {
+		return ""
+	}
+	return m[1]
+}

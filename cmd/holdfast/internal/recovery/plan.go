@@ -1,0 +1,116 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+)
+
+// margin allows for clocks that differ or are corrected. It is within what "serve --check-config" accepts beyond --max-lease.
+const margin = time.Minute
+
+// PauseEnd returns when grants may resume, if the old nodes were all off at the given time.
+func PauseEnd(off time.Time, longestLease time.Duration) time.Time {
+	return off.Add(longestLease + margin).UTC().Truncate(time.Second)
+}
+
+// Settings are what a recovery gives every node, along with join-only.
+type Settings struct {
+	Lineage       Lineage
+	NoGrantsUntil time.Time // zero = no pause
+}
+
+// plan is a recovery from the best survivor.
+type plan struct {
+	Settings
+	lease   time.Duration // the longest that a lost grant may have
+	safeEnd time.Time     // of the pause, whatever the operator has chosen
+}
+
+// plan needs stopped nodes. rescued are the backups that this and earlier runs have saved from them.
+func (s situation) plan(rescued []Backup) (plan, error) {
+	if running := s.nodes.where(Node.isRunning); len(running) > 0 {
+		return plan{}, refuse("found %s running after all nodes were stopped: suspend whatever starts nodes, and repeat the command", running)
+	}
+
+	best := s.data(s.best)
+	rescued = slices.DeleteFunc(slices.Clone(rescued), func(b Backup) bool {
+		return b.ClusterID != best.ClusterID || s.isReverted(s.nodes.get(b.Node))
+	})
+	p := plan{lease: s.longestLease()}
+	for _, b := range slices.Concat(s.Backups, rescued) {
+		if err := s.checkBackup(b); err != nil {
+			return p, err
+		}
+		p.lease = max(p.lease, b.LongestLease())
+	}
+
+	p.Lineage = s.current.next(s.best.ID, best)
+	// A pause that is still on protects the grants that an earlier recovery has lost.
+	p.safeEnd = later(PauseEnd(s.clock(), p.lease), s.installedPause())
+	p.NoGrantsUntil = p.safeEnd
+	if s.NoPause || !s.Until.IsZero() {
+		p.NoGrantsUntil = s.Until
+	}
+	return p, s.checkUntil()
+}
+
+func (s situation) checkUntil() error {
+	if s.Until.IsZero() || s.Until.After(s.clock()) {
+		return nil
+	}
+	return refuse("--no-grants-until has passed, because a host's clock shows %s: leave it out, give a later time, or use --no-pause",
+		formatTime(s.clock()))
+}
+
+func (s situation) checkBackup(b Backup) error {
+	best := s.data(s.best)
+	sameCluster := b.ClusterID == best.ClusterID
+	switch {
+	case sameCluster && b.Index > best.Index:
+		return refuse("%s is newer than the best survivor, with log index %d against %d on %s: %s",
+			b.File, b.Index, best.Index, s.best.ID, seeRebuild)
+	case !sameCluster && b.Taken.After(best.LastWrite):
+		return refuse("%s has cluster ID %s, and was taken after the last write to %s, which has %s: %s",
+			b.File, b.ClusterID, s.best.ID, best.ClusterID, seeTwoClusters)
+	}
+	return nil
+}
+
+// longestLease falls back on --max-lease after a revert or a divergence, which can erase the record on every node.
+func (s situation) longestLease() (lease time.Duration) {
+	isUnknown := slices.ContainsFunc(s.nodes, func(n Node) bool { return s.isReverted(n) || s.data(n).Diverged })
+	for _, n := range s.nodes.reached() {
+		lease = max(lease, s.data(n).LongestLease)
+		if isUnknown {
+			lease = max(lease, n.Host.MaxLease)
+		}
+	}
+	return lease
+}
+
+// clock returns the latest of the hosts' clocks, because any host may lead when the pause ends.
+func (s situation) clock() (now time.Time) {
+	for _, n := range s.nodes.reached() {
+		now = later(now, n.Host.Clock)
+	}
+	return now
+}
+
+// installedPause returns the end of the longest pause that is still on at a survivor, or the zero time.
+func (s situation) installedPause() (until time.Time) {
+	for _, n := range s.survivors {
+		if n.Host.NoGrantsUntil.After(n.Host.Clock) {
+			until = later(until, n.Host.NoGrantsUntil)
+		}
+	}
+	return until
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

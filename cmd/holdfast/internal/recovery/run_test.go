@@ -1,0 +1,244 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/backup"
+)
+
+// lostQuorum has five nodes: n1 runs, n2 is stopped, n3 and n4 have lost their disks, and n5 is off.
+func lostQuorum(t *testing.T) (*fakeSite, Request) {
+	s := newSite(t, 5)
+	s.wipe("n3", "n4")
+	s.turnOff("n5")
+	s.boot("n1")
+	return s, Request{Lost: []string{"n3", "n4", "n5"}}
+}
+
+func backups(node, clusterID string, index uint64, taken time.Time) []Backup {
+	return []Backup{{"b.tar", backup.Manifest{Node: node, ClusterID: clusterID, Index: index, Taken: taken, LongestLeaseMS: 3600e3}}}
+}
+
+type variant struct {
+	want   string
+	change func(*fakeSite, *Request)
+}
+
+func onN2(change func(*Data)) func(*fakeSite, *Request) {
+	return func(s *fakeSite, _ *Request) { s.edit("n2", "", change) }
+}
+
+// during makes something happen while the operator reads a question.
+func during(question int, event func(*fakeSite) error) func(*fakeSite, *Request) {
+	return func(s *fakeSite, _ *Request) {
+		s.onAsk = func() error {
+			if s.questions != question {
+				return nil
+			}
+			return event(s)
+		}
+	}
+}
+
+func decline(*fakeSite) error { return Refusal("declined") }
+
+func runVariants(t *testing.T, variants map[string]variant, check func(*fakeSite, error)) {
+	for name, v := range variants {
+		t.Run(name, func(t *testing.T) {
+			s, r := lostQuorum(t)
+			v.change(s, &r)
+			check(s, s.run(r, v.want))
+		})
+	}
+}
+
+func TestRefusalsThatStopNothing(t *testing.T) {
+	runVariants(t, map[string]variant{
+		"leader":        {"is the leader", func(s *fakeSite, _ *Request) { s.boot("n2", "n5") }},
+		"quorum":        {`start n1 n2 n5"`, func(s *fakeSite, _ *Request) { s.boot("n5") }},
+		"missing files": {"Missing files", func(s *fakeSite, _ *Request) { s.host("n1").filesMissing = true }},
+		"old release":   {"stopped: n3: no report", func(s *fakeSite, _ *Request) { s.host("n3").oldRelease = true }},
+		"no ssh":        {"n1 is running, but ssh", func(s *fakeSite, _ *Request) { s.host("n1").noSSH = true }},
+		"no status":     {"status is unknown", func(s *fakeSite, _ *Request) { s.host("n1").noAdmin = true }},
+		"other dir":     {"has the data-dir /srv", func(s *fakeSite, _ *Request) { s.host("n2").DataDir = "/srv" }},
+		"unnamed":       {"--lost n3,n4,n5$", func(_ *fakeSite, r *Request) { r.Lost = r.Lost[:1] }},
+		"misnamed":      {"--lost names n2", func(_ *fakeSite, r *Request) { r.Lost = append(r.Lost, "n2") }},
+		"no survivor":   {"Rebuild", func(_ *fakeSite, r *Request) { r.Reverted = []string{"n1", "n2"} }},
+		"past time":     {"has passed", func(s *fakeSite, r *Request) { r.Until = s.now }},
+		"unknown voter": {"n5 is a voter", func(s *fakeSite, _ *Request) { s.hosts = s.hosts[:4] }},
+		"corrupt":       {"no usable data for n2", onN2(func(d *Data) { d.Problem = "corrupt" })},
+		"other cluster": {"Two clusters", onN2(func(d *Data) { d.ClusterID = "other" })},
+		"superseded":    {"given way", onN2(func(d *Data) { d.Superseded = true })},
+		"recovered by hand": {"/data/recovered,", func(s *fakeSite, _ *Request) {
+			s.host("n3").Data["/recovered"] = Data{ClusterID: "new"}
+		}},
+		"declined": {"declined", during(1, decline)},
+		"leader by now": {"is the leader", during(1, func(s *fakeSite) error {
+			s.boot("n2", "n5")
+			return nil
+		})},
+	}, func(s *fakeSite, err error) {
+		if !errors.As(err, new(Refusal)) || len(s.changes) > 0 {
+			s.Errorf("error %v after %q", err, s.changes)
+		}
+	})
+}
+
+func TestRefusalsThatStartNothing(t *testing.T) {
+	runVariants(t, map[string]variant{
+		"newer backup": {"is newer.*Rebuild", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 101, s.now) }},
+		"newer memory": {"is newer", func(s *fakeSite, _ *Request) { s.rescued = backups("n3", "old", 101, s.now) }},
+		"backup of a later cluster": {"Two clusters", func(s *fakeSite, r *Request) {
+			r.Backups = backups("n5", "new", 1, s.now.Add(time.Hour))
+		}},
+		"edit on a host": {"overrides .* on n3", func(s *fakeSite, _ *Request) { s.host("n3").ignoresPush = true }},
+		"declined":       {"declined", during(2, decline)},
+		"runs again": {"found n2 running", during(2, func(s *fakeSite) error {
+			s.boot("n2")
+			return nil
+		})},
+		"has run again": {"since the plan", during(2, func(s *fakeSite) error {
+			s.edit("n1", "", func(d *Data) { d.Index++ })
+			return nil
+		})},
+	}, func(s *fakeSite, err error) {
+		if !errors.As(err, new(Refusal)) || len(s.formed) > 0 {
+			s.Errorf("error %v after %q", err, s.changes)
+		}
+	})
+}
+
+func TestPlans(t *testing.T) {
+	runVariants(t, map[string]variant{
+		"usual":             {"survivor +n1.*01T00:06:00Z.*missing: n5", func(*fakeSite, *Request) {}},
+		"term before index": {"survivor +n2", onN2(func(d *Data) { d.Term++ })},
+		"another's lease":   {"01T02:01:00Z", onN2(func(d *Data) { d.LongestLease = 2 * time.Hour })},
+		"diverged":          {"02T00:01:00Z", onN2(func(d *Data) { d.Diverged = true })},
+		"latest clock":      {"01T01:06:00Z", func(s *fakeSite, _ *Request) { s.host("n4").skew = time.Hour }},
+		"earlier pause":     {"01T03:00:00Z", func(s *fakeSite, _ *Request) { s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour) }},
+		"backup's lease":    {"01T01:01:00Z", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 100, s.now) }},
+		"ancestor's backup": {"", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "older", 999, s.now.Add(-time.Hour)) }},
+		"own time":          {"warning: until.*themselves at .*00:02:00Z", func(s *fakeSite, r *Request) { r.Until = s.now.Add(2 * time.Minute) }},
+		"no pause":          {"at once.warning: until", func(_ *fakeSite, r *Request) { r.NoPause = true }},
+		"reverted": {"survivor +n2.*02T00:01:00Z", func(s *fakeSite, r *Request) {
+			r.Reverted = []string{"n1"}
+			s.rescued = backups("n1", "old", 100, s.now)
+		}},
+		"replaced voter": {"survivor +n1", func(s *fakeSite, r *Request) {
+			r.Lost = r.Lost[:2]
+			s.host("n5").noSSH = false
+			s.edit("n5", "", func(d *Data) { d.Incarnation = "former" })
+		}},
+		"colleague was faster": {"from n1 already", during(1, func(s *fakeSite) error {
+			return Run(s, Request{Lost: []string{"n3", "n4", "n5"}})
+		})},
+	}, func(s *fakeSite, err error) {
+		if err != nil || len(s.formed) != 1 {
+			s.Errorf("error %v, and clusters %v", err, s.formed)
+		}
+	})
+}
+
+// forEachInterruption runs a test after each number of steps, with the same and with another copy of the directory.
+func forEachInterruption(t *testing.T, test func(*fakeSite, Request)) {
+	whole, r := lostQuorum(t)
+	_ = whole.run(r, "OK$")
+	for i, step := range whole.changes {
+		for _, dir := range []string{"same", "copy"} {
+			t.Run(fmt.Sprint(step, "/", dir), func(t *testing.T) {
+				s, r := lostQuorum(t)
+				s.safeFrom = s.now.Add(lease)
+				s.failAt = i + 1
+				_ = s.run(r, "interrupted$")
+				if dir == "copy" {
+					s.saved = Settings{}
+				}
+				test(s, r)
+				if len(s.formed) > 1 {
+					t.Errorf("several clusters have formed: %v", s.formed)
+				}
+			})
+		}
+	}
+}
+
+func TestRepeatCompletes(t *testing.T) {
+	for name, meanwhile := range map[string]func(*fakeSite){
+		"at once":         func(*fakeSite) {},
+		"after the pause": func(s *fakeSite) { s.now = s.now.Add(time.Hour) },
+		"nodes started":   func(s *fakeSite) { s.boot("n4", "n3", "n2", "n1") },
+		"old cluster served": func(s *fakeSite) {
+			if len(s.formed) == 0 {
+				s.now = s.now.Add(time.Hour)
+				s.safeFrom = s.now.Add(lease)
+				s.edit("n2", "", func(d *Data) { d.Index = 200 })
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachInterruption(t, func(s *fakeSite, r Request) {
+				meanwhile(s)
+				_ = s.run(r, "voters: n1 n2 n3 n4\n.*OK$")
+				if n2 := s.host("n2"); n2.Data[n2.from].Index < n2.Data[""].Index {
+					s.Error("the cluster lacks entries that n2 had")
+				}
+				s.boot("n5")
+				_ = s.run(Request{}, "voters: n1 n2 n3 n4 n5\n.*OK$")
+				if slices.Contains(s.changes, "push n1") {
+					s.Error("a running member got new files")
+				}
+			})
+		})
+	}
+}
+
+func TestRepeatWithoutTheSurvivor(t *testing.T) {
+	forEachInterruption(t, func(s *fakeSite, r Request) {
+		if s.host("n2").Running {
+			return // it has joined, so this is a second loss
+		}
+		want := "survivor +n2.*OK$"
+		if s.saved.Lineage != "" || s.host("n2").DataDir != base {
+			want = "recovered from n1 before"
+		}
+		s.turnOff("n1")
+		r.Lost = append(r.Lost, "n1")
+		_ = s.run(r, want)
+	})
+}
+
+func TestRepeatRemembersARevert(t *testing.T) {
+	s := newSite(t, 3)
+	s.failAt = 7
+	_ = s.run(Request{Reverted: []string{"n1", "n2"}}, "interrupted$")
+	_ = s.run(Request{}, "survivor +n3.*02T00:01:00Z.*OK$")
+}
+
+func TestAfterARecovery(t *testing.T) {
+	s := newSite(t, 3)
+	r := Request{Lost: []string{"n2", "n3"}}
+	s.turnOff("n2", "n3")
+	_ = s.run(r, "OK$")
+	s.host("n1").Running = false
+	_ = s.run(r, "already.*OK$")
+
+	s.boot("n2", "n3")
+	_ = s.run(r, "Two clusters")
+	s.host("n3").Running = false
+	s.edit("n3", "", func(d *Data) { d.LastWrite = s.now.Add(time.Hour) })
+	_ = s.run(r, "already.*old data of n3.*01:06:00Z.*voters: n1 n2 n3\n")
+
+	s.now = s.now.Add(2 * time.Hour)
+	s.host("n3").Running = false
+	_ = s.run(r, `pause\nrecovered: .*voters: n1 n2\n.*start n3"$`)
+	s.host("n2").Running = false
+	_ = s.run(r, "a quorum still has its data")
+
+	s.now = s.now.Add(48 * time.Hour)
+	s.wipe("n2", "n3")
+	_ = s.run(r, `from-n1-\w+/recovered-from-n1-.*03T02:06:00Z.*OK$`)
+}

@@ -1,0 +1,242 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/problem"
+)
+
+const (
+	base  = "/data"
+	lease = 5 * time.Minute
+)
+
+var errInterrupted = errors.New("interrupted")
+
+type fakeHost struct {
+	Host
+	id   string
+	from Lineage // of the running node
+	skew time.Duration
+
+	noSSH, noAdmin, oldRelease, filesMissing, ignoresPush bool
+}
+
+// fakeSite simulates hosts, and fails the test if a step is unsafe.
+type fakeSite struct {
+	*testing.T
+	hosts   []*fakeHost
+	now     time.Time
+	saved   Settings // cluster.yaml
+	rescued []Backup
+
+	output    strings.Builder
+	changes   []string
+	failAt    int // the change that is interrupted, counted from 1
+	questions int
+	onAsk     func() error
+	formed    map[string]Lineage // recovered clusters by ID
+	safeFrom  time.Time          // no node may start with a pause that ends earlier
+}
+
+// newSite returns a stopped cluster, in which n1 has the newest log.
+func newSite(t *testing.T, size int) *fakeSite {
+	s := &fakeSite{T: t, now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), formed: map[string]Lineage{}}
+	voters := map[string]string{}
+	for i := range size {
+		id := fmt.Sprint("n", i+1)
+		voters[id] = id
+		d := Data{Incarnation: id, ClusterID: "old", Voters: voters, Term: 2, Index: uint64(100 - i), LastWrite: s.now, LongestLease: lease}
+		s.hosts = append(s.hosts, &fakeHost{id: id, Host: Host{DataDir: base, MaxLease: 24 * time.Hour, Data: map[Lineage]Data{"": d}}})
+	}
+	return s
+}
+
+func (s *fakeSite) host(id string) *fakeHost { return s.hosts[id[1]-'1'] }
+
+func (s *fakeSite) edit(id string, l Lineage, change func(*Data)) {
+	d := s.host(id).Data[l]
+	change(&d)
+	s.host(id).Data[l] = d
+}
+
+func (s *fakeSite) wipe(ids ...string) {
+	for _, id := range ids {
+		s.host(id).Running = false
+		clear(s.host(id).Data)
+	}
+}
+
+func (s *fakeSite) turnOff(ids ...string) {
+	for _, id := range ids {
+		s.host(id).Running = false
+		s.host(id).noSSH = true
+	}
+}
+
+// boot starts nodes with their installed settings. A recovered one forms its cluster, and empty ones join that.
+func (s *fakeSite) boot(ids ...string) {
+	for _, id := range ids {
+		h := s.host(id)
+		h.noSSH = false
+		if !h.Running {
+			_, h.from = SplitDir(h.DataDir)
+		}
+		h.Running = true
+		s.edit(id, h.from, func(d *Data) {
+			d.Incarnation = id + string(h.from)
+			if d.isUnstarted() {
+				d.ClusterID = d.Incarnation
+				s.formed[d.ClusterID] = h.from
+			}
+			for _, other := range s.hosts {
+				if !d.hasServed() && other.from == h.from && s.hasLeader(other) {
+					*d = other.Data[h.from]
+					d.Incarnation = id + string(h.from)
+					d.Voters[id] = d.Incarnation // the members share the map
+				}
+			}
+		})
+	}
+}
+
+func (s *fakeSite) hasLeader(h *fakeHost) bool {
+	d := h.Data[h.from]
+	votes := 0
+	for _, other := range s.hosts {
+		if other.Running && other.Data[other.from].ClusterID == d.ClusterID {
+			votes++
+		}
+	}
+	return h.Running && d.hasServed() && votes > len(d.Voters)/2
+}
+
+// run checks that the output, followed by the error or "OK", matches a pattern.
+func (s *fakeSite) run(r Request, pattern string) error {
+	s.Helper()
+	s.output.Reset()
+	s.changes = nil
+	err := Run(s, r)
+	result := "OK"
+	if err != nil {
+		result = err.Error()
+	}
+	if out := s.output.String() + result; !regexp.MustCompile("(?s)" + pattern).MatchString(out) {
+		s.Fatalf("want %q:\n%s", pattern, out)
+	}
+	return err
+}
+
+func (s *fakeSite) change(what string, do func()) error {
+	s.changes = append(s.changes, what)
+	if len(s.changes) == s.failAt {
+		s.failAt = 0
+		return errInterrupted
+	}
+	do()
+	return nil
+}
+
+func (s *fakeSite) Say(format string, args ...any)    { fmt.Fprintf(&s.output, format+"\n", args...) }
+func (s *fakeSite) Rescue([]string) ([]Backup, error) { return s.rescued, nil }
+
+func (s *fakeSite) Confirm(string) error {
+	s.questions++
+	if s.onAsk == nil {
+		return nil
+	}
+	return s.onAsk()
+}
+
+func (s *fakeSite) Look() (nodes []Node) {
+	for _, h := range s.hosts {
+		n := Node{ID: h.id, DataDir: s.saved.Lineage.In(base), Absent: h.noSSH, HostError: "no report"}
+		report := h.Host
+		report.Clock = s.now.Add(h.skew)
+		report.Data = maps.Clone(h.Data)
+		if d := h.Data[h.from]; h.Running {
+			report.Data[h.from] = Data{Incarnation: d.Incarnation, ClusterID: d.ClusterID, Reverted: d.Reverted, Problem: "in use"}
+		}
+		if !h.noSSH && !h.oldRelease {
+			n.Host = &report
+		}
+		if h.Running && !h.noAdmin {
+			n.Status = s.status(h)
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes
+}
+
+func (s *fakeSite) status(h *fakeHost) *admin.Status {
+	d := h.Data[h.from]
+	st := &admin.Status{Incarnation: d.Incarnation, ClusterID: d.ClusterID, Term: d.Term, LastIndex: d.Index}
+	for id, incarnation := range d.Voters {
+		st.Members = append(st.Members, admin.Member{Node: id, Incarnation: incarnation, Voter: true})
+	}
+	if s.hasLeader(h) {
+		st.Leader.Node = h.id
+	}
+	if h.filesMissing {
+		st.Problems = []problem.Problem{{Kind: problem.FilesMissing}}
+	}
+	return st
+}
+
+func (s *fakeSite) Stop(id string) error {
+	if s.hasLeader(s.host(id)) {
+		s.Errorf("stopped %s, which has a leader", id)
+	}
+	return s.change("stop "+id, func() { s.host(id).Running = false })
+}
+
+func (s *fakeSite) MarkReverted(id, dir string) error {
+	_, l := SplitDir(dir)
+	return s.change("mark "+id, func() { s.edit(id, l, func(d *Data) { d.Reverted = true }) })
+}
+
+func (s *fakeSite) Recover(id, oldDir, newDir string) error {
+	_, from := SplitDir(oldDir)
+	_, to := SplitDir(newDir)
+	data := s.host(id).Data
+	return s.change("recover "+id, func() {
+		if _, exists := data[to]; exists {
+			return
+		}
+		self := id + string(to)
+		data[to] = Data{Incarnation: self, Voters: map[string]string{id: self}, Index: data[from].Index, LongestLease: lease}
+	})
+}
+
+func (s *fakeSite) Save(settings Settings) error {
+	return s.change("save", func() { s.saved = settings })
+}
+
+func (s *fakeSite) Push(id string) error {
+	h := s.host(id)
+	return s.change("push "+id, func() {
+		h.DataDir = s.saved.Lineage.In(base)
+		h.JoinOnly = true
+		if !h.ignoresPush {
+			h.NoGrantsUntil = s.saved.NoGrantsUntil
+		}
+	})
+}
+
+func (s *fakeSite) Start(id string) error {
+	h := s.host(id)
+	return s.change("start "+id, func() {
+		s.boot(id)
+		grantsEarly := later(h.NoGrantsUntil, s.now).Before(s.safeFrom)
+		if grantsEarly || !h.JoinOnly || h.from != s.saved.Lineage || !s.hasLeader(h) {
+			s.Errorf("started %s without a leader, or with unsafe settings: %+v", id, h)
+		}
+	})
+}
