@@ -41,19 +41,22 @@ func printDirectories(env *cli.Env, dirs []string) {
 }
 
 // warnIfOutdated reports signs that a data directory lacks locks of any age. It may still be the best copy.
-func warnIfOutdated(env *cli.Env, dir string) {
+func warnIfOutdated(env *cli.Env, dir string) (isOutdated bool) {
 	if _, err := os.Stat(filepath.Join(dir, datadir.Diverged)); err == nil {
 		env.Warnf("warning: this node has diverged from its cluster, so its locks and its longest lease " +
-			"may be incomplete: keep clients out for the nodes' --max-lease")
+			"may be incomplete: pause grants for the nodes' --max-lease")
+		isOutdated = true
 	}
 	if _, err := os.Stat(filepath.Join(dir, datadir.Superseded)); err == nil {
 		env.Warnf("warning: another cluster has superseded this node's, so this directory lacks the locks " +
-			"that were granted there: keep clients out for the nodes' --max-lease")
+			"that were granted there: pause grants for the nodes' --max-lease")
+		isOutdated = true
 	}
 	for _, inner := range datadir.Nested(dir) {
 		env.Warnf("warning: %s is a data directory too: if clients were last served from it, recover from it instead", escape.Text(inner))
 		printDirectories(env, []string{inner})
 	}
+	return isOutdated
 }
 
 // reportMembers prints what answers at the other members' addresses, and warns if the cluster is not lost.

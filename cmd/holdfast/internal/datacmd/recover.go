@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
@@ -25,14 +27,15 @@ func newRecover(env *cli.Env) *cobra.Command {
 		Long: `Create NEW-DIR from the data directory of a stopped node. In NEW-DIR the node is
 a single-member cluster with all the locks and tokens that it had. Use this only
 if a majority of the nodes is permanently lost. If a majority can be restarted,
-restart it instead.
+restart it instead. After "holdfast setup", use "cluster.sh recover", which runs
+the whole procedure.
 
 Writes that the other nodes acknowledged but this node had not received are
 lost. If several nodes survive, choose the one whose last log entry has the
 highest term, then the highest index; "holdfast inspect --entries 1" shows both.
 Every lease and delayed release restarts, and tokens keep increasing. A client may
-still hold a lock that was lost, so keep clients out for the longest lease,
-which this command prints. If a backup has the same cluster ID and a higher log
+still hold a lock that was lost, so give every node the no-grants-until setting
+that this command prints. If a backup has the same cluster ID and a higher log
 index, restore that instead.
 
 No file in DATA-DIR is modified, and NEW-DIR may be inside it. Set NEW-DIR as
@@ -67,7 +70,7 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 		if err := refuseExisting(env, args[0], args[1]); err != nil {
 			return err
 		}
-		warnIfOutdated(env, args[0])
+		isOutdated := warnIfOutdated(env, args[0])
 		syscall.Umask(0o077) // same as serve
 		r, err := cluster.Recover(args[0], args[1], addr)
 		if err != nil {
@@ -77,14 +80,28 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 from %s: %s
 Start the node with this directory. Once it is the leader, start the lost nodes with empty
 directories and --join-only. Never start them with their old data.
-Unless this node was the last leader, keep clients out until %v after the last old node
+Unless this node was the last leader, grant no new lock until %v after the last old node
 stopped. That is the longest lease it knows of; wait longer if clients may have used a longer one.
 `, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, cli.Count(r.Locks, "lock"),
 			escape.Text(args[0]), describeData(r), r.LongestLease)
+		printPause(env, r.LongestLease, isOutdated)
 		reportMembers(cmd.Context(), env, args[0])
 		return nil
 	}
 	return cmd
+}
+
+// printPause prints the setting that protects the lost grants. Outdated data does not know their leases, so it gets no
+// time that someone could copy.
+func printPause(env *cli.Env, longestLease time.Duration, isOutdated bool) {
+	if isOutdated {
+		fmt.Fprintln(env.Out, "This data may lack longer leases, so pause grants for the nodes' --max-lease, with --no-grants-until.")
+		return
+	}
+	fmt.Fprintf(env.Out, `If all old nodes are off by now, and none was reverted, give every node this setting before it starts.
+It needs release 0.10 or later on all of them.
+no-grants-until: %s
+`, recovery.PauseEnd(time.Now(), longestLease).Format(time.RFC3339))
 }
 
 // refuseExisting fails if newDir exists, and prints what it and the other data directories hold.

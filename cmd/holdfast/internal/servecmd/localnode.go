@@ -7,6 +7,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
@@ -38,6 +40,13 @@ func (c *serveConfig) loadFile(file string) error {
 		return err
 	}
 	return c.finish()
+}
+
+// LoadFile returns the configuration in a node's file.
+func LoadFile(file string) (cluster.Config, frontend.Config, error) {
+	var c serveConfig
+	err := c.loadFile(file)
+	return c.node, c.frontend, err
 }
 
 // CheckSettings validates a node's configuration file, but not the files that it names.

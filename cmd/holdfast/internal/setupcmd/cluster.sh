@@ -25,6 +25,7 @@ Manage the hosts of cluster $cluster over ssh.
   check [NODE...]    Wait until the nodes use their certificates, CA and rules
   refused DIR        Wait until every node refuses the certificate in DIR
   drill [FLAG...]    Run "holdfast drill --production", with any further flags
+  recover [FLAG...]  Recover from a lost quorum; without flags, say what is lost
   on NODE COMMAND    Run a command as root on a node's host, as for --cut-cmd
 
 Without names, a command applies to all. It stops at the first failure, and is
@@ -34,6 +35,15 @@ Flags of push:
   --host [USER@]HOST  Push one client to this host, and add it to client-hosts
   --user NAME         Give the files to this user; a client keeps its owner later
   --allow-revoked     Install the directories even if that undoes a revocation
+
+Flags of recover:
+  --lost NODE,...         Nodes whose data is gone for good
+  --reverted NODE,...     Nodes whose data must not be used, as after a snapshot
+  --backup FILE           Your last backup; refuse if it is newer than the nodes
+  --no-grants-until TIME  End the pause then, and not after the longest lease
+  --no-pause              Grant at once, even keys that lost grants still hold
+  --yes                   Confirm that absent hosts stay off, that backups and
+                          automation are suspended, and the plan
 
 The file client-hosts beside this script has lines of the form "CLIENT HOST".
 Log in as root, or as a user whose sudo needs no password. To reach a host with
@@ -521,11 +531,18 @@ refused | drill)
 	check_sources
 	"$action" "$@"
 	;;
+recover)
+	# No check_sources: the command edits cluster.yaml, so it begins with "holdfast setup" in case it was interrupted.
+	need_holdfast
+	holdfast recover-hosts --help 2>/dev/null | grep -q -e --reverted ||
+		fail 69 "recover needs holdfast 0.10 or later on this machine: upgrade it"
+	exec holdfast recover-hosts --dir "$dir" "$@"
+	;;
 on)
 	# No check_sources: a drill must be able to start a node again, even if someone edits cluster.yaml meanwhile.
 	[ $# -ge 2 ] || fail 64 "on needs a node and a command, as in: $0 on ${node_ids%% *} systemctl status holdfast"
 	add_name "$1" "$node_ids"
 	on "$@"
 	;;
-*) fail 64 "unknown command \"$action\": use push, start, restart, check, refused, drill or on; see $0 --help" ;;
+*) fail 64 "unknown command \"$action\": use push, start, restart, check, refused, drill, recover or on; see $0 --help" ;;
 esac

@@ -38,8 +38,8 @@ Edits that were made on this host are kept, and merged with the new settings. If
 that is not possible, the new version is saved as FILE.setup-new, and the exit
 code is 78 until you have resolved the conflict.
 
-A directory that would undo a revocation, as one from an older copy of the setup
-directory does, is refused with exit code 78.`,
+A directory that would undo a revocation or "cluster.sh recover", as one from an
+older copy of the setup directory does, is refused with exit code 78.`,
 		Example: `  holdfast install n1
   holdfast install billing --user app`,
 		Args: cli.PathArgs("DIR"),

@@ -14,17 +14,22 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // An outdated copy of the directory of setup is recognized by comparing its credentials with the installed ones. A
 // serial number would not do: each copy would count up its own, and earlier releases wrote none.
 
-// checkOutdated refuses a directory that would undo a revocation, and warns of other steps back, which may be meant.
+// checkOutdated refuses a directory that would undo a recovery or a revocation. It warns of other steps back, which may
+// be meant.
 func (s source) checkOutdated(env *cli.Env, to bundle, allowRevoked bool) error {
 	installed := map[string][]byte{}
 	for name := range s.files {
 		installed[name], _ = textfile.Read(filepath.Join(to.dir, name)) // a missing file has nothing to undo
+	}
+	if err := checkKeepsRecovery(installed[configFile], s.files[configFile]); err != nil {
+		return err
 	}
 	file, problem, remedy := s.undoneRevocation(installed)
 	if problem != "" {
@@ -41,6 +46,20 @@ func (s source) checkOutdated(env *cli.Env, to bundle, allowRevoked bool) error 
 		env.Warnf("warning: this directory %s; check that it comes from the current copy of the setup directory", step)
 	}
 	return nil
+}
+
+// checkKeepsRecovery refuses to send a node back to its data from before "cluster.sh recover". After their next restart,
+// such nodes would form the old cluster again.
+func checkKeepsRecovery(installed, next []byte) error {
+	dir := configuredDir(string(installed))
+	base, lineage := recovery.SplitDir(dir)
+	nextBase, nextLineage := recovery.SplitDir(configuredDir(string(next)))
+	if nextBase != base || nextLineage.Includes(lineage) || readIdentity(dir).ClusterID == "" {
+		return nil
+	}
+	return exit.Configf("nothing was installed: this directory would undo a recovery, because its data-dir is not %s. "+
+		`Use the current copy of the setup directory, or update this one with "cluster.sh recover". `+
+		"To go back on purpose, first change data-dir in this host's %s", dir, configFile)
 }
 
 // undoneRevocation returns the file that would bring revoked credentials back, or empty strings.

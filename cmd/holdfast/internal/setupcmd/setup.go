@@ -33,7 +33,11 @@ const (
 )
 
 // Commands returns the commands of this package.
-func Commands(env *cli.Env) []*cobra.Command { return []*cobra.Command{newSetup(env), newInstall(env)} }
+func Commands(env *cli.Env) []*cobra.Command {
+	return []*cobra.Command{newSetup(env), newInstall(env), newRecoverHosts(env), newExamineHost(env)}
+}
+
+const defaultLife = 365 * 24 * time.Hour
 
 type request struct {
 	plan
@@ -62,7 +66,7 @@ a client's directory has leaked, use --revoke.`,
   holdfast setup prod --revoke billing`,
 		Args: cli.PathArgs("DIR"),
 	}
-	r := request{life: 365 * 24 * time.Hour}
+	r := request{life: defaultLife}
 	t := env.Flags(cmd)
 	r.declare(t)
 	t.List(&r.admins, "admins", "name,...", "Clients to add that may use every key and administer the cluster")

@@ -1,0 +1,240 @@
+package setupcmd
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
+)
+
+const (
+	rescueDir = "rescue" // in the setup directory, for the nodes' backups
+	sshFailed = 255      // the exit code of ssh itself
+
+	statusTimeout = 2 * time.Second
+	startTimeout  = 5 * time.Minute
+)
+
+// commandError is the failure of a child process.
+type commandError struct {
+	code int
+	text string
+}
+
+func (e commandError) Error() string { return e.text }
+
+func exitCode(err error) int {
+	failure, _ := errors.AsType[commandError](err)
+	return failure.code
+}
+
+// command takes no settings from the environment, which may be that of another cluster.
+func (s *sshSite) command(name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(s.ctx, name, args...)
+	cmd.Env = slices.DeleteFunc(slices.Clone(s.env.Environ), func(v string) bool { return strings.HasPrefix(v, "HOLDFAST_") })
+	cmd.WaitDelay = time.Second // a shared ssh connection can keep the pipes open
+	return cmd
+}
+
+func (s *sshSite) output(name string, args ...string) ([]byte, error) {
+	var stderr bytes.Buffer
+	cmd := s.command(name, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
+		return out, nil
+	}
+	text := strings.TrimPrefix(strings.Join(strings.Fields(stderr.String()), " "), "holdfast: ")
+	return nil, commandError{cmd.ProcessState.ExitCode(), cmp.Or(text, err.Error())}
+}
+
+// on runs a line of sh as root on a node's host. sudo's secure_path may lack /usr/local/bin.
+func (s *sshSite) on(id, line string, args ...string) ([]byte, error) {
+	call := []string{currentScript(s.dir), "on", id, "sh", "-c", "PATH=$PATH:/usr/local/bin; " + line, "sh"}
+	return s.output("sh", append(call, args...)...)
+}
+
+// step announces a line for a host, and runs it.
+func (s *sshSite) step(doing, id, line string, args ...string) error {
+	s.Say("%s %s", doing, id)
+	if _, err := s.on(id, line, args...); err != nil {
+		return fmt.Errorf("%s %s: %w", doing, id, err)
+	}
+	return nil
+}
+
+// Look tries ssh to an absent host only once, because each attempt takes 10 s of the holders' leases. If its node
+// starts, the admin port shows that.
+func (s *sshSite) Look() []recovery.Node {
+	var all sync.WaitGroup
+	for i := range s.nodes {
+		n := &s.nodes[i]
+		all.Go(func() {
+			if !n.Absent {
+				s.examine(n)
+			}
+			status := s.status(n.ID)
+			n.Status = status.Status
+			n.StatusError = status.Error
+			n.Refuses = status.Refused
+		})
+	}
+	all.Wait()
+	return slices.Clone(s.nodes)
+}
+
+func (s *sshSite) examine(n *recovery.Node) {
+	n.Host = nil
+	// The marker separates the report from whatever a login script prints.
+	const marker = "holdfast-report:"
+	out, err := s.on(n.ID, "echo "+marker+`; holdfast examine-host "$@"`, s.plan.name, n.ID, n.DataDir)
+	var host recovery.Host
+	if err == nil {
+		_, report, _ := bytes.Cut(out, []byte(marker))
+		err = json.NewDecoder(bytes.NewReader(report)).Decode(&host)
+	}
+
+	switch code := exitCode(err); {
+	case err == nil:
+		n.Host = &host
+	case code == exit.Usage || code == exit.NotFound:
+		n.HostError = "its host lacks holdfast 0.10 or later, which the pause needs: install the package there, and repeat the command"
+	default:
+		n.Absent = code == sshFailed
+		n.HostError = err.Error()
+	}
+}
+
+// adminPort returns a node's admin address, and its own credentials.
+func (s *sshSite) adminPort(id string) (string, secure.Files) {
+	n, _ := s.plan.node(id)
+	dir := filepath.Join(s.dir, "nodes", id)
+	files := secure.Files{CA: filepath.Join(dir, caFile), Cert: filepath.Join(dir, certFile), Key: filepath.Join(dir, keyFile)}
+	return n.addr(connect.AdminPort), files
+}
+
+func (s *sshSite) status(id string) adminclient.NodeStatus {
+	addr, files := s.adminPort(id)
+	c := adminclient.Client{Endpoints: []string{addr}, TLS: func() (*tls.Config, error) { return secure.Caller(files) }}
+	return c.Statuses(s.ctx, statusTimeout)[0]
+}
+
+func (s *sshSite) Rescue(ids []string) (saved []recovery.Backup, failures error) {
+	dir := filepath.Join(s.dir, rescueDir)
+	for _, id := range ids {
+		addr, files := s.adminPort(id)
+		file := filepath.Join(dir, time.Now().UTC().Format("20060102T150405.000Z")+"-"+id+".tar")
+		out, err := s.output("holdfast", "snapshot", "save", file, "--timeout", "0s", "--admin-endpoints", addr,
+			"--tls-ca", files.CA, "--tls-cert", files.Cert, "--tls-key", files.Key)
+		switch {
+		case err == nil:
+			s.Say("%s", bytes.TrimSpace(out))
+		case exitCode(err) == exit.Unavailable:
+			s.Say("%s serves no backup: %v", id, err)
+		default:
+			failures = errors.Join(failures, fmt.Errorf("save a backup of %s: %w", id, err))
+		}
+	}
+
+	entries, _ := os.ReadDir(dir) // it is missing until a node has served a backup
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) != ".tar" {
+			continue
+		}
+		b, err := s.readBackup(filepath.Join(dir, e.Name()))
+		if err != nil {
+			s.Say("warning: %v", err)
+			continue
+		}
+		saved = append(saved, b)
+	}
+	return saved, failures
+}
+
+func (s *sshSite) readBackup(file string) (recovery.Backup, error) {
+	b := recovery.Backup{File: file}
+	out, err := s.output("holdfast", "snapshot", "inspect", "-o", "json", "--", file)
+	if err == nil {
+		err = json.Unmarshal(out, &b.Manifest)
+	}
+	return b, err
+}
+
+func (s *sshSite) Stop(id string) error {
+	return s.step("stopping", id, "systemctl disable --now holdfast")
+}
+
+func (s *sshSite) MarkReverted(id, dir string) error {
+	return s.step("marking the reverted data of", id, `touch "$1"`, path.Join(dir, revertedFile))
+}
+
+func (s *sshSite) Recover(id, oldDir, newDir string) error {
+	n, _ := s.plan.node(id)
+	const line = `{ [ -e "$2" ] || holdfast recover "$1" "$2" --peer-addr "$3"; } && chown -R ` + servecmd.ServiceUser + `: "$2"`
+	return s.step("recovering", id, line, oldDir, newDir, n.addr(connect.PeerPort))
+}
+
+func (s *sshSite) Push(id string) error {
+	s.Say("pushing %s", id)
+	cmd := s.command("sh", currentScript(s.dir), "push", id)
+	cmd.Stderr = s.env.RawErr // the installation's warnings
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("pushing %s: %w", id, err)
+	}
+	return nil
+}
+
+func (s *sshSite) Start(id string) error {
+	if err := s.step("starting", id, "systemctl enable --now holdfast"); err != nil {
+		return err
+	}
+
+	const reportEvery = 10 * time.Second
+	started := time.Now()
+	reported := started
+	for {
+		why := notReadyVoter(s.status(id))
+		switch {
+		case why == "":
+			return nil
+		case time.Since(started) > startTimeout:
+			return fmt.Errorf("%s is not ready: %s", id, why)
+		case time.Since(reported) > reportEvery:
+			s.Say("waiting for %s: %s", id, why)
+			reported = time.Now()
+		}
+		time.Sleep(200 * time.Millisecond)
+	}
+}
+
+// notReadyVoter returns why a node is not a ready voter, or "".
+func notReadyVoter(st adminclient.NodeStatus) string {
+	isSelf := func(m admin.Member) bool { return m.Voter && m.Incarnation == st.Incarnation }
+	switch {
+	case !st.Responded():
+		return st.Error
+	case !st.Ready:
+		return st.NotReady
+	case !slices.ContainsFunc(st.Members, isSelf):
+		return "it is not a voter yet"
+	}
+	return ""
+}

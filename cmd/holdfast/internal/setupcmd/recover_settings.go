@@ -1,0 +1,89 @@
+package setupcmd
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+)
+
+// configuredDir returns the data-dir in a holdfast.yaml.
+func configuredDir(config string) string { return parseAssignments(config).get("data-dir").value() }
+
+// withRecovery returns a valid cluster.yaml with the settings of a recovery. It keeps the comments.
+func withRecovery(text []byte, s recovery.Settings) ([]byte, error) {
+	var doc yaml.Node
+	if err := yaml.Unmarshal(text, &doc); err != nil {
+		return nil, err
+	}
+	root := doc.Content[0]
+
+	key, shared := entry(root, "settings")
+	shared = resolve(shared)
+	if shared.Kind != yaml.MappingNode {
+		key.LineComment = cmp.Or(key.LineComment, shared.LineComment)
+		*shared = yaml.Node{Kind: yaml.MappingNode}
+	}
+	required := []string{"data-dir", "join-only"}
+	if !s.NoGrantsUntil.IsZero() {
+		required = append(required, "no-grants-until")
+	}
+	for _, name := range required {
+		if findSetting(shared, name) == nil {
+			entry(shared, name)
+		}
+	}
+	if dir := findSetting(shared, "data-dir"); isUnset(dir) {
+		setScalar(dir, dataDir)
+	}
+
+	updateSection(shared, s)
+	if perNode := findSetting(root, "node-settings"); perNode != nil {
+		for pair := range slices.Chunk(resolve(perNode).Content, 2) {
+			updateSection(resolve(pair[1]), s)
+		}
+	}
+	return encode(&doc)
+}
+
+// updateSection changes those settings of a recovery that a section has.
+func updateSection(section *yaml.Node, s recovery.Settings) {
+	if dir := findSetting(section, "data-dir"); dir != nil && !isUnset(dir) {
+		base, _ := recovery.SplitDir(resolve(dir).Value)
+		setScalar(dir, s.Lineage.In(base))
+	}
+	if joinOnly := findSetting(section, "join-only"); joinOnly != nil {
+		setScalar(joinOnly, "true")
+	}
+
+	until := "null" // keeps the line for its comments
+	if !s.NoGrantsUntil.IsZero() {
+		until = s.NoGrantsUntil.UTC().Format(time.RFC3339Nano)
+	}
+	if pause := findSetting(section, "no-grants-until"); pause != nil {
+		setScalar(pause, until)
+	}
+}
+
+// findSetting returns the value of a key in any spelling that a node accepts, or nil.
+func findSetting(mapping *yaml.Node, name string) *yaml.Node {
+	for pair := range slices.Chunk(mapping.Content, 2) {
+		if settings.SameName(pair[0].Value, name) {
+			return pair[1]
+		}
+	}
+	return nil
+}
+
+func isUnset(n *yaml.Node) bool { return resolve(n).ShortTag() == "!!null" }
+
+func setScalar(n *yaml.Node, value string) {
+	*n = yaml.Node{
+		Kind: yaml.ScalarNode, Value: value, Anchor: n.Anchor,
+		HeadComment: n.HeadComment, LineComment: n.LineComment, FootComment: n.FootComment,
+	}
+}

@@ -1,0 +1,89 @@
+package setupcmd
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+)
+
+const lineage = "/recovered-from-n1-0123456789"
+
+// saveRecovery checks that n2 gets the settings, with a directory under base, and that cluster.yaml keeps its comments.
+func (s site) saveRecovery(base string) {
+	s.Helper()
+	before := s.read("prod/cluster.yaml")
+	hosts := &sshSite{env: cli.New(nil, nil, io.Discard, io.Discard), dir: "prod"}
+	const config = "prod/nodes/n2/holdfast.yaml"
+	s.check(hosts.Save(recovery.Settings{Lineage: lineage, NoGrantsUntil: time.Date(2036, 1, 2, 3, 4, 5, 0, time.UTC)}))
+	s.has(config, `no-grants-until: "2036-01-02T03:04:05Z"`)
+
+	s.check(hosts.Save(recovery.Settings{Lineage: lineage + lineage}))
+	s.has(config, `data.dir: "`+base+lineage+lineage+`"`)
+	s.has(config, `join-only: "true"`)
+	if strings.Contains(s.read(config), "no-grants-until") {
+		s.Error("the pause is left")
+	}
+	for _, comment := range regexp.MustCompile(`#[^\r\n]*`).FindAllString(before, -1) {
+		s.has("prod/cluster.yaml", regexp.QuoteMeta(comment))
+	}
+}
+
+func TestRecoveryUpdatesReleasedDirectories(t *testing.T) {
+	onEachSite(t, func(s site) { s.saveRecovery(dataDir) })
+}
+
+func TestRecoveryEditsAnyClusterFile(t *testing.T) {
+	s := newScriptSite(t)
+	head := s.read("prod/cluster.yaml")
+	for tail, base := range map[string]string{
+		"settings: # one\n  # two\n":                            dataDir,
+		"settings: ~ # one\n":                                   dataDir,
+		"settings: {max-lease: 1h} # one":                       dataDir,
+		"settings:\n  data-dir: # one\nnode-settings:\n  n2:\n": dataDir,
+		"settings:\r\n  # one\r\n  data_dir: '/srv/my locks/' # two\r\n  join-only: no # three\r\n# four\r\n": "/srv/my locks",
+		"node-settings:\n  n1: &own {data-dir: /srv, join-only: false, no-grants-until: ''}\n  n2: *own\n":    "/srv",
+	} {
+		s.check(os.WriteFile("prod/cluster.yaml", []byte(head+tail), 0o600))
+		s.saveRecovery(base)
+	}
+}
+
+func TestRecoverChecksItsInputFirst(t *testing.T) {
+	s := newScriptSite(t)
+	for flags, want := range map[string]string{
+		"--lost n2 n3":          "with commas",
+		"--lost n2,n9":          `"n9": use any of n1, n2, n3\b`,
+		"--reverted billing":    "unknown node",
+		"--no-grants-until 10m": "RFC 3339",
+		"--no-pause --no-grants-until 2036-01-02T03:04:05Z": "contradicts",
+	} {
+		s.run(64, "recover-hosts --dir prod "+flags, want)
+	}
+	s.shell(69, script+" recover", "0.10 or later", "")
+}
+
+func TestInstallKeepsARecovery(t *testing.T) {
+	base := t.TempDir()
+	s := site{t}
+	check := func(next string) error {
+		return checkKeepsRecovery([]byte("data-dir: "+base+lineage), []byte("data-dir: "+base+next))
+	}
+	s.check(check("")) // it has never served
+
+	s.check(os.Mkdir(base+lineage, 0o700))
+	s.check(os.WriteFile(filepath.Join(base, lineage, "node.json"), []byte(`{"cluster_id": "c"}`), 0o600))
+	for next, refused := range map[string]bool{
+		"": true, "/": true, "/recovered-from-n2-0123456789": true, lineage: false, lineage + lineage: false, "/rebuilt": false,
+	} {
+		if err := check(next); (err != nil) != refused {
+			t.Errorf("data-dir %q: %v", next, err)
+		}
+	}
+}
