@@ -13,6 +13,7 @@ import (
 
 // hostTools stand in for the tools that the manual uses on other hosts. boot gives a host what the package installs.
 // console runs a command on a host without using its network. ssh does the same, unless the test calls startSSH.
+// It fails while the host's directory has a file named "off".
 var hostTools = map[string]string{
 	"boot": `mkdir -p "$HOSTS/$1" && cd "$HOSTS/$1" && mkdir -p etc/holdfast share/holdfast lib home
 cp "$2" etc/holdfast && cp "$2" share/holdfast
@@ -31,6 +32,7 @@ exec env -i PATH="$PATH" HOME="$HOSTS/$host/home" TMPDIR="$HOSTS/$host/home" \
 	setpriv --reuid "$user" --regid "$user" --clear-groups sh -ec "umask 077; cd; $*"`,
 	"ssh": `[ "$1" != -G ] || exit 0
 while case $1 in -*) ;; *) false ;; esac; do shift; done
+[ ! -e "$HOSTS/$1/off" ] || { echo "ssh: connect to host $1: No route to host" >&2; exit 255; }
 exec console "$@"`,
 	"scp":  `cp -r "$2" "$HOSTS/${3%:}/home"`,
 	"sudo": `exec "$@"`,

@@ -9,15 +9,43 @@ import (
 	"testing"
 )
 
-// recoverySettings returns a command that appends the settings in a section of the recovery page to cluster.yaml.
-func recoverySettings(t *testing.T, heading string) string {
+// Headings of the recovery page.
+const (
+	withScript     = "Recover from one survivor"
+	withoutScript  = "Recover without the script"
+	rebuild        = "Rebuild from a backup"
+	finishRecovery = "Finish the recovery"
+)
+
+// recoverySettings returns a command for each YAML example in a section of the recovery page, which makes that the
+// settings in cluster.yaml. The file "until" has the end of the pause.
+func recoverySettings(t *testing.T, heading string) (commands []string) {
 	t.Helper()
-	example := regexp.MustCompile("(?s)```yaml\n *settings:\n(.*?)\n *```")
-	block := example.FindStringSubmatch(section(t, "recovery.md", heading))
-	if block == nil {
-		t.Fatalf("%q has no settings", heading)
+	example := regexp.MustCompile("(?s)```yaml\n(?: *settings:\n)?(.*?)\n *```")
+	for _, m := range example.FindAllStringSubmatch(section(t, "recovery.md", heading), -1) {
+		commands = append(commands, "sed -i '/^settings:/,$d' prod/cluster.yaml; echo settings: >>prod/cluster.yaml\n"+
+			"sed 's/^ */  /' >>prod/cluster.yaml <<EOF\n"+strings.Replace(m[1], "TIME", "$(cat until)", 1)+"\nEOF\n")
 	}
-	return "sed 's/^ */  /' >>prod/cluster.yaml <<EOF\n" + block[1] + "\nEOF\n"
+	return commands
+}
+
+// finish follows "Finish the recovery", ends the pause early, and checks the state in which every procedure must end:
+// join-only is on, backups have the lock, its token is valid, and clients are served.
+func (h *hosts) finish() {
+	h.t.Helper()
+	h.expect(0, `\nlong `, asOps+shellBlocks(h.t, "recovery.md", finishRecovery)[0])
+	h.expect(0, "", `for i in 1 2 3; do grep 'join-only: "true"' 10.0.0.$i/etc/holdfast/holdfast.yaml; done`)
+	h.expect(0, `\nlocks +[1-9]`, asOps+"holdfast snapshot save after.tar; holdfast snapshot inspect after.tar")
+	h.expect(73, "", asOps+"holdfast acquire free --wait 0")
+
+	h.expect(0, "", asOps+"sed -i /no-grants-until/d prod/cluster.yaml\n"+shellBlocks(h.t, "recovery.md", "Let clients in")[0])
+	h.expect(75, "", asOps+"holdfast acquire long --wait 0")
+	h.expect(0, "served", asOps+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")
+}
+
+func (h *hosts) eventually(code int, pattern, script string) {
+	h.t.Helper()
+	Eventually(h.t, func() error { return h.try(code, pattern, asOps+script) })
 }
 
 // Scripts for the hosts of startRecoveryHosts.
@@ -25,6 +53,8 @@ const (
 	asOps   = ". prod/clients/ops/holdfast.env\n"
 	crash   = "kill -9 $(cat service.pid); flock service.log true\n"
 	newDisk = "mkdir -p /var/lib/holdfast; mount -t tmpfs disk /var/lib/holdfast\n"
+
+	recoverLost = "prod/cluster.sh recover --lost n2,n3 --yes"
 )
 
 // startRecoveryHosts sets up a cluster as the manual does, acquires the key "long" and saves the backup locks.tar.
@@ -36,6 +66,8 @@ func startRecoveryHosts(t *testing.T) *hosts {
 	start := shellBlocks(t, "setup.md", "Start the nodes")[0]
 	h.expect(0, "", shellBlocks(t, "setup.md", "Write the files")[0]+start)
 	h.expect(0, "", asOps+"holdfast acquire long --lease 7h -o json >grant; holdfast snapshot save locks.tar")
+	// No survivor may lag behind the backup.
+	h.eventually(0, "", `holdfast status -o json | jq -e "all(.applied_index >= $(holdfast snapshot inspect locks.tar -o json | jq .index))"`)
 	return h
 }
 
@@ -49,14 +81,12 @@ func TestRecoveryPage(t *testing.T) {
 	const page = "recovery.md"
 	const n1, n2, n3 = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 	h := startRecoveryHosts(t)
-	noSecondHolder := func() {
-		t.Helper()
-		h.expect(75, "", asOps+"holdfast acquire long --wait 2s")
-	}
 	moveAside := ". /etc/holdfast/holdfast.env\n" + shellBlocks(t, page, "Move a node's data aside")[0]
 	h.on(n3, 0, "", crash+"echo damaged >/var/lib/holdfast/raft.db\n"+moveAside)
 	h.on(n3, 0, "damaged", "cat /var/lib/holdfast/aside.*/raft.db")
-	noSecondHolder()
+	h.expect(75, "", asOps+"holdfast acquire long --wait 2s")
+
+	h.expect(78, "nothing was stopped: n. is the leader", "cp locks.tar last.tar; "+recoverLost)
 
 	// Each run checks that no backup has lost the lock.
 	cron := StartProcess(t, h.env, "sh", "-c", `cd "$HOSTS"; `+asOps+`until [ -e cron.stop ]; do
@@ -83,23 +113,18 @@ done`)
 	h.on(n3, 69, "", strings.Replace(moveAside, "--wait 1m", noWait, 1))
 	h.on(n3, 0, "", "test -e /var/lib/holdfast/node.json")
 
-	const survivor = "Recover from one survivor"
-	steps := shellBlocks(t, page, survivor)
-	h.expect(0, "", "echo settings: >>prod/cluster.yaml")
-	h.expect(0, "", recoverySettings(t, "Keep clients out")+recoverySettings(t, survivor))
-	h.expect(0, `(?s)with 1 lock.*until 7h0m0s.*n1 +leader`, asOps+steps[0])
-	h.expect(69, "1 instead of 3", asOps+inlineCommand(t, page, "Lost quorum", "--expect-voters")+noWait)
-	h.expect(0, `\nlong `, asOps+steps[1])
-	for _, host := range []string{n1, n2, n3} {
-		h.on("10.0.0.9", 7, "", "curl "+host+":7420")
-		h.on("10.0.0.9", 7, "", "curl "+host+":7423")
-	}
+	h.expect(78, `nothing was stopped: a quorum still has its data \(n1 n3\)`, recoverLost)
 
-	h.expect(0, "", asOps+"sed -i '/-addr: 127/d' prod/cluster.yaml\n"+shellBlocks(t, page, "Let clients in")[0])
-	for _, host := range []string{n1, n2, n3} {
-		h.expect(0, "", asOps+"holdfast ping --endpoints "+host)
-	}
-	noSecondHolder()
+	h.expect(0, "", "touch 10.0.0.3/off; cp -r prod colleague")
+	h.expect(78, "nothing was stopped: .* --lost n2,n3\n", "prod/cluster.sh recover")
+	command := strings.Replace(shellBlocks(t, page, withScript)[0], "locks.tar", "last.tar", 1)
+	h.expect(78, "nothing was stopped: not confirmed", command)
+	h.expect(0, `(?s)survivor +n1.*locks +1\n.*lease +7h0m0s.*voters: n1 n2\n.*missing: n3`, "yes | "+command)
+	h.expect(78, "would undo a recovery", "colleague/cluster.sh push")
+
+	h.on(n3, 0, "", "systemctl start holdfast")
+	h.expect(0, `(?s)from n1 already.*voters: n1 n2 n3\n`, "rm 10.0.0.3/off; colleague/cluster.sh recover")
+	h.expect(0, "", "cmp prod/cluster.yaml colleague/cluster.yaml")
 	awaitCron(cron.Err, `kept locks\.tar\.\w+,`)
 	awaitCron(cron.Err, `kept backups/prod-\w+\.tar,`)
 	h.expect(0, "", "touch cron.stop")
@@ -107,9 +132,35 @@ done`)
 	if strings.Contains(cron.Out.String(), "\nlocks ") {
 		t.Errorf("a backup was empty:\n%s", cron.Out)
 	}
-	h.expect(0, "served", asOps+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")
+	h.finish()
 
 	// A second recovery must not silently use the data from before the first.
-	h.on(n1, 0, "recovered is a data directory too", "holdfast recover /var/lib/holdfast again")
-	h.on(n1, 0, "has diverged", "touch again/DIVERGED; holdfast recover again third")
+	h.on(n1, 0, `recovered-from-n1-\w+ is a data directory too`, "holdfast recover /var/lib/holdfast again")
+	h.on(n1, 0, `(?s)with --no-grants-until\.\n[^-]*has diverged`, "touch again/DIVERGED; holdfast recover again third")
+}
+
+// TestRebuild follows the page after all disks are lost.
+func TestRebuild(t *testing.T) {
+	t.Parallel()
+	if !inNetworkNamespace(t) {
+		return
+	}
+	h := startRecoveryHosts(t)
+	all := []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
+	for _, host := range all {
+		h.on(host, 0, "", crash+newDisk)
+	}
+	h.expect(78, rebuild, "prod/cluster.sh recover --lost n1,n2,n3 --yes")
+
+	steps := shellBlocks(t, "recovery.md", rebuild)
+	settings := recoverySettings(t, rebuild)
+	h.expect(0, "7h", asOps+steps[0])
+	date := regexp.MustCompile("date -u[^`]+").FindString(section(t, "recovery.md", "Choose the pause"))
+	h.expect(0, `\nlong `, asOps+date+" >until\n"+settings[0]+steps[1])
+	for _, host := range all {
+		h.on("10.0.0.9", 7, "", "curl "+host+":7420")
+		h.on("10.0.0.9", 7, "", "curl "+host+":7423")
+	}
+	h.expect(0, "", asOps+settings[1]+steps[2])
+	h.finish()
 }

@@ -143,7 +143,7 @@ ln step prod/cluster.sh && ln step prod2/cluster.sh`, dir, step)
 	for _, p := range setupProcedures {
 		blocks = append(blocks, p.example(t))
 	}
-	for _, heading := range []string{"Recover from one survivor", "Let clients in"} {
+	for _, heading := range []string{withoutScript, rebuild, finishRecovery, "Let clients in"} {
 		blocks = append(blocks, shellBlocks(t, "recovery.md", heading)...)
 	}
 	for _, block := range blocks {

@@ -22,8 +22,8 @@ func (r *recoveryRun) keepSurvivor() {
 
 // The recovery was needless: n2 and n3 return with their data, and give way. Neither is a quorum alone.
 func keepOldMajority(r *recoveryRun) {
-	r.follow(1, 2, 3, 4)
-	r.on("10.0.0.2", 0, "", "umount /var/lib/holdfast; systemctl start holdfast")
+	r.follow(1, 2, 3, 4, 5)
+	r.on("10.0.0.2", 0, "", "umount /var/lib/holdfast; HOLDFAST_DATA_DIR=/var/lib/holdfast systemctl start holdfast")
 	r.bootOldNode()
 	r.eventually(0, `(?s)n2 +superseded.*n3 +superseded`, "holdfast status")
 
@@ -33,44 +33,42 @@ func keepOldMajority(r *recoveryRun) {
 		r.expect(0, `\nlong `, asOps+shellBlocks(r.t, "recovery.md", keepOneCluster)[0])
 	}
 	r.moveAside("10.0.0.1", "10.0.0.2,10.0.0.3")
-	r.follow(6)
 }
 
 // All nodes have formed an empty cluster, and two still run it when the recovered node starts.
 func keepRecoveryBesideEmptyCluster(r *recoveryRun) {
-	r.follow(1, 2, 3)
+	r.follow(1, 2, 4)
 	r.expect(0, "", asOps+"sed -i /join-only/d prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
 	r.on("10.0.0.1", 0, "", "systemctl stop holdfast; mv /var/lib/holdfast/recovered /var/lib/holdfast/aside.empty")
-	r.expect(69, "", asOps+"holdfast status --wait 1m\n"+statusWait.ReplaceAllString(r.steps[4], "--wait 1s"))
+	r.expect(69, "", asOps+"holdfast status --wait 1m\n"+r.steps[3]+"\n"+statusWait.ReplaceAllString(r.steps[5], "--wait 1s"))
 	r.eventually(69, `n1 +superseded`, "holdfast status")
 
 	r.expect(0, "", "echo '  join-only: true' >>prod/cluster.yaml")
 	r.keepSurvivor()
 	r.moveAside("10.0.0.2", "10.0.0.1")
 	r.moveAside("10.0.0.3", "10.0.0.1")
-	r.follow(6)
 }
 
 // A second survivor is recovered while it cannot reach the first.
 func keepOneOfTwoServing(r *recoveryRun) {
-	r.follow(1, 2, 3, 4)
+	r.follow(1, 2, 3, 4, 5)
 	r.on("10.0.0.3", 0, "", "ip route add unreachable 10.0.0.1")
-	r.expect(0, "", asOps+strings.NewReplacer("10.0.0.1", "10.0.0.3", "n1", "n3").Replace(r.steps[4]))
+	r.expect(0, "", asOps+r.onN3(3)+"\n"+r.onN3(5))
 	r.on("10.0.0.3", 0, "", "ip route del unreachable 10.0.0.1")
 	r.eventually(69, "can grant the same keys", "holdfast status --admin-endpoints 10.0.0.1")
 
 	r.run("ssh 10.0.0.3 systemctl stop holdfast") // no client has used it, so n1 keeps running
 	r.moveAside("10.0.0.3", "10.0.0.1")
-	r.follow(5, 6)
+	r.follow(6)
 }
 
 // The recovered cluster expects n3 at another address.
 func stopUnlistedOldNode(r *recoveryRun) {
-	r.follow(1, 2, 3, 4)
+	r.follow(1, 2, 3, 4, 5)
 	r.on("10.0.0.1", 0, "", "HOLDFAST_PEERS=n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.9 systemctl restart holdfast")
 	r.bootOldNode()
 	r.eventually(69, "does not list n3", "holdfast status --admin-endpoints 10.0.0.3")
 
 	r.run("ssh 10.0.0.3 systemctl stop holdfast; holdfast status --wait 1m; ssh 10.0.0.1 systemctl restart holdfast")
-	r.follow(5, 6)
+	r.follow(6)
 }
