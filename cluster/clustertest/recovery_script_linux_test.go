@@ -42,6 +42,7 @@ func interruptScript(r *recoveryRun) {
 // recoverTwice loses the first survivor later. The operator then has a copy of the directory from before both losses.
 func recoverTwice(r *recoveryRun) {
 	r.on("10.0.0.3", 0, "", newDisk)
+	r.eventually(69, "n1 +candidate", "holdfast status")
 	r.run("cp -r prod outdated; " + recoverLost + " --no-pause; holdfast acquire between --lease 9h; holdfast snapshot save later.tar")
 	r.eventually(0, `"grants": 2`, "holdfast status -o json --admin-endpoints 10.0.0.2")
 	r.on("10.0.0.2", 0, "", crash)

@@ -19,7 +19,8 @@ type mutant struct {
 }
 
 var mutants = slices.Concat(leaseMutants, fsmMutants, frontendMutants, transportMutants, storageMutants, nodeMutants,
-	identityMutants, secureMutants, historyMutants, clientMutants, redisMutants, superviseMutants, drillMutants)
+	identityMutants, secureMutants, historyMutants, clientMutants, redisMutants, superviseMutants, drillMutants,
+	recoveryMutants)
 
 // TestEveryMutantApplies checks, without compiling anything, that each mutant still matches the source.
 func TestEveryMutantApplies(t *testing.T) {

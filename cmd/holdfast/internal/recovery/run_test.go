@@ -97,6 +97,7 @@ func TestRefusalsThatStartNothing(t *testing.T) {
 		}},
 		"edit on a host": {"overrides .* on n3", func(s *fakeSite, _ *Request) { s.host("n3").ignoresPush = true }},
 		"declined":       {"declined", during(2, decline)},
+		"old node boots": {"n5 has been started", func(s *fakeSite, _ *Request) { s.onSave = func() { s.boot("n5") } }},
 		"runs again": {"found n2 running", during(2, func(s *fakeSite) error {
 			s.boot("n2")
 			return nil

@@ -42,6 +42,7 @@ type fakeSite struct {
 	failAt    int // the change that is interrupted, counted from 1
 	questions int
 	onAsk     func() error
+	onSave    func()
 	formed    map[string]Lineage // recovered clusters by ID
 	safeFrom  time.Time          // no node may start with a pause that ends earlier
 }
@@ -216,6 +217,9 @@ func (s *fakeSite) Recover(id, oldDir, newDir string) error {
 }
 
 func (s *fakeSite) Save(settings Settings) error {
+	if s.onSave != nil {
+		s.onSave()
+	}
 	return s.change("save", func() { s.saved = settings })
 }
 
