@@ -7,7 +7,7 @@ var recoveryMutants = []mutant{
 		"s.checkEarlierPlans()", "error(nil)",
 		"./cmd/holdfast/internal/recovery", "TestRepeatWithoutTheSurvivor"},
 	// A node that has joined late grants the key of a lost grant.
-	{"a resumed recovery drops the pause", "cmd/holdfast/internal/recovery/run.go",
-		"NoGrantsUntil: s.installedPause()", "",
+	{"a resumed recovery drops the pause", "cmd/holdfast/internal/recovery/plan.go",
+		"later(s.earlierPause(), s.Until)", "s.Until",
 		"./cmd/holdfast/internal/recovery", "TestRepeatCompletes"},
 }

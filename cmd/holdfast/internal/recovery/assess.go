@@ -168,7 +168,8 @@ func (s situation) checkEarlierPlans() error {
 		n := s.nodes.get(l.survivor())
 		if !n.data(l).isUnstarted() || s.isReverted(n) {
 			return refuse(`the cluster was recovered from %s before, and the hosts that answer have only older data, or none: `+
-				`bring back a node that has %s. If all are lost for good, %s`, l.survivor(), s.nodes[0].dir(l), seeRebuild)
+				`bring back a node that has %s. If all are lost for good, see "Recover without the script" in the manual `+
+				`for the older data, with a pause of --max-lease. If a backup is newer, %s`, l.survivor(), s.nodes[0].dir(l), seeRebuild)
 		}
 	}
 	return nil

@@ -27,8 +27,9 @@ type Backup struct {
 
 // Node is what is known of one node in cluster.yaml.
 type Node struct {
-	ID      string
-	DataDir string // according to cluster.yaml
+	ID            string
+	DataDir       string    // according to cluster.yaml
+	NoGrantsUntil time.Time // likewise
 
 	Host      *Host // nil unless the host has reported
 	HostError string
@@ -115,6 +116,16 @@ func (n Node) isRunning() bool {
 // hasLeader is false until the cluster has an ID, before which it grants nothing.
 func (n Node) hasLeader() bool {
 	return n.Status != nil && n.Status.Leader.Node != "" && n.Status.ClusterID != ""
+}
+
+// oldGrantsEnd returns until when a job can hold a grant from any of the node's directories but the current one.
+func (n Node) oldGrantsEnd(current Lineage) (end time.Time) {
+	for l, d := range n.Host.Data {
+		if l != current && d.isUsable() {
+			end = later(end, d.LastWrite.Add(d.LongestLease))
+		}
+	}
+	return end
 }
 
 // dir returns the path of a lineage on the node's host.

@@ -46,7 +46,7 @@ func (s situation) plan(rescued []Backup) (plan, error) {
 
 	p.Lineage = s.current.next(s.best.ID, best)
 	// A pause that is still on protects the grants that an earlier recovery has lost.
-	p.safeEnd = later(PauseEnd(s.clock(), p.lease), s.installedPause())
+	p.safeEnd = later(PauseEnd(s.clock(), p.lease), s.earlierPause())
 	p.NoGrantsUntil = p.safeEnd
 	if s.NoPause || !s.Until.IsZero() {
 		p.NoGrantsUntil = s.Until
@@ -96,11 +96,33 @@ func (s situation) clock() (now time.Time) {
 	return now
 }
 
-// installedPause returns the end of the longest pause that is still on at a survivor, or the zero time.
-func (s situation) installedPause() (until time.Time) {
+// earlierPause returns the end of the longest pause that is still on, in cluster.yaml or at a survivor, or the zero time.
+func (s situation) earlierPause() (until time.Time) {
+	for _, n := range s.nodes {
+		if n.NoGrantsUntil.After(s.clock()) {
+			until = later(until, n.NoGrantsUntil)
+		}
+	}
 	for _, n := range s.survivors {
 		if n.Host.NoGrantsUntil.After(n.Host.Clock) {
 			until = later(until, n.Host.NoGrantsUntil)
+		}
+	}
+	return until
+}
+
+// resumedPause returns the pause for the nodes that a committed recovery has yet to start.
+func (s situation) resumedPause(now nodeList) time.Time {
+	until := later(s.earlierPause(), s.Until)
+	isChosen := s.NoPause || !s.Until.IsZero()
+	if isChosen || slices.ContainsFunc(now, Node.hasLeader) {
+		return until
+	}
+
+	// While the new cluster was down, the old one may have served.
+	for _, n := range now.reached() {
+		if end := n.oldGrantsEnd(s.current); end.After(later(n.Host.Clock, until)) {
+			until = PauseEnd(end, 0)
 		}
 	}
 	return until

@@ -52,11 +52,14 @@ func Run(site Site, r Request) error {
 		return resume(site, s)
 	}
 
+	if err := markReverted(site, s); err != nil {
+		return err
+	}
 	p, err := agreeOnPlan(site, s, rescued)
 	if err != nil {
 		return leftStopped(err)
 	}
-	if err := recoverSurvivor(site, s, p); err != nil {
+	if err := site.Recover(s.best.ID, s.best.dir(s.current), s.best.dir(p.Lineage)); err != nil {
 		return err
 	}
 	return startNodes(site, s, p.Settings, s.nodes.reached())
@@ -152,27 +155,38 @@ func showPlan(site Site, s situation, p plan) {
 	if p.NoGrantsUntil.Before(p.safeEnd) {
 		site.Say("warning: until %s, a key may be granted while a job still holds it under a lost grant", formatTime(p.safeEnd))
 	}
+	for _, b := range s.Backups {
+		if b.ClusterID != d.ClusterID {
+			site.Say("warning: %s has cluster ID %s, but the survivor has %s. Unless the backup predates an earlier recovery, "+
+				"the survivor may belong to a cluster that was formed empty: %s", b.File, b.ClusterID, d.ClusterID, seeTwoClusters)
+		}
+	}
 	if len(s.Backups) == 0 {
 		site.Say("warning: without --backup, the survivor was not compared with your last backup")
 	}
 }
 
-func recoverSurvivor(site Site, s situation, p plan) error {
-	// Reverted data looks intact, so a repeat without --reverted would advise starting it.
+// markReverted records the operator's word. Reverted data looks intact, so a repeat without --reverted would advise starting it.
+func markReverted(site Site, s situation) error {
 	for _, n := range s.nodes.where(func(n Node) bool { return s.isReverted(n) && s.data(n).isUsable() }) {
 		if err := site.MarkReverted(n.ID, n.dir(s.current)); err != nil {
 			return err
 		}
 	}
-	return site.Recover(s.best.ID, s.best.dir(s.current), s.best.dir(p.Lineage))
+	return nil
 }
 
 // resume adds the nodes that a committed recovery lacks. It does not start a member that has stopped, which may have
 // been reverted since.
 func resume(site Site, s situation) error {
 	site.Say("the cluster has been recovered from %s already, so it keeps its data and its pause", s.current.survivor())
-	if len(s.Reverted) > 0 {
-		site.Say("warning: if nodes have been reverted since that recovery, stop all nodes yourself, and repeat the command")
+	reverted := s.nodes.where(func(n Node) bool { return s.isReverted(n) && s.data(n).hasServed() })
+	if len(reverted) > 0 {
+		return refuse("these reverted nodes are members of the recovered cluster: %s. If they were reverted before that recovery, "+
+			"leave --reverted out. Otherwise stop all nodes yourself, and repeat the command", reverted)
+	}
+	if err := s.checkUntil(); err != nil {
+		return err
 	}
 
 	var starting, stoppedMembers nodeList
@@ -190,11 +204,20 @@ func resume(site Site, s situation) error {
 		starting = append(starting, n)
 	}
 
-	err := startNodes(site, s, Settings{Lineage: s.current, NoGrantsUntil: s.installedPause()}, starting)
-	if err == nil && len(stoppedMembers) > 0 {
+	until := s.resumedPause(site.Look()) // the old nodes' data is readable only now that they are stopped
+	if err := startNodes(site, s, Settings{Lineage: s.current, NoGrantsUntil: until}, starting); err != nil {
+		return err
+	}
+
+	early := s.survivors.where(func(n Node) bool { return n.runsFrom(s.current) && n.Host.NoGrantsUntil.Before(until) })
+	if len(early) > 0 {
+		return refuse(`these nodes were already running, and grant before %s: %s. Run "cluster.sh push" and "cluster.sh restart"`,
+			formatTime(until), early)
+	}
+	if len(stoppedMembers) > 0 {
 		return refuse(`these members have stopped since they joined: %s. Unless they were reverted, run "cluster.sh start %[1]s"`, stoppedMembers)
 	}
-	return err
+	return nil
 }
 
 func startNodes(site Site, s situation, settings Settings, nodes nodeList) error {
@@ -252,12 +275,7 @@ func checkInstalled(now, pushed nodeList, want Settings) error {
 // on. That host should join all the same, so that it cannot run the old cluster again.
 func warnOfOldGrants(site Site, now nodeList, settings Settings) {
 	for _, n := range now.reached() {
-		var end time.Time
-		for l, d := range n.Host.Data {
-			if l != settings.Lineage && d.isUsable() {
-				end = later(end, d.LastWrite.Add(d.LongestLease))
-			}
-		}
+		end := n.oldGrantsEnd(settings.Lineage)
 		if end.After(later(n.Host.Clock, settings.NoGrantsUntil)) {
 			site.Say(`warning: by the old data of %s, a lost grant can outlast the pause: to protect it, set no-grants-until to %s; `+
 				`see "Pause grants" in the manual`, n.ID, formatTime(end.Add(margin)))

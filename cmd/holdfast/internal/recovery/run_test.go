@@ -122,7 +122,7 @@ func TestPlans(t *testing.T) {
 		"latest clock":      {"01T01:06:00Z", func(s *fakeSite, _ *Request) { s.host("n4").skew = time.Hour }},
 		"earlier pause":     {"01T03:00:00Z", func(s *fakeSite, _ *Request) { s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour) }},
 		"backup's lease":    {"01T01:01:00Z", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 100, s.now) }},
-		"ancestor's backup": {"", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "older", 999, s.now.Add(-time.Hour)) }},
+		"ancestor's backup": {"warning: b.tar has cluster ID older", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "older", 999, s.now.Add(-time.Hour)) }},
 		"own time":          {"warning: until.*themselves at .*00:02:00Z", func(s *fakeSite, r *Request) { r.Until = s.now.Add(2 * time.Minute) }},
 		"no pause":          {"at once.warning: until", func(_ *fakeSite, r *Request) { r.NoPause = true }},
 		"reverted": {"survivor +n2.*02T00:01:00Z", func(s *fakeSite, r *Request) {
@@ -214,9 +214,40 @@ func TestRepeatWithoutTheSurvivor(t *testing.T) {
 
 func TestRepeatRemembersARevert(t *testing.T) {
 	s := newSite(t, 3)
-	s.failAt = 7
-	_ = s.run(Request{Reverted: []string{"n1", "n2"}}, "interrupted$")
+	r := Request{Reverted: []string{"n1", "n2"}}
+	during(2, decline)(s, &r)
+	_ = s.run(r, "declined$")
 	_ = s.run(Request{}, "survivor +n3.*02T00:01:00Z.*OK$")
+
+	// The nodes may have been reverted again, and have elected a leader.
+	_ = s.run(r, "stop all nodes yourself, and repeat the command$")
+}
+
+func TestRepeatKeepsALongerPause(t *testing.T) {
+	s, r := lostQuorum(t)
+	longer := r
+	longer.Until = s.now.Add(9 * time.Hour)
+	s.safeFrom = longer.Until
+	s.failAt = 7 // the first push
+	_ = s.run(longer, "interrupted$")
+	_ = s.run(r, "OK$")
+
+	s.saved.NoGrantsUntil = s.now.Add(10 * time.Hour)
+	s.boot("n5")
+	_ = s.run(r, "grant before .*T10:00:00Z: n1 n2 n3 n4. Run")
+}
+
+func TestResumePausesAfterTheOldClusterHasServed(t *testing.T) {
+	s := newSite(t, 3)
+	s.turnOff("n2", "n3")
+	_ = s.run(Request{Lost: []string{"n2", "n3"}}, "OK$")
+	s.host("n1").Running = false
+
+	s.now = s.now.Add(time.Hour)
+	s.edit("n2", "", func(d *Data) { d.LastWrite = s.now })
+	s.boot("n2")
+	s.safeFrom = s.now.Add(lease)
+	_ = s.run(Request{}, "themselves at .*01:06:00Z.*OK$")
 }
 
 func TestAfterARecovery(t *testing.T) {

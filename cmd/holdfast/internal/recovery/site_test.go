@@ -158,7 +158,7 @@ func (s *fakeSite) Confirm(string) error {
 
 func (s *fakeSite) Look() (nodes []Node) {
 	for _, h := range s.hosts {
-		n := Node{ID: h.id, DataDir: s.saved.Lineage.In(base), Absent: h.noSSH, HostError: "no report"}
+		n := Node{ID: h.id, DataDir: s.saved.Lineage.In(base), NoGrantsUntil: s.saved.NoGrantsUntil, Absent: h.noSSH, HostError: "no report"}
 		report := h.Host
 		report.Clock = s.now.Add(h.skew)
 		report.Data = maps.Clone(h.Data)

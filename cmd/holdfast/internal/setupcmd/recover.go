@@ -2,6 +2,7 @@ package setupcmd
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"context"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
@@ -101,7 +101,8 @@ func (s *sshSite) load() (err error) {
 	}
 	configs, err := s.plan.nodeConfigs(s.env, path)
 	for _, n := range s.plan.nodes {
-		s.nodes = append(s.nodes, recovery.Node{ID: n.id, DataDir: configuredDir(configs[n.id])})
+		config := configs[n.id]
+		s.nodes = append(s.nodes, recovery.Node{ID: n.id, DataDir: configuredDir(config), NoGrantsUntil: configuredPause(config)})
 	}
 	return err
 }

@@ -150,7 +150,7 @@ func (s *sshSite) Rescue(ids []string) (saved []recovery.Backup, failures error)
 		case exitCode(err) == exit.Unavailable:
 			s.Say("%s serves no backup: %v", id, err)
 		default:
-			failures = errors.Join(failures, fmt.Errorf("save a backup of %s: %w", id, err))
+			failures = errors.Join(failures, fmt.Errorf("save a backup of %s (to go without one, stop that node yourself): %w", id, err))
 		}
 	}
 

@@ -14,6 +14,18 @@ import (
 // configuredDir returns the data-dir in a holdfast.yaml.
 func configuredDir(config string) string { return parseAssignments(config).get("data-dir").value() }
 
+// configuredPause returns no-grants-until in a valid holdfast.yaml, in any form that a node accepts.
+func configuredPause(config string) (until time.Time) {
+	const name = "no-grants-until"
+	var mapping yaml.Node
+	_ = mapping.Encode(map[string]string{name: parseAssignments(config).get(name).value()})
+
+	table := settings.New()
+	table.Time(&until, name, "")
+	_ = table.LoadMapping(configFile, &mapping)
+	return until
+}
+
 // withRecovery returns a valid cluster.yaml with the settings of a recovery. It keeps the comments.
 func withRecovery(text []byte, s recovery.Settings) ([]byte, error) {
 	var doc yaml.Node

@@ -23,6 +23,10 @@ func (s site) saveRecovery(base string) {
 	const config = "prod/nodes/n2/holdfast.yaml"
 	s.check(hosts.Save(recovery.Settings{Lineage: lineage, NoGrantsUntil: time.Date(2036, 1, 2, 3, 4, 5, 0, time.UTC)}))
 	s.has(config, `no-grants-until: "2036-01-02T03:04:05Z"`)
+	s.check(hosts.load())
+	if until := hosts.nodes[1].NoGrantsUntil; until.Year() != 2036 {
+		s.Errorf("a repeat finds the pause %v", until)
+	}
 
 	s.check(hosts.Save(recovery.Settings{Lineage: lineage + lineage}))
 	s.has(config, `data.dir: "`+base+lineage+lineage+`"`)
