@@ -113,7 +113,7 @@ func (c *helmCluster) start(ordinals ...int) {
 		for _, pair := range podEnv(c.t, set, pod) {
 			args = append(args, "--env", pair)
 		}
-		docker(c.t, slices.Concat([]string{"run", "-d"}, args, []string{c.image})...)
+		docker(c.t, slices.Concat([]string{"run", "-d"}, args, []string{c.image}, set.Spec.Template.Spec.Containers[0].Args)...)
 		c.fleet.locate(pod, c.prefix+pod)
 	}
 }

@@ -1,11 +1,12 @@
 package tests
 
 import (
+	"bytes"
 	"fmt"
-	"os"
 	"os/exec"
 	"syscall"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -17,7 +18,7 @@ func TestProceduresOnASecuredRelease(t *testing.T) {
 		return helmRelease{name: "locks", namespace: "prod", values: mergeValues(t, append(values, secureValues+fastValues)...)}
 	}
 	c := newHelmCluster(t, release())
-	certs := c.issueCertificates()
+	c.issueCertificates()
 	awaitVoters := func(n int) {
 		t.Helper()
 		c.awaitReady(n)
@@ -29,22 +30,14 @@ func TestProceduresOnASecuredRelease(t *testing.T) {
 			docker(t, "volume", "rm", c.prefix+c.pod(i))
 		}
 	}
-	// snapshot runs on the operator's machine. The pod's loopback stands in for a port-forward.
-	snapshot := func(verb string) {
-		t.Helper()
-		pid := docker(t, "inspect", "-f", "{{.State.Pid}}", c.prefix+c.pod(0))
-		cmd := exec.Command("nsenter", "-t", pid, "-n", program(t), "snapshot", verb, "backup.tar", "--admin-endpoints", "127.0.0.1:7422")
-		cmd.Dir = certs
-		cmd.Env = append(os.Environ(), "HOLDFAST_TLS_CA=ca.pem", "HOLDFAST_TLS_CERT=ops.pem", "HOLDFAST_TLS_KEY=ops-key.pem")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("snapshot %s: %v: %s", verb, err, out)
-		}
-	}
 	c.start(0, 1, 2)
 	awaitVoters(3)
 	c.exec("acquire", "helm-test/held", "--lease", "1h")
 	c.exec("top")
-	snapshot("save")
+	backup, err := exec.Command("docker", "exec", c.prefix+c.pod(0), "/holdfast", "snapshot", "save", "-").Output()
+	if err != nil {
+		t.Fatalf("snapshot save: %v", err)
+	}
 
 	t.Log("scale to five and back")
 	c.out = release("replicas: 5").render(t)
@@ -70,18 +63,28 @@ func TestProceduresOnASecuredRelease(t *testing.T) {
 	docker(t, "rm", "-f", c.prefix+c.pod(0))
 	recovery := decode(t, []byte(read(t, "kubernetes/recover.yaml"))).(*corev1.Pod).Spec.Containers[0]
 	docker(t, append([]string{"run", "--rm", "--volume", c.prefix + c.pod(0) + ":" + recovery.VolumeMounts[0].MountPath, c.image}, recovery.Args...)...)
-	c.out = release(recoveryValues(t), "settings: {founders: 0, data-dir: "+recovery.Args[2]+"}").render(t)
+	until := time.Now().Add(time.Hour)
+	recovered := recoveryValues(t, survivorHeading, until)
+	c.out = release(recovered).render(t)
 	c.start(0, 1, 2)
 	awaitVoters(3)
-	c.fleet.checkLockPorts(syscall.ECONNREFUSED, c.pod(0))
-	c.exec("leader", "transfer", c.pod(0))                        // only the leader's own pod can reach its client port
-	c.exec("query", "helm-test/held", "--endpoints", "127.0.0.1") // fails if the key is free
+	c.exec("query", "helm-test/held") // fails if the key is free
 
 	t.Log("restore a backup after the loss of every disk")
 	lose(0, 1, 2)
-	c.out = release().render(t)
+	c.out.set(t).Spec.Template.Spec.Containers[0].Args = rebuildArgs(t)
 	c.start(0, 1, 2)
 	awaitVoters(3)
-	snapshot("restore")
+	c.fleet.checkLockPorts(syscall.ECONNREFUSED, c.pod(0), c.pod(1), c.pod(2))
+	restore := exec.Command("docker", "exec", "-i", c.prefix+c.pod(0), "/holdfast", "snapshot", "restore", "-")
+	restore.Stdin = bytes.NewReader(backup)
+	out, err := restore.CombinedOutput()
+	if err != nil {
+		t.Fatalf("snapshot restore: %v: %s", err, out)
+	}
+	docker(t, "rm", "-f", c.prefix+c.pod(0), c.prefix+c.pod(1), c.prefix+c.pod(2))
+	c.out = release(recoveryValues(t, rebuildHeading, until), recovered).render(t)
+	c.start(0, 1, 2)
+	awaitVoters(3)
 	c.exec("query", "helm-test/held")
 }

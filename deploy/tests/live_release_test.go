@@ -26,11 +26,15 @@ type liveRelease struct {
 	prefix string // of its namespaces
 	dir    string // the operator's checkout
 	values string // the contents of locks.yaml
+	names  string // the commands of "Set the names", which precede every script
+
+	manifests bool // the manifests take the place of the chart
 }
 
 func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 	prefix := "holdfast-test-" + strings.ToLower(rand.Text()[:6]) + "-"
 	r := &liveRelease{liveCluster: c, t: t, prefix: prefix, dir: t.TempDir()}
+	r.names = r.scripts(namesHeading)[1]
 	for _, dir := range []string{chartDir, "kubernetes"} {
 		if err := os.CopyFS(filepath.Join(r.dir, "deploy", dir), os.DirFS(dir)); err != nil {
 			t.Fatal(err)
@@ -41,7 +45,7 @@ func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 			_, _ = r.try(`set +e
 				kubectl -n locks get pods,jobs,pvc -o wide
 				kubectl -n locks events --types=Warning
-				kubectl -n locks logs -l app.kubernetes.io/instance=locks --prefix --tail=30`)
+				kubectl -n locks logs -l app.kubernetes.io/name --prefix --tail=30`)
 		}
 		// The procedures retain volumes, which would outlive the namespace.
 		r.run(fmt.Sprintf(`for volume in $(kubectl get pv \
@@ -90,17 +94,6 @@ func checkConfine(t *testing.T) {
 	}
 }
 
-// forRelease makes the changes that docs/kubernetes.md lists under "Helm".
-var forRelease = strings.NewReplacer(
-	"-n holdfast", "-n locks",
-	"namespace: holdfast", "namespace: locks",
-	"statefulset/holdfast", "statefulset/locks-holdfast",
-	"holdfast-0", "locks-holdfast-0",
-	"holdfast-1", "locks-holdfast-1",
-	"holdfast-2", "locks-holdfast-2",
-	"holdfast-backup", "locks-holdfast-backup",
-).Replace
-
 // edit replaces pairs of old and new text, as a reader fills in an example.
 func (r *liveRelease) edit(text string, pairs ...string) string {
 	r.t.Helper()
@@ -116,11 +109,13 @@ func (r *liveRelease) edit(text string, pairs ...string) string {
 // commands returns the first commands under a heading of the manual, with edits.
 func (r *liveRelease) commands(page, heading string, edits ...string) string {
 	r.t.Helper()
-	script := example(r.t, page, heading, "sh")
-	if page == kubernetesPage {
-		script = forRelease(script)
-	}
-	return r.edit(script, edits...)
+	return r.edit(example(r.t, page, heading, "sh"), edits...)
+}
+
+// scripts returns all blocks of commands under a heading of docs/kubernetes.md.
+func (r *liveRelease) scripts(heading string) []string {
+	r.t.Helper()
+	return documented(r.t, "kubernetes.md", heading, "```sh\n([^`]*)")
 }
 
 func (r *liveRelease) write(name, text string) {
@@ -145,7 +140,7 @@ func (r *liveRelease) setImage(image string) {
 func (r *liveRelease) try(script string) (string, error) {
 	r.t.Helper()
 	script = r.confine(script)
-	out, err := r.shell(r.t, r.dir, script)
+	out, err := r.shell(r.t, r.dir, r.confine(r.names)+script)
 	r.t.Logf("$ %s\n%s", strings.TrimSpace(script), out)
 	return out, err
 }
@@ -172,7 +167,7 @@ func (r *liveRelease) fails(script, want string) {
 func (r *liveRelease) await(script, pattern string) (out string) {
 	r.t.Helper()
 	eventually(r.t, func() error {
-		out, _ = r.shell(r.t, r.dir, r.confine(script))
+		out, _ = r.shell(r.t, r.dir, r.confine(r.names+script))
 		if !regexp.MustCompile(pattern).MatchString(out) {
 			return fmt.Errorf("%s: want %q, got:\n%s", script, pattern, out)
 		}

@@ -4,11 +4,8 @@ package tests
 
 import (
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
 // TestLive follows the manual on a real Kubernetes. "make test-kubernetes" runs it.
@@ -39,17 +36,32 @@ func TestLive(t *testing.T) {
 		r.whileHeld("find a wrong image tag", findWrongTag)
 		r.whileHeld("roll back a stuck rollout", rollBackStuckRollout)
 		old := []volume{volumeOf(r, "0"), volumeOf(r, "1")}
-		r.whileHeld("restore a backup", restoreBackup)
+		r.whileHeld("recover with no disk left", rebuild)
 		r.whileHeld("return to the old cluster", func(r *liveRelease) { returnToOldCluster(r, old) })
-		r.whileHeld("recover from one survivor", recoverFromSurvivor)
+	})
+	for name, install := range map[string]func(*liveRelease){"chart": installRelease, "manifests": installManifests} {
+		t.Run("recovery with the "+name, func(t *testing.T) {
+			t.Parallel()
+			r := newLiveRelease(t, c)
+			r.step("install", install)
+			r.step("start a job with a long lease", startLongJob)
+			r.whileHeld("recover from one survivor", recoverFromSurvivor)
+			r.whileHeld("recover again, with slips", recoverWithSlips)
+			r.whileHeld("recover with no disk left, with slips", rebuildWithSlips)
+			r.step("lose all disks again", loseAllDisks)
+		})
+	}
+	t.Run("copy", func(t *testing.T) {
+		t.Parallel()
+		newLiveRelease(t, c).step("uninstall a copy", uninstallCopy)
 	})
 }
 
 const (
-	upgradeCommand  = "helm upgrade locks deploy/helm/holdfast -n locks -f locks.yaml"
-	deployHeading   = "## Deploy the application"
-	recoveryHeading = "## Recover from one survivor"
-	replaceHeading  = "## Replace a lost node"
+	upgradeCommand = "helm upgrade locks deploy/helm/holdfast -n locks -f locks.yaml"
+	deployHeading  = "## Deploy the application"
+	namesHeading   = "## Set the names"
+	replaceHeading = "## Replace a lost node"
 )
 
 // installCommands returns the README's first commands, without the one that writes locks.yaml.
@@ -92,10 +104,15 @@ func deployApplication(r *liveRelease) {
 }
 
 // startLongJob deploys the application without credentials, and with a lease that outlasts a recovery.
+// The second replica is a rival that waits for the key.
 func startLongJob(r *liveRelease) {
 	const file = applicationDir + "/deployment.yaml"
-	r.write("deploy/"+file, r.edit(read(r.t, file), "--wait,", "--lease, 1h, --wait,", "replicas: 2", "replicas: 1"))
-	configureApplication(r, "- HOLDFAST_TLS_CA", "#", "- HOLDFAST_SECRET_FILE", "#")
+	r.write("deploy/"+file, r.edit(read(r.t, file), "--wait,", "--lease, 15m, --wait,"))
+	edits := []string{"- HOLDFAST_TLS_CA", "#", "- HOLDFAST_SECRET_FILE", "#"}
+	if r.manifests {
+		edits = append(edits, "locks-holdfast", "holdfast", "locks.locks", "holdfast")
+	}
+	configureApplication(r, edits...)
 	r.run("kubectl -n billing create secret generic holdfast-client --from-literal=secret= --from-literal=ca.crt=")
 	r.run(r.commands(applicationPage, deployHeading))
 }
@@ -202,87 +219,30 @@ func rollBackStuckRollout(r *liveRelease) {
 	r.fails(r.commands(kubernetesPage, "## Check the cluster", "15m", "5s"), "timed out")
 	// The quorum needs pod 1 now, so the procedure must leave its volume alone.
 	r.fails(r.commands(kubernetesPage, replaceHeading,
-		"exec locks-holdfast-1", "exec locks-holdfast-2", "pod=locks-holdfast-2", "pod=locks-holdfast-1"), "container")
+		"exec $name-1", "exec $name-2", "pod=$name-2", "pod=$name-1"), "container")
 	r.await("kubectl -n locks get pvc data-locks-holdfast-1", "Bound")
 	r.overwrite(r.commands(chartPage, "## Roll back", "REVISION", "1", "holdfast-0", "holdfast-2"))
 }
 
-const allClaims = "data-locks-holdfast-0 data-locks-holdfast-1 data-locks-holdfast-2"
+// uninstallCopy copies Helm's Secrets and the StatefulSet into another namespace, as a backup tool does.
+func uninstallCopy(r *liveRelease) {
+	const (
+		uninstall = "helm -n billing uninstall locks"
+		original  = "kubectl -n locks get statefulset/$name"
+		copyAll   = `kubectl -n locks get secrets,statefulsets -o yaml | sed -E '/^    (namespace|uid|resourceVersion):/d' |
+			kubectl -n billing create -f -`
+	)
+	r.setImage(r.image)
+	r.run("apply --install --create-namespace")
+	r.run(copyAll)
+	advice := documented(r.t, "kubernetes.md", "## Several installations", "`(kubectl -n COPY [^`]*)")[0]
+	r.run(r.edit(advice, "COPY", "billing"))
+	r.fails(uninstall, "not found")
+	r.run("kubectl -n billing delete statefulset/$name")
+	r.run(original + " && helm -n locks history locks")
 
-// loseDisks takes steps 2 and 3 of a recovery, and sets the claims' volumes aside.
-func loseDisks(r *liveRelease, claims string) {
-	setAside(r, claims, func() {
-		r.run(r.commands(kubernetesPage, recoveryHeading, "data-locks-holdfast-1", claims))
-		if r.run("kubectl -n locks get pods,jobs,cronjobs -l app.kubernetes.io/name=holdfast -o name") != "" {
-			r.t.Fatal("the recovery goes on while a node or a backup can still run")
-		}
-	})
-	r.write("recovery.yaml", recoveryValues(r.t))
-}
-
-// admitClients takes the last steps of a recovery.
-func admitClients(r *liveRelease) {
-	r.run(upgradeCommand)
-	r.run(r.commands(chartPage, "## Restart all pods"))
-}
-
-func restoreBackup(r *liveRelease) {
-	const fetch = "kubernetes/backup/fetch.yaml"
-	file := regexp.MustCompile(`[^/\s]+\.tar`).FindString(r.run(r.commands(kubernetesPage, "## Backups")))
-	loseDisks(r, allClaims)
-	r.overwrite(upgradeCommand + " -f recovery.yaml")
-	r.checkCluster()
-	r.write("deploy/"+fetch, forRelease(read(r.t, fetch)))
-	port := strconv.Itoa(testport.Reserve(r.t, 1))
-	out := r.run(r.commands(kubernetesPage, "### Restore a backup",
-		"FILE", file, "127.0.0.1:7422", "127.0.0.1:"+port, "7422 &\n", port+":7422 &\n"))
-	if !strings.Contains(out, "billing/scheduler") {
-		r.t.Fatal("the commands do not list the restored lock")
-	}
-	admitClients(r)
-}
-
-// volume has what "Bring a volume back" needs.
-type volume struct{ claim, name, class, capacity string }
-
-func volumeOf(r *liveRelease, ordinal string) volume {
-	claim := "data-locks-holdfast-" + ordinal
-	fields := strings.Fields(r.run("kubectl -n locks get pvc " + claim +
-		" -o jsonpath='{.spec.volumeName} {.spec.storageClassName} {.status.capacity.storage}'"))
-	return volume{claim, fields[0], fields[1], fields[2]}
-}
-
-func (v volume) bringBack(r *liveRelease) {
-	r.run(r.commands(kubernetesPage, "### Bring a volume back",
-		"data-locks-holdfast-0", v.claim, "VOLUME", v.name, "CLASS", v.class, "CAPACITY", v.capacity))
-}
-
-// returnToOldCluster undoes a rebuild, after the first of two old volumes has given way to it.
-func returnToOldCluster(r *liveRelease, old []volume) {
-	loseDisks(r, old[0].claim)
-	old[0].bringBack(r)
-	r.overwrite(upgradeCommand + " -f recovery.yaml")
-	r.await("kubectl -n locks exec locks-holdfast-0 -- /holdfast status", "locks-holdfast-0 +superseded")
-
-	r.run(r.commands(kubernetesPage, "## Keep one of two clusters"))
-	loseDisks(r, "data-locks-holdfast-1 data-locks-holdfast-2")
-	old[1].bringBack(r)
-	r.overwrite(upgradeCommand + " -f recovery.yaml --set settings.join-only=true")
-	r.checkCluster()
-	admitClients(r)
-}
-
-// recoverFromSurvivor uses a volume that was set aside by mistake.
-func recoverFromSurvivor(r *liveRelease) {
-	const pod = "kubernetes/recover.yaml"
-	survivor := volumeOf(r, "0")
-	loseDisks(r, allClaims)
-	survivor.bringBack(r)
-	r.write("deploy/"+pod, r.edit(forRelease(read(r.t, pod)), "holdfast:latest", r.image))
-	step4 := documented(r.t, "kubernetes.md", recoveryHeading, "```sh\n([^`]*)")[1]
-	r.run(r.edit(forRelease(step4), "1h", "5m"))
-	r.set("settings: {data-dir: /var/lib/holdfast/recovered}")
-	r.overwrite(upgradeCommand + " -f recovery.yaml --set settings.founders=0")
-	r.checkCluster()
-	admitClients(r)
+	// Without the advice, the original is lost, as the manual warns.
+	r.run(copyAll)
+	r.run(uninstall)
+	r.fails(original, "NotFound")
 }

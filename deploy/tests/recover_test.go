@@ -20,7 +20,7 @@ import (
 
 // TestStatefulSetRecovers follows docs/kubernetes.md after two of three volumes are lost. The pod in
 // kubernetes/recover.yaml creates a new data directory from the third, and all nodes start at once.
-// They must form one cluster that keeps clients out, and in which the lock is still held when they return.
+// They must form one cluster that renews the lock and grants no other.
 func TestStatefulSetRecovers(t *testing.T) {
 	t.Parallel()
 	pod := decode(t, []byte(read(t, "kubernetes/recover.yaml"))).(*corev1.Pod)
@@ -57,27 +57,20 @@ func TestStatefulSetRecovers(t *testing.T) {
 	}
 	docker(t, append([]string{"run", "--rm", "--volume", s.volume(survivor) + ":" + c.VolumeMounts[0].MountPath, s.image}, c.Args...)...)
 
-	data := "HOLDFAST_DATA_DIR=" + c.Args[len(c.Args)-1]
-	if runbook := read(t, "../docs/kubernetes.md"); !strings.Contains(runbook, "`"+c.Args[len(c.Args)-1]+"`") {
-		t.Errorf("docs/kubernetes.md does not name the new directory, %s", data)
+	s.env = slices.Clone(relaxedTimeouts)
+	for _, variable := range recoveryEnv(t, survivorHeading, time.Now().Add(time.Hour)) {
+		s.env = append(s.env, variable.Name+"="+variable.Value)
 	}
-	s.env = append([]string{data, "HOLDFAST_FOUNDERS=0"}, relaxedTimeouts...)
-	recovered := s.env
-	s.env = slices.Concat(recovered, documented(t, "kubernetes.md", "## Recover from one survivor", "`(HOLDFAST_\\w+=\\S+)`"))
-	for i := range s.size {
-		s.create(i)
-	}
-	s.awaitHealthy()
-	s.checkLockPorts(syscall.ECONNREFUSED, s.hosts()...)
-
-	s.env = recovered
-	s.remove(0, 1, 2)
 	for i := range s.size {
 		s.create(i)
 	}
 	s.awaitHealthy()
 	s.checkLockPorts(nil, s.hosts()...)
 	renewLock(t, lock, "after recovery")
+	_, err = cl.Acquire(ctx, "lost")
+	if !errors.Is(err, client.ErrBusy) {
+		t.Errorf("acquire during the pause: got %v, want %v", err, client.ErrBusy)
+	}
 }
 
 // documented returns the first group of each match of pattern in a page of the manual, after a heading.
@@ -110,9 +103,35 @@ func (f *fleet) checkLockPorts(want error, hosts ...string) {
 	}
 }
 
-// recoveryValues returns the values that keep clients out of a release.
-func recoveryValues(t *testing.T) string {
-	return documented(t, "kubernetes.md", "## Recover from one survivor", "```yaml\n([^`]*)")[0]
+// The recoveries in docs/kubernetes.md.
+const (
+	survivorHeading = "## Recover from one survivor"
+	rebuildHeading  = "## Recover with no disk left"
+)
+
+// recoveryValues returns the chart's values for a recovery whose pause ends at the given time.
+func recoveryValues(t *testing.T, heading string, until time.Time) string {
+	values := documented(t, "kubernetes.md", heading, "```yaml\n *(settings:[^`]*)")[0]
+	return strings.ReplaceAll(values, "TIME", until.UTC().Format(time.RFC3339))
+}
+
+// recoveryEnv is recoveryValues for the manifests.
+func recoveryEnv(t *testing.T, heading string, until time.Time) (env []corev1.EnvVar) {
+	list := documented(t, "kubernetes.md", heading, "```yaml\n( *- [^`]*)")[0]
+	list = strings.ReplaceAll(list, "TIME", until.UTC().Format(time.RFC3339))
+	if err := yaml.UnmarshalStrict([]byte(list), &env); err != nil {
+		t.Fatal(err)
+	}
+	return env
+}
+
+// rebuildArgs returns the arguments with which the nodes form an empty cluster for a restore.
+func rebuildArgs(t *testing.T) (args []string) {
+	list := documented(t, "kubernetes.md", rebuildHeading, `(\["serve".*?\])`)[0]
+	if err := yaml.Unmarshal([]byte(list), &args); err != nil {
+		t.Fatal(err)
+	}
+	return args
 }
 
 // mergeValues merges files of values, of which the earlier wins.
@@ -132,18 +151,27 @@ func mergeValues(t *testing.T, texts ...string) string {
 	return string(merged)
 }
 
-// With the values that docs/kubernetes.md gives for a recovery, a release takes no backup and keeps clients out.
-func TestChartRecoveryValues(t *testing.T) {
+// Each recovery ends with join-only and a pause, and with the same settings for the chart and the manifests.
+func TestRecoverySettings(t *testing.T) {
 	t.Parallel()
-	c := newHelmCluster(t, helmRelease{values: mergeValues(t, recoveryValues(t), "replicas: 1\nbackup: {enabled: true}"+fastValues)})
-	for kind := range c.out.pods() {
-		if kind == "Job" || kind == "CronJob" {
-			t.Errorf("a %s would back up the new cluster", kind)
+	until := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
+	required := []corev1.EnvVar{
+		{Name: "HOLDFAST_JOIN_ONLY", Value: "true"},
+		{Name: "HOLDFAST_NO_GRANTS_UNTIL", Value: "2030-01-02T03:04:05Z"},
+	}
+	for _, heading := range []string{survivorHeading, rebuildHeading} {
+		release := helmRelease{values: recoveryValues(t, heading, until)}.render(t)
+		if !strings.Contains(release.notes, "fails before 2030-01-02T03:04:05Z") {
+			t.Errorf("%s: the notes recommend helm test during the pause:\n%s", heading, release.notes)
+		}
+		chart := release.set(t).Spec.Template.Spec.Containers[0].Env
+		manifests := recoveryEnv(t, heading, until)
+		for _, want := range slices.Concat(required, manifests) {
+			if !slices.Contains(chart, want) || !slices.Contains(manifests, want) {
+				t.Errorf("%s: the chart or the manifests lack %s=%s", heading, want.Name, want.Value)
+			}
 		}
 	}
-	c.start(0)
-	c.awaitReady(1)
-	c.fleet.checkLockPorts(syscall.ECONNREFUSED, c.pod(0))
 }
 
 // The flags in docs/recovery.md keep clients out of a node that has the HTTP API on.

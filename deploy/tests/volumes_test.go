@@ -87,7 +87,7 @@ func TestNoAdviceErasesAVolume(t *testing.T) {
 func checkVolumeIsKept(t *testing.T, script string) {
 	// run returns the calls of kubectl, of which the given one fails. No real program is on the path.
 	run := func(failing int) string {
-		const stub = `PATH=/nonexistent n=0
+		const stub = `PATH=/nonexistent n=0 ns=locks name=holdfast nodes=app=holdfast
 			kubectl() { if [ "$3" = get ]; then echo "volume-of-$5"; else echo "$*"; [ $((n += 1)) != %d ]; fi; }
 			`
 		out, _ := exec.Command("sh", "-c", fmt.Sprintf(stub, failing)+script).CombinedOutput()

@@ -58,7 +58,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   {{- include "holdfast.metadata" (list . "-backup") | nindent 2 }}
-  # A recovery turns backups off, which removes this claim from the release. Each tool needs its own annotation.
+  # Turning backups off removes this claim from the release. Each tool needs its own annotation.
   annotations:
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false

@@ -1,0 +1,60 @@
+//go:build kubernetes
+
+package tests
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+)
+
+// installManifests installs kubernetes/plain and its backups, in the namespace that a release would have.
+func installManifests(r *liveRelease) {
+	r.manifests = true
+	r.names = r.edit(r.scripts(namesHeading)[0], "ns=holdfast", "ns=locks")
+
+	customize := func(file string, edits ...string) {
+		r.write("deploy/kubernetes/"+file, r.edit(read(r.t, "kubernetes/"+file), edits...))
+	}
+	_, tag, _ := strings.Cut(r.image, ":")
+	class := "holdfast-locks." + r.prefix + "locks"
+	common := []string{"namespace: holdfast", "namespace: locks", "newTag: latest", "newTag: " + tag}
+	customize("backup/kustomization.yaml", common...)
+	customize("plain/kustomization.yaml", append(common, "value: holdfast", "value: "+class)...)
+	customize("plain/namespace.yaml", "name: holdfast", "name: "+r.prefix+"locks")
+	customize("plain/priorityclass.yaml", "name: holdfast", "name: "+class)
+	r.editPods(func(pod *corev1.PodSpec) { // for one machine
+		pod.Affinity = nil
+		pod.Containers[0].Resources = corev1.ResourceRequirements{}
+	})
+
+	r.run("apply")
+	r.checkCluster()
+}
+
+// editPods changes base/statefulset.yaml in the checkout.
+func (r *liveRelease) editPods(edit func(*corev1.PodSpec)) {
+	const file = "deploy/kubernetes/base/statefulset.yaml"
+	set := decode(r.t, []byte(read(r.t, filepath.Join(r.dir, file)))).(*appsv1.StatefulSet)
+	edit(&set.Spec.Template.Spec)
+	text, err := yaml.Marshal(set)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.write(file, string(text))
+}
+
+// setEnv adds or replaces variables in base/statefulset.yaml.
+func (r *liveRelease) setEnv(env ...corev1.EnvVar) {
+	r.editPods(func(pod *corev1.PodSpec) {
+		node := &pod.Containers[0]
+		for _, variable := range env {
+			node.Env = slices.DeleteFunc(node.Env, func(old corev1.EnvVar) bool { return old.Name == variable.Name })
+			node.Env = append(node.Env, variable)
+		}
+	})
+}

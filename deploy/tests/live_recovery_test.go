@@ -1,0 +1,179 @@
+//go:build kubernetes
+
+package tests
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// livePause is shorter than the manual's pause, so that a test sees it end.
+const livePause = 2 * time.Minute
+
+// recovery is one of the procedures in docs/kubernetes.md.
+type recovery struct {
+	*liveRelease
+	heading string
+	until   time.Time // the end of the pause
+}
+
+// block returns the procedure's nth block of commands, with edits. The first is 1.
+func (p *recovery) block(n int, edits ...string) string {
+	p.t.Helper()
+	return p.edit(p.scripts(p.heading)[n-1], edits...)
+}
+
+// stop takes the first step, which must keep every volume.
+func (p *recovery) stop(edits ...string) {
+	volumes := p.run("kubectl -n $ns get pvc -o jsonpath='{..volumeName}'")
+	p.run(p.block(1, edits...))
+	for volume := range strings.FieldsSeq(volumes) {
+		p.await("kubectl get pv "+volume, "Bound|Retain +Released")
+	}
+	if p.run("kubectl -n $ns get pods,jobs -l $nodes -o name; kubectl -n $ns get cronjobs -o name") != "" {
+		p.t.Fatal("the recovery goes on while a node or a backup can still run")
+	}
+}
+
+// start applies the procedure's settings. A dir that is not empty replaces the example's data directory.
+func (p *recovery) start(dir string) {
+	p.until = time.Now().Add(livePause).Truncate(time.Second)
+	p.set(recoveryValues(p.t, p.heading, p.until))
+	p.setEnv(recoveryEnv(p.t, p.heading, p.until)...)
+	if dir != "" {
+		p.set("settings: {data-dir: " + dir + "}")
+		p.setEnv(corev1.EnvVar{Name: "HOLDFAST_DATA_DIR", Value: dir})
+	}
+	p.run("apply")
+}
+
+// check takes the last step. Then join-only must be on, backups must run, and grants must resume after the pause.
+func (p *recovery) check() {
+	out := p.run(p.block(len(p.scripts(p.heading))))
+	if !strings.Contains(out, "billing/scheduler") {
+		p.t.Fatal("the check does not list the job's lock")
+	}
+	p.await(`kubectl -n $ns get pods -l $nodes -o jsonpath='{..args}{..env[?(@.name=="HOLDFAST_JOIN_ONLY")].value}'`,
+		"^true true true$")
+	p.await("kubectl -n $ns get cronjob/$name-backup -o jsonpath='{.spec.suspend}'", "^false$")
+
+	// To the cluster, the key of a lost grant is free like this one.
+	out = p.run("kubectl -n billing exec deployment/scheduler -- holdfast lock billing/lost --wait 10m -- /app/report")
+	started, _ := strconv.ParseInt(regexp.MustCompile(`\d{19}`).FindString(out), 10, 64)
+	early := p.until.Sub(time.Unix(0, started))
+	if early > 0 {
+		p.t.Fatalf("a job has started %v before the end of the pause", early)
+	}
+	takeBackup(p.liveRelease)
+}
+
+// takeBackup returns the name of the file.
+func takeBackup(r *liveRelease) string {
+	return regexp.MustCompile(`[^/\s]+\.tar`).FindString(r.run(r.commands(kubernetesPage, "## Backups")))
+}
+
+func recoverFromSurvivor(r *liveRelease) {
+	p := &recovery{liveRelease: r, heading: survivorHeading}
+	p.stop()
+	p.run(p.block(2))
+	p.start("")
+	p.check()
+}
+
+// recoverWithSlips follows an earlier recovery. It skips and repeats steps, and sets the survivor's volume aside.
+func recoverWithSlips(r *liveRelease) {
+	p := &recovery{liveRelease: r, heading: survivorHeading}
+	survivor := volumeOf(r, "2")
+	step2 := p.block(2, "survivor=0", "survivor=2")
+	p.fails("unset ns name nodes\n"+p.block(1), "")
+	p.fails(step2, "in use")
+
+	p.stop()
+	p.stop()
+	survivor.bringBack(r)
+	p.stop("in 1 2", "in 0 1")
+
+	inspect := documented(r.t, "kubernetes.md", "### Choose the survivor", "`(args=[^`]*)")[0]
+	p.run(p.edit(step2, `args="recover, $dir, $dir/recovered"`, inspect))
+	p.run(step2)
+	p.fails(step2, "already exists")
+	p.start("/var/lib/holdfast/recovered/recovered")
+	p.run("apply")
+	p.check()
+}
+
+func rebuild(r *liveRelease) {
+	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	file := takeBackup(r)
+	p.stop()
+	p.run(p.block(2))
+	p.run(p.commands(kubernetesPage, "### Fetch the backups"))
+	p.run(p.block(3, "FILE", file))
+	p.start("")
+	p.check()
+	p.run(p.commands(kubernetesPage, "### Restore a backup", "FILE", file))
+}
+
+// rebuildWithSlips skips and repeats steps. No slip may open an empty cluster to clients, or stop one that serves.
+func rebuildWithSlips(r *liveRelease) {
+	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	restore := p.block(3, "FILE", takeBackup(r))
+	p.fails(p.block(2), "rejected")
+	p.stop()
+	p.fails(restore, "")
+	p.run(p.block(2))
+	p.fails(p.block(2), "rejected")
+
+	p.fails(p.block(3), "backups/FILE")
+	p.start("")
+	p.fails(p.block(4), "connection refused")
+
+	p.run(p.commands(kubernetesPage, "### Fetch the backups"))
+	p.run(restore)
+	p.start("")
+	p.fails(restore, "")
+	p.check()
+}
+
+// loseAllDisks requires that nodes with the settings of a finished recovery form no empty cluster.
+func loseAllDisks(r *liveRelease) {
+	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	p.stop()
+	p.run("kubectl -n $ns scale statefulset/$name --replicas=3")
+	p.await("kubectl -n $ns get pods -l $nodes", "(?s)(Running.*){3}")
+	p.fails("kubectl -n $ns exec $name-0 -- /holdfast status --wait 45s", "exit code 69") // longer than DNS caches
+}
+
+// volume has what "Bring a volume back" needs.
+type volume struct{ claim, name, class, capacity string }
+
+func volumeOf(r *liveRelease, ordinal string) volume {
+	claim := "data-$name-" + ordinal
+	fields := strings.Fields(r.run("kubectl -n $ns get pvc " + claim +
+		" -o jsonpath='{.spec.volumeName} {.spec.storageClassName} {.status.capacity.storage}'"))
+	return volume{claim, fields[0], fields[1], fields[2]}
+}
+
+func (v volume) bringBack(r *liveRelease) {
+	r.run(r.commands(kubernetesPage, "### Bring a volume back",
+		"data-$name-0", v.claim, "VOLUME", v.name, "CLASS", v.class, "CAPACITY", v.capacity))
+}
+
+// returnToOldCluster undoes a rebuild, after the first of two old volumes has given way to it.
+func returnToOldCluster(r *liveRelease, old []volume) {
+	p := &recovery{liveRelease: r, heading: survivorHeading}
+	p.stop("in 1 2", "in 0")
+	old[0].bringBack(r)
+	p.run("apply")
+	p.await("kubectl -n $ns exec $name-0 -- /holdfast status", "locks-holdfast-0 +superseded")
+
+	p.run(p.commands(kubernetesPage, "## Keep one of two clusters"))
+	p.stop()
+	old[1].bringBack(r)
+	p.start("/var/lib/holdfast")
+	p.check()
+}
