@@ -12,7 +12,7 @@ import (
 )
 
 // livePause is shorter than the manual's pause, so that a test sees it end.
-const livePause = 2 * time.Minute
+const livePause = 90 * time.Second
 
 // recovery is one of the procedures in docs/kubernetes.md.
 type recovery struct {
@@ -31,9 +31,7 @@ func (p *recovery) block(n int, edits ...string) string {
 func (p *recovery) stop(edits ...string) {
 	volumes := p.run("kubectl -n $ns get pvc -o jsonpath='{..volumeName}'")
 	p.run(p.block(1, edits...))
-	for volume := range strings.FieldsSeq(volumes) {
-		p.await("kubectl get pv "+volume, "Bound|Retain +Released")
-	}
+	p.await("kubectl get pv --no-headers "+volumes, `^(.*(Bound|Retain +Released).*\n?)+$`)
 	if p.run("kubectl -n $ns get pods,jobs -l $nodes -o name; kubectl -n $ns get cronjobs -o name") != "" {
 		p.t.Fatal("the recovery goes on while a node or a backup can still run")
 	}
@@ -76,12 +74,39 @@ func takeBackup(r *liveRelease) string {
 	return regexp.MustCompile(`[^/\s]+\.tar`).FindString(r.run(r.commands(kubernetesPage, "## Backups")))
 }
 
+// stopAndSetAside stops all nodes, and sets aside the volumes of those with the given ordinals.
+func stopAndSetAside(r *liveRelease, ordinals string) {
+	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	p.stop("0 1 2 3 4", ordinals)
+}
+
+// replacePending takes step 4 of a recovery from one survivor.
+func (p *recovery) replacePending(survivor string) {
+	p.await("kubectl -n $ns get pods -l $nodes -o name", "(?s)(pod/.*){3}")
+	p.run("survivor=" + survivor + "\n" + p.block(3))
+}
+
 func recoverFromSurvivor(r *liveRelease) {
 	p := &recovery{liveRelease: r, heading: survivorHeading}
 	p.stop()
+	// Without its claim, a lost pod could take the survivor's machine.
+	p.run("kubectl -n $ns get pvc data-$name-1 data-$name-2")
+	// A claim that never binds keeps its pod pending, as the volume of a lost machine does.
+	p.run(`for claim in data-$name-1 data-$name-2; do
+		echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "'$claim'"}, "spec": {
+			"storageClassName": "lost", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}'
+	done | kubectl -n $ns replace --force -f -`)
 	p.run(p.block(2))
 	p.start("")
+	p.replacePending("0")
 	p.check()
+
+	const claims = "kubectl -n $ns get pvc -o jsonpath='{..volumeName}{..deletionTimestamp}'"
+	before := p.run(claims)
+	p.replacePending("0")
+	if p.run(claims) != before {
+		p.t.Fatal("a repeated step has replaced a running node")
+	}
 }
 
 // recoverWithSlips follows an earlier recovery. It skips and repeats steps, and sets the survivor's volume aside.
@@ -92,10 +117,10 @@ func recoverWithSlips(r *liveRelease) {
 	p.fails("unset ns name nodes\n"+p.block(1), "")
 	p.fails(step2, "in use")
 
-	p.stop()
-	p.stop()
+	stopAndSetAside(r, "0 2 2")
+	p.fails(step2, "NotFound")
 	survivor.bringBack(r)
-	p.stop("in 1 2", "in 0 1")
+	p.stop()
 
 	inspect := documented(r.t, "kubernetes.md", "### Choose the survivor", "`(args=[^`]*)")[0]
 	p.run(p.edit(step2, `args="recover, $dir, $dir/recovered"`, inspect))
@@ -103,6 +128,7 @@ func recoverWithSlips(r *liveRelease) {
 	p.fails(step2, "already exists")
 	p.start("/var/lib/holdfast/recovered/recovered")
 	p.run("apply")
+	p.replacePending("2")
 	p.check()
 }
 
@@ -166,14 +192,15 @@ func (v volume) bringBack(r *liveRelease) {
 // returnToOldCluster undoes a rebuild, after the first of two old volumes has given way to it.
 func returnToOldCluster(r *liveRelease, old []volume) {
 	p := &recovery{liveRelease: r, heading: survivorHeading}
-	p.stop("in 1 2", "in 0")
+	stopAndSetAside(r, "0")
 	old[0].bringBack(r)
 	p.run("apply")
 	p.await("kubectl -n $ns exec $name-0 -- /holdfast status", "locks-holdfast-0 +superseded")
 
 	p.run(p.commands(kubernetesPage, "## Keep one of two clusters"))
-	p.stop()
+	stopAndSetAside(r, "1 2")
 	old[1].bringBack(r)
 	p.start("/var/lib/holdfast")
+	p.replacePending("0")
 	p.check()
 }
