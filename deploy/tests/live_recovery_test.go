@@ -59,6 +59,9 @@ func (p *recovery) check() {
 		"^true true true$")
 	p.await("kubectl -n $ns get cronjob/$name-backup -o jsonpath='{.spec.suspend}'", "^false$")
 
+	// On a slow machine the pause is over by now, and only the log shows that there was one.
+	p.await("kubectl -n $ns logs -l $nodes --tail=-1", "grants are paused.*"+p.until.UTC().Format(time.RFC3339))
+
 	// To the cluster, the key of a lost grant is free like this one.
 	out = p.run("kubectl -n billing exec deployment/scheduler -- holdfast lock billing/lost --wait 10m -- /app/report")
 	started, _ := strconv.ParseInt(regexp.MustCompile(`\d{19}`).FindString(out), 10, 64)
