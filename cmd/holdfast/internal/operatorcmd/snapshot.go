@@ -61,7 +61,7 @@ currently held keeps its holders, and holders from the backup are added only if
 its limit allows. All future tokens are higher than any in the backup.
 
 If the old cluster was lost, a client may hold a lock that is newer than the
-backup. Keep clients out for the longest lease, which "snapshot inspect" shows.
+backup. Pause grants for the longest lease, which "snapshot inspect" shows.
 
 In a new cluster that has not granted any lock yet, the locks keep their tokens
 and their holders can renew them. In any other cluster a key may have been
