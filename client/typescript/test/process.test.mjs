@@ -41,18 +41,6 @@ describe("a process", { concurrency: 3 }, () => {
     await assert.rejects(client.withLock("blocked", { leaseMs: 4000 }, () => { ran = block(4000); }), holdfast.LockLostError);
     assert.ok(ran)`));
 
-  it("keeps the key of a function that computes in steps of over half the lease", () => passes(`
-    const quiet = new holdfast.Client(${JSON.stringify(cluster.endpoints)}, { onWarning() {} });
-    let holders;
-    await quiet.withLock("steps", { leaseMs: 5000 }, async ({ key }) => {
-      for (let i = 0; i < 5; i++) {
-        await new Promise(setImmediate);
-        block(2600);
-      }
-      ({ holders } = await quiet.holders(key));
-    }).catch((error) => assert.ok(error instanceof holdfast.LockLostError));
-    assert.equal(holders.length, 1)`));
-
   it("does not report a timeout for an immediate attempt that was never sent", () => passes(`
     await client.ping();
     const attempt = client.acquire("unsent", { waitMs: 0 });
@@ -118,3 +106,15 @@ describe("a process with a client", { concurrency: 3 }, () => {
     await client.acquire("alive", { leaseMs: 4000, autoRenew: false });
     await client.acquire("alive")`));
 });
+
+it("a process keeps the key of a function that computes in steps of over half the lease", () => passes(`
+  const quiet = new holdfast.Client(${JSON.stringify(cluster.endpoints)}, { onWarning() {} });
+  let holders;
+  await quiet.withLock("steps", { leaseMs: 5000 }, async ({ key }) => {
+    for (let i = 0; i < 5; i++) {
+      await new Promise(setImmediate);
+      block(2600);
+    }
+    ({ holders } = await quiet.holders(key));
+  }).catch((error) => assert.ok(error instanceof holdfast.LockLostError));
+  assert.equal(holders.length, 1)`));
