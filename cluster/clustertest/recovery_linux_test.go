@@ -154,7 +154,8 @@ func TestRebuild(t *testing.T) {
 
 	steps := shellBlocks(t, "recovery.md", rebuild)
 	settings := recoverySettings(t, rebuild)
-	h.expect(0, "7h", asOps+steps[0])
+	h.expect(0, "7h", "holdfast snapshot inspect locks.tar")
+	h.expect(0, "", asOps+steps[0])
 	date := regexp.MustCompile("date -u[^`]+").FindString(section(t, "recovery.md", "Choose the pause"))
 	h.expect(0, `\nlong `, asOps+date+" >until\n"+settings[0]+steps[1])
 	for _, host := range all {

@@ -87,7 +87,7 @@ func (f *fixture) inspectVersion2() {
 
 func (f *fixture) recover() {
 	out := f.c.operate("recover", f.path("n1"), f.c.Nodes[0].Dir)
-	if f.from.protocol >= wire.Version2 && !strings.Contains(out, "keep clients out until 3h0m0s") {
+	if f.from.protocol >= wire.Version2 && !strings.Contains(out, "grant no new lock until 3h0m0s") {
 		f.t.Errorf("recover does not name the longest lease:\n%s", out)
 	}
 	f.requireSecrets()
