@@ -6,7 +6,7 @@ var frontendMutants = []mutant{
 	{"waiters are granted during a grant pause", "cluster/frontend/admission.go",
 		" || q.grantPause.active()", "",
 		"./cluster/systemtest", "TestGrantPauseSurvivesLeadersAndRestarts"},
-	// A scheduler skips its job in silence, although nobody runs it.
+	// A scheduler skips its job in silence, although no machine runs it.
 	{"a wait times out during a grant pause", "cluster/frontend/requests.go",
 		"if q.grantPause.active() {", "if false {",
 		"./cluster/frontend", "TestGrantPauseFollowsTheWallClock"},

@@ -107,7 +107,7 @@ func askToStop(site Site, s situation) (situation, error) {
 		site.Say("  - these hosts are off, and stay off, because old nodes can form a second cluster: %s", absent)
 	}
 	site.Say("  - scheduled backups are suspended, and so is any automation that starts nodes or changes their settings")
-	site.Say("  - nobody else is recovering this cluster")
+	site.Say("  - no other operator is recovering this cluster")
 	if err := site.Confirm("Is all that so?"); err != nil {
 		return s, err
 	}

@@ -110,7 +110,7 @@ class Request:
 def new_owner() -> int:
     """Ask the kernel every time: a process restored from a memory image would repeat any state of its own."""
     try:
-        random = os.getrandom(8)  # unlike urandom it keeps the GIL, which a busy job gives back only slowly
+        random = os.getrandom(8)  # unlike urandom it keeps the GIL, which is slow to regain beside a busy job
     except (AttributeError, OSError):  # the system lacks it
         random = os.urandom(8)
     return int.from_bytes(random) or 1
