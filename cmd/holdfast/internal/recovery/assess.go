@@ -222,6 +222,8 @@ func (s situation) describe(n Node) string {
 		return "not reached: " + n.HostError
 	case n.Host == nil:
 		return "its host cannot be examined"
+	case d.Reverted:
+		return "marked as reverted, so its data is not used; if it was named by mistake, delete the file REVERTED in " + n.dir(s.current)
 	case n.Status != nil:
 		return fmt.Sprintf("running %s as %s, cluster ID %s", n.Status.Version, n.Status.Role, cmp.Or(n.Status.ClusterID, "none"))
 	case !d.isUsable():

@@ -121,8 +121,12 @@ func (n Node) hasLeader() bool {
 // oldGrantsEnd returns until when a job can hold a grant from any of the node's directories but the current one.
 func (n Node) oldGrantsEnd(current Lineage) (end time.Time) {
 	for l, d := range n.Host.Data {
+		lease := d.LongestLease
+		if d.Diverged || d.Reverted { // its record may lack the longest lease
+			lease = max(lease, n.Host.MaxLease)
+		}
 		if l != current && d.isUsable() {
-			end = later(end, d.LastWrite.Add(d.LongestLease))
+			end = later(end, d.LastWrite.Add(lease))
 		}
 	}
 	return end

@@ -121,8 +121,9 @@ func (s situation) resumedPause(now nodeList) time.Time {
 
 	// While the new cluster was down, the old one may have served.
 	for _, n := range now.reached() {
-		if end := n.oldGrantsEnd(s.current); end.After(later(n.Host.Clock, until)) {
-			until = PauseEnd(end, 0)
+		end := PauseEnd(n.oldGrantsEnd(s.current), 0)
+		if end.After(n.Host.Clock) {
+			until = later(until, end)
 		}
 	}
 	return until

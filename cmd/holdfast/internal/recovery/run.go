@@ -211,7 +211,7 @@ func resume(site Site, s situation) error {
 
 	early := s.survivors.where(func(n Node) bool { return n.runsFrom(s.current) && n.Host.NoGrantsUntil.Before(until) })
 	if len(early) > 0 {
-		return refuse(`these nodes were already running, and grant before %s: %s. Run "cluster.sh push" and "cluster.sh restart"`,
+		return refuse(`these nodes were already running, and grant before %s: %s. Run "cluster.sh push %[2]s" and "cluster.sh restart %[2]s"`,
 			formatTime(until), early)
 	}
 	if len(stoppedMembers) > 0 {

@@ -217,7 +217,7 @@ func TestRepeatRemembersARevert(t *testing.T) {
 	r := Request{Reverted: []string{"n1", "n2"}}
 	during(2, decline)(s, &r)
 	_ = s.run(r, "declined$")
-	_ = s.run(Request{}, "survivor +n3.*02T00:01:00Z.*OK$")
+	_ = s.run(Request{}, "delete the file REVERTED.*survivor +n3.*02T00:01:00Z.*OK$")
 
 	// The nodes may have been reverted again, and have elected a leader.
 	_ = s.run(r, "stop all nodes yourself, and repeat the command$")
@@ -234,20 +234,27 @@ func TestRepeatKeepsALongerPause(t *testing.T) {
 
 	s.saved.NoGrantsUntil = s.now.Add(10 * time.Hour)
 	s.boot("n5")
-	_ = s.run(r, "grant before .*T10:00:00Z: n1 n2 n3 n4. Run")
+	_ = s.run(r, "grant before .*T10:00:00Z: n1 n2 n3 n4. Run .*restart n1 n2 n3 n4.$")
 }
 
 func TestResumePausesAfterTheOldClusterHasServed(t *testing.T) {
-	s := newSite(t, 3)
-	s.turnOff("n2", "n3")
-	_ = s.run(Request{Lost: []string{"n2", "n3"}}, "OK$")
-	s.host("n1").Running = false
+	for diverged, end := range map[bool]string{false: "01T01:06:00Z", true: "02T01:01:00Z"} {
+		s := newSite(t, 3)
+		s.turnOff("n2", "n3")
+		_ = s.run(Request{Lost: []string{"n2", "n3"}}, "OK$")
+		s.host("n1").Running = false
 
-	s.now = s.now.Add(time.Hour)
-	s.edit("n2", "", func(d *Data) { d.LastWrite = s.now })
-	s.boot("n2")
-	s.safeFrom = s.now.Add(lease)
-	_ = s.run(Request{}, "themselves at .*01:06:00Z.*OK$")
+		s.now = s.now.Add(time.Hour)
+		s.edit("n2", "", func(d *Data) { d.LastWrite = s.now.Add(-margin / 2) })
+		s.edit("n3", "", func(d *Data) {
+			d.LastWrite = s.now
+			d.Diverged = diverged
+		})
+		s.host("n2").noSSH = false
+		s.boot("n3")
+		s.safeFrom = s.now.Add(lease)
+		_ = s.run(Request{}, "themselves at .*"+end+".*OK$")
+	}
 }
 
 func TestAfterARecovery(t *testing.T) {
