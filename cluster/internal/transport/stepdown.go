@@ -48,6 +48,14 @@ func (t *Transport) StepDown(term uint64) {
 	}()
 }
 
+// checkHigherTerm is the higher term rule. Raft counts such a response to a heartbeat as contact, and keeps its lease.
+// After any other it stops that peer's heartbeats and tells its main loop, which may be waiting for a disk that hangs.
+func (t *Transport) checkHigherTerm(sent, answered uint64) {
+	if answered > sent {
+		t.StepDown(sent)
+	}
+}
+
 // SteppedDown reports whether StepDown was called for the term or a later one.
 func (t *Transport) SteppedDown(term uint64) bool { return term <= t.appends.endedTerm.Load() }
 

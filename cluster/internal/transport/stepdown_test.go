@@ -2,6 +2,8 @@ package transport
 
 import (
 	"errors"
+	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +35,43 @@ func TestRuleHigherTerm(t *testing.T) {
 			t.Errorf("the next term has ended too: %v", err)
 		}
 	})
+}
+
+// After such an answer raft stops the peer's heartbeats, so none of them will see the term.
+func TestRuleHigherTermInReplication(t *testing.T) {
+	for name, req := range map[string]*raft.AppendEntriesRequest{
+		"entries":      {Term: 7, Entries: []*raft.Log{{Index: 1}}},
+		"commit index": {Term: 7, PrevLogEntry: 1, PrevLogTerm: 7, LeaderCommitIndex: 1},
+	} {
+		for answer, want := range map[uint64]bool{7: false, 8: true} {
+			synctest.Test(t, func(t *testing.T) {
+				p := (&fakeNode{term: 7}).transport(nil, t.Context().Done())
+				p.appends.network = senderFunc(func(resp *raft.AppendEntriesResponse) error { resp.Term = answer; return nil })
+				err := p.AppendEntries("a", "a", req, &raft.AppendEntriesResponse{})
+				if err != nil || p.SteppedDown(7) != want {
+					t.Errorf("%s, rejected in term %d: stepped down: %v; %v", name, answer, p.SteppedDown(7), err)
+				}
+			})
+		}
+	}
+}
+
+func TestRuleHigherTermInSnapshots(t *testing.T) {
+	network, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer network.Close()
+	go func() {
+		rpc := <-network.Consumer()
+		rpc.Respond(&raft.InstallSnapshotResponse{Term: 8}, nil)
+	}()
+
+	p := (&fakeNode{term: 7}).transport(network, t.Context().Done())
+	err = p.InstallSnapshot("a", network.LocalAddr(), &raft.InstallSnapshotRequest{Term: 7}, &raft.InstallSnapshotResponse{}, strings.NewReader(""))
+	if err != nil || !p.SteppedDown(7) {
+		t.Errorf("stepped down: %v; %v", p.SteppedDown(7), err)
+	}
 }
 
 func TestNothingIsRepeatedAfterStepDown(t *testing.T) {

@@ -152,9 +152,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 			return err
 		}
 		t.setReachable(id, err == nil)
-		if err == nil && resp.Term > req.Term {
-			// The higher term rule: raft would count this response as contact, and keep its lease.
-			t.StepDown(req.Term)
+		if err == nil {
+			t.checkHigherTerm(req.Term, resp.Term)
 		}
 		return err
 	}
@@ -183,6 +182,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		// follower that it is behind.
 		req.Entries = nil
 		err = t.appends.AppendEntries(id, target, req, resp)
+	}
+	if err == nil {
+		t.checkHigherTerm(req.Term, resp.Term)
 	}
 	if err != nil || !resp.Success {
 		return t.holdUntilReachable(id, err)
@@ -220,6 +222,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 		// Report success, or raft would resend the snapshot forever and never send the entries after it.
 		resp.Success = true
 		err = nil
+	}
+	if err == nil {
+		t.checkHigherTerm(req.Term, resp.Term)
 	}
 	return t.holdUntilReachable(id, err)
 }
