@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/advisory"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
@@ -27,6 +28,10 @@ type features struct {
 	rejections  interface{ Rejections() []secure.Rejection } // likewise
 	ages        interface {                                  // likewise
 		GrantAge(token uint64) (age time.Duration, exact bool)
+	}
+	advisor interface { // likewise
+		Advisories() []advisory.Advisory
+		Disk() advisory.Disk
 	}
 	relay interface {
 		RelayTo(ctx context.Context, node string, request json.RawMessage) (json.RawMessage, error)
@@ -67,6 +72,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.expiries, cfg.Node)
 	resolve(&f.ages, cfg.Node)
 	resolve(&f.rejections, cfg.Node)
+	resolve(&f.advisor, cfg.Node)
 	resolve(&f.relay, cfg.Node)
 
 	resolve(&f.activity, cfg.Clients)

@@ -207,6 +207,7 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	out <- renewalDueDesc
 	out <- staleDesc
 	out <- driftDesc
+	out <- diskLowDesc
 	for _, h := range histograms {
 		out <- h.desc
 	}
@@ -249,6 +250,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 	c.collectExpiries(r.node.NodeID, out)
+	c.collectDisk(out)
 
 	if clients := c.has.busy; clients != nil {
 		for limit, n := range clients.BusyReplies() {

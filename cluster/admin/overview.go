@@ -146,6 +146,7 @@ func (h *handler) newOverview(r *http.Request) Overview {
 	o.Health = withWarnings(assessHealth(o, voters), rejectionWarning(o.Status.RejectedFiles),
 		driftWarning(h.drift().Differences), expiryWarning(o.Status.CertificatesDue))
 	o.Health = withProblems(o.Health, o.Status.Problems)
+	o.Health = withAdvisories(o.Health, o.Status.Advisories)
 	return o
 }
 

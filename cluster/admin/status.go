@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/advisory"
 	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
@@ -56,6 +57,8 @@ type Status struct {
 	RejectedFiles []secure.Rejection `json:"rejected_files,omitzero"`
 	// Problems are the conditions of this node that need an operator although it keeps running.
 	Problems []problem.Problem `json:"problems,omitempty"`
+	// Advisories are the conditions of all members that do no harm yet, such as a disk that is nearly full.
+	Advisories []advisory.Advisory `json:"advisories,omitempty"`
 }
 
 // The values of Status.Protocol2. They describe the features that need log entries of protocol version 2:
@@ -127,6 +130,9 @@ func (h *handler) newStatus() Status {
 	}
 	if limit := clients.SessionLimitWarning; limit != "" {
 		s.Problems = append(s.Problems, problem.Problem{Kind: problem.SessionLimit, Text: "node " + node.NodeID + " " + limit})
+	}
+	if h.has.advisor != nil {
+		s.Advisories = h.has.advisor.Advisories()
 	}
 
 	if readyErr != nil {

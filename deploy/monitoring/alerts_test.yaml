@@ -664,6 +664,23 @@ tests:
               description: 10% is free. A node exits when its disk is full.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
 
+  - name: a node finds its disk nearly out of inodes
+    interval: 5s
+    input_series:
+      - {series: 'holdfast_disk_low{job="holdfast", instance="n1", resource="bytes"}', values: '0x100'}
+      - {series: 'holdfast_disk_low{job="holdfast", instance="n1", resource="inodes"}', values: '1x30 0x70'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: HoldfastDiskLow
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, instance: n1, resource: inodes}
+            exp_annotations:
+              summary: The disk of n1 is nearly out of inodes
+              description: A node exits when its disk has no room for the next log segment.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdisklow
+      - eval_time: 4m
+        alertname: HoldfastDiskLow
+
   - name: file descriptors run out
     interval: 5s
     input_series:

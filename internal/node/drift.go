@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/advisory"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/holds"
 )
@@ -20,18 +21,21 @@ const settingsRequest = `{"read":"/peer/settings"}`
 type memberReport struct {
 	drift.Report
 	credentialReport
+	Advisory *advisory.Report `json:"advisory,omitempty"`
 }
 
-// monitoredMember is a cluster member that polls the others for their settings and certificates.
+// monitoredMember is a cluster member that polls the others for their settings, certificates and advisories.
 type monitoredMember struct {
 	*cluster.Node
 	*holds.Ages // GrantAge is an optional method of admin.Node and frontend.Log
+	*advisor
 	monitor     *drift.Monitor
 	credentials *clusterCredentials
 }
 
-func newMonitoredMember(member *cluster.Node, cfg *Config) *monitoredMember {
+func newMonitoredMember(member *cluster.Node, cfg *Config, sessions func() int) *monitoredMember {
 	m := &monitoredMember{Node: member, Ages: holds.NewAges(member.Table(), member.History())}
+	m.advisor = &advisor{member: member, sessions: sessions, byMember: map[string]*advisory.Report{}}
 	m.credentials = &clusterCredentials{
 		node: cfg.Cluster.NodeID, files: cfg.Admin.Files, byMember: map[string]credentialReport{},
 	}
@@ -62,12 +66,14 @@ func (m *monitoredMember) fetch(ctx context.Context, node string) drift.Settings
 	answer, err := m.RelayTo(ctx, node, json.RawMessage(settingsRequest))
 	if err != nil {
 		m.credentials.forgetConnections(node)
+		m.advisor.learn(node, nil)
 		return nil
 	}
 	// A version that lacks --no-grants-until would grant during the pause, so it must show up as a difference.
 	report := memberReport{Report: drift.Report{Settings: drift.Settings{"no-grants-until": drift.Unset}}}
 	_ = json.Unmarshal(answer, &report) // an older version's answer has no settings
 	m.credentials.learn(node, report.credentialReport)
+	m.advisor.learn(node, report.Advisory)
 	return report.Settings
 }
 
@@ -77,7 +83,7 @@ func (m *monitoredMember) OnRelay(next cluster.RelayFunc) {
 		if string(request) != settingsRequest {
 			return next(ctx, from, request)
 		}
-		answer, _ := json.Marshal(memberReport{m.Drift(), m.credentials.local()}) // it has only strings and times
+		answer, _ := json.Marshal(memberReport{m.Drift(), m.credentials.local(), m.advisor.local()}) // it has only plain values
 		return answer
 	})
 }

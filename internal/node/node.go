@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/httpapi"
+	"github.com/holdfast-lock/holdfast/internal/advisory"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/holds"
 )
@@ -30,6 +31,8 @@ type Config struct {
 	Admin admin.Config
 	// Prefixes are the key prefixes that have metrics of their own.
 	Prefixes []holds.Prefix
+	// MeasureDisk, if not nil, replaces advisory.MeasureDisk.
+	MeasureDisk func(dir string) advisory.Disk
 }
 
 // Listeners are a node's ports, except the peer port, which is in cluster.Config. A nil listener turns its
@@ -57,6 +60,7 @@ type Node struct {
 	cfg      Config
 	drift    *drift.Monitor
 	ages     *holds.Ages
+	advisor  *advisor
 	failed   chan error
 	stopping atomic.Bool     // from here on, a listener that ends is no failure
 	ctx      context.Context // ends when the node has stopped
@@ -71,10 +75,11 @@ func Open(cfg Config) (*Node, error) {
 	}
 	n := &Node{Cluster: member, cfg: cfg, failed: make(chan error, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	monitored := newMonitoredMember(member, &n.cfg)
+	monitored := newMonitoredMember(member, &n.cfg, func() int { return n.FrontEnd.Stats().Sessions })
 	n.FrontEnd = frontend.New(cfg.FrontEnd, member.Table(), monitored)
 	n.ages = monitored.Ages
 	n.drift = monitored.monitor
+	n.advisor = monitored.advisor
 	web := cfg.Admin
 	web.Node = monitored
 	web.Clients = n.FrontEnd
@@ -107,6 +112,7 @@ func (n *Node) Start(ln Listeners) error {
 	}
 	go n.drift.Run(n.ctx)
 	go n.ages.Run(n.ctx)
+	go n.advisor.watchDisk(n.ctx, &n.cfg)
 	n.serve(n.FrontEnd.Serve, ln.Client)
 	n.serve(n.Admin.Serve, ln.Admin)
 	n.serve(n.HTTP.Serve, ln.HTTP)

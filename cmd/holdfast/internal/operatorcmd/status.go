@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rollout"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
-	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/problem"
 )
@@ -44,9 +44,10 @@ node's HTTP API for locks, if it has one.
 
 Warnings name the nodes whose data files are missing or outdated, those at a limit
 on connections, the running peers that a node cannot dial, the files that a node
-has failed to reload, the settings that differ between nodes, and the
-certificates that are due for renewal. While --no-grants-until pauses grants, they
-also show the time left by each node's own clock.`,
+has failed to reload, the settings that differ between nodes, the certificates
+that are due for renewal, and the disks that are nearly full. While
+--no-grants-until pauses grants, they also show the time left by each node's own
+clock. A note names a follower that has no sessions while another has many.`,
 		Args: cli.ExactArgs(),
 	}
 	o, shared := connect.AdminFlags(env, cmd)
@@ -120,66 +121,20 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 			notes = append(notes, fmt.Sprintf("protocol 2 is unavailable: %s", escape.Text(st.Protocol2Problem)))
 		}
 	}
-	for _, p := range problemsOf(statuses) {
-		notes = append(notes, "warning: "+escape.Text(p.Text))
+	for _, w := range warnings.Of(statuses) {
+		notes = append(notes, w.String())
 	}
-	if problem := adminclient.QuorumProblem(statuses); problem != "" {
-		notes = append(notes, "warning: "+problem)
-	}
-	return t.Lines(0), slices.Concat(notes, driftNotes(statuses), credentialNotes(statuses))
-}
-
-// problemsOf returns the problems that the nodes report, each once.
-func problemsOf(statuses []adminclient.NodeStatus) (all []problem.Problem) {
-	for _, st := range statuses {
-		if st.Status == nil {
-			continue
-		}
-		for _, p := range st.Problems {
-			if !slices.Contains(all, p) {
-				all = append(all, p)
-			}
-		}
-	}
-	return all
+	return t.Lines(0), notes
 }
 
 // checkNoSecondCluster fails while two clusters claim the same nodes. That counts as an outage, so that --wait retries.
 func checkNoSecondCluster(statuses []adminclient.NodeStatus) error {
-	if problem.Has(problemsOf(statuses), problem.SecondCluster) {
-		return adminclient.Errorf(adminclient.ErrUnavailable, `two clusters claim the same nodes: see "Two clusters" in the manual`)
+	for _, st := range statuses {
+		if st.Responded() && problem.Has(st.Problems, problem.SecondCluster) {
+			return adminclient.Errorf(adminclient.ErrUnavailable, `two clusters claim the same nodes: see "Two clusters" in the manual`)
+		}
 	}
 	return nil
-}
-
-// credentialNotes warns once of each failed reload, and of each certificate that should have been renewed.
-func credentialNotes(statuses []adminclient.NodeStatus) (notes []string) {
-	var rejected []secure.Rejection
-	var due []secure.Expiry
-	for _, st := range statuses {
-		if st.Status != nil {
-			rejected = append(rejected, st.RejectedFiles...)
-			due = append(due, st.CertificatesDue...)
-		}
-	}
-	for _, text := range slices.Concat(secure.RejectionWarnings(rejected), secure.ExpiryWarnings(due, time.Now())) {
-		notes = append(notes, "warning: "+text)
-	}
-	return notes
-}
-
-// driftNotes warns once of each setting that differs between members.
-func driftNotes(statuses []adminclient.NodeStatus) (notes []string) {
-	seen := map[string]bool{}
-	for _, st := range statuses {
-		for _, d := range st.Differences {
-			if !seen[d.Setting] {
-				seen[d.Setting] = true
-				notes = append(notes, fmt.Sprintf("warning: %s: %s", d, drift.Advice))
-			}
-		}
-	}
-	return notes
 }
 
 // checkVoters is the check of "status --expect-voters". Its failure counts as an outage, so that --wait retries.

@@ -317,6 +317,16 @@ groups:
           description: "{{ $value | humanizePercentage }} is free. A node exits when its disk is full."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
 
+      - alert: HoldfastDiskLow
+        # The node's own measurement, which also covers inodes and a data directory on the root disk.
+        expr: holdfast_disk_low == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of {{ $labels.instance }} is nearly out of {{ $labels.resource }}
+          description: A node exits when its disk has no room for the next log segment.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdisklow
+
       - alert: HoldfastBackupOld
         # From kube-state-metrics, which has no last success time until the first backup succeeds.
         expr: |

@@ -1,0 +1,34 @@
+package admin
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-lock/holdfast/internal/advisory"
+)
+
+var diskLowDesc = prometheus.NewDesc("holdfast_disk_low",
+	"1 if the file system of the data directory is nearly out of this resource.", []string{"resource"}, nil)
+
+// withAdvisories adds advisories to a summary. A follower without sessions may be harmless, so it leaves the level as it is.
+func withAdvisories(health Health, advisories []advisory.Advisory) Health {
+	disks := warning{title: "A disk is nearly full"}
+	for _, a := range advisories {
+		if a.Kind == advisory.NoSessions {
+			health.Text += " " + sentence(a.Text)
+		} else {
+			disks.sentences = append(disks.sentences, a.Text)
+		}
+	}
+	return withWarnings(health, disks)
+}
+
+// collectDisk leaves out the disks of the other members, which export their own.
+func (h *handler) collectDisk(out chan<- prometheus.Metric) {
+	if h.has.advisor == nil {
+		return
+	}
+
+	disk := h.has.advisor.Disk()
+	out <- prometheus.MustNewConstMetric(diskLowDesc, gauge, boolValue(disk.LowOnBytes()), "bytes")
+	out <- prometheus.MustNewConstMetric(diskLowDesc, gauge, boolValue(disk.LowOnInodes()), "inodes")
+}
