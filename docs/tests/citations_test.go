@@ -104,7 +104,7 @@ func TestReferencesToPages(t *testing.T) {
 // TestGoExamplesAreCopies checks that the manual's Go code is the code that examples_test.go runs.
 func TestGoExamplesAreCopies(t *testing.T) {
 	source := read(t, "docs/tests/examples_test.go")
-	for _, page := range []string{"client/README.md", "docs/guarantees.md"} {
+	for _, page := range []string{"client/README.md", "docs/fencing.md"} {
 		blocks := codeBlocks(read(t, page), "go")
 		if len(blocks) == 0 {
 			t.Errorf("%s has no Go example", page)
