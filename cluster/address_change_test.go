@@ -27,7 +27,7 @@ func testNewAddress(t *testing.T, leads bool) {
 	mover := c.follower()
 	was := mover.n.id.Self
 	eventually(t, "a log as long as the leader's, or it could not lead", func() bool {
-		return mover.n.raft.Load().LastIndex() == c.leader().n.raft.Load().LastIndex()
+		return mover.n.replica.Raft().LastIndex() == c.leader().n.replica.Raft().LastIndex()
 	})
 	mover.kill()
 	mover.move()

@@ -23,9 +23,9 @@ func TestTakeoverOfAnEarlierTermGivesNoAddress(t *testing.T) {
 		tn := c.follower()
 		lead := c.leader()
 		want := lead.cfg.AdvertiseClientAddr
-		address := func() string { return tn.n.currentTakeover(tn.n.raft.Load(), lead.cfg.NodeID).ClientAddr }
+		address := func() string { return tn.n.currentTakeover(tn.n.replica.Raft(), lead.cfg.NodeID).ClientAddr }
 		eventually(t, "no leader address before the leader's term is applied", func() bool {
-			tn.n.applier.term.Store(tn.n.raft.Load().CurrentTerm() - 1) // until the next entry
+			tn.n.applier.term.Store(tn.n.replica.Raft().CurrentTerm() - 1) // until the next entry
 			return address() == ""
 		})
 		term, _ := lead.f.current() // not c.grant, which waits until all nodes know the leader
@@ -99,7 +99,7 @@ func TestOpeningAReapedSnapshotIsNoStorageFault(t *testing.T) {
 		var oldest string
 		for i := range storage.RetainedSnapshots + 1 {
 			c.grant(fmt.Sprint("k", i))
-			if err := n.raft.Load().Snapshot().Error(); err != nil {
+			if err := n.replica.Raft().Snapshot().Error(); err != nil {
 				t.Fatal(err)
 			}
 			if snaps, _ := n.store.Snapshots.List(); i == 0 {
@@ -112,8 +112,8 @@ func TestOpeningAReapedSnapshotIsNoStorageFault(t *testing.T) {
 			_, _, err := n.store.Snapshots.Open(oldest)
 			result <- err
 		}()
-		if err := <-result; err == nil || n.hasFailed() {
-			t.Errorf("open: %v; node failure: %v", err, n.failure())
+		if err := <-result; err == nil || n.replica.HasFailed() {
+			t.Errorf("open: %v; node failure: %v", err, n.replica.Failure())
 		}
 	})
 }

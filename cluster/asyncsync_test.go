@@ -40,7 +40,7 @@ func TestNoCommitBeforeTheLeadersFsync(t *testing.T) {
 		index := lead.n.store.LastIndex()
 		eventually(t, "the entry in the logs of the others", func() bool {
 			for _, tn := range c.nodes {
-				if tn.n.raft.Load().LastIndex() < index {
+				if tn.n.replica.Raft().LastIndex() < index {
 					return false
 				}
 			}
@@ -55,7 +55,7 @@ func TestNoCommitBeforeTheLeadersFsync(t *testing.T) {
 		case <-calm.C:
 		}
 		for _, tn := range c.nodes {
-			if _, held := tn.n.Table().Lookup("b"); held || tn.n.raft.Load().CommitIndex() >= index {
+			if _, held := tn.n.Table().Lookup("b"); held || tn.n.replica.Raft().CommitIndex() >= index {
 				t.Errorf("%s has committed it", tn.cfg.NodeID)
 			}
 		}

@@ -53,9 +53,9 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 	for {
 		pause := joinPollInterval
 		waitingFor := ""
-		own, isMember := n.ownServer()
+		own, isMember := n.replica.OwnServer()
 		switch {
-		case n.hasFailed():
+		case n.replica.HasFailed():
 			return
 		case n.others.isSuperseded():
 			pause = memberPollInterval
@@ -63,12 +63,12 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 		case !isMember || own.Suffrage != raft.Voter:
 			waitingFor = j.bootstrapOrJoin(ctx, isMember)
 		default:
-			caughtUp := n.readiness.checkCaughtUp(n.raft.Load()) == nil
+			caughtUp := n.readiness.checkCaughtUp(n.replica.Raft()) == nil
 			if caughtUp {
 				pause = memberPollInterval
 			}
 
-			if _, leader := n.leader(); leader != "" {
+			if _, leader := n.replica.Leader(); leader != "" {
 				leaderSeen = time.Now()
 				j.removed.Store(false)
 				waitingFor = j.correctOwnAddress(ctx, own)
@@ -165,7 +165,7 @@ func (j *joiner) bootstrapOrJoin(ctx context.Context, isMember bool) string {
 // isFresh reports whether this node has never been part of a cluster.
 func (j *joiner) isFresh() bool {
 	n := j.n
-	r := n.raft.Load()
+	r := n.replica.Raft()
 	return r != nil && !n.hadState && !n.id.ClusterID().Known() && r.LastIndex() == 0 && r.CurrentTerm() == 0
 }
 
@@ -265,8 +265,8 @@ func (j *joiner) bootstrap(probes []probeResult) string {
 	}
 
 	n.log.Info("all initial members are fresh; bootstrapping the cluster", "servers", len(servers))
-	r := n.raft.Load()
-	if err := n.wait(n.ctx, r.BootstrapCluster(raft.Configuration{Servers: servers})); err == nil {
+	r := n.replica.Raft()
+	if err := n.replica.Wait(n.ctx, r.BootstrapCluster(raft.Configuration{Servers: servers})); err == nil {
 		n.origin.merge(origin.Empty())
 		n.elections.CheckHeartbeatNow() // there is no leader yet, and only this node can be elected
 	} else if !errors.Is(err, context.Canceled) {

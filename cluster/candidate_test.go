@@ -19,7 +19,7 @@ func TestCandidateInstallsNoSnapshot(t *testing.T) {
 		c := newCluster(t, 3).start()
 		c.grant("a")
 		lead, tn := c.leader(), c.follower()
-		taken := lead.n.raft.Load().Snapshot()
+		taken := lead.n.replica.Raft().Snapshot()
 		if err := taken.Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +39,7 @@ func TestCandidateInstallsNoSnapshot(t *testing.T) {
 				other.kill()
 			}
 		}
-		eventually(t, "a candidacy", tn.n.isCandidate)
+		eventually(t, "a candidacy", tn.n.replica.IsCandidate)
 
 		conf := meta.Configuration.Clone()
 		conf.Servers = append(conf.Servers, raft.Server{ID: "n4", Address: "n4"}, raft.Server{ID: "n5", Address: "n5"})
@@ -49,11 +49,11 @@ func TestCandidateInstallsNoSnapshot(t *testing.T) {
 		}), 0, time.Minute, io.Discard)
 		defer sender.Close()
 		err = sender.InstallSnapshot(tn.n.id.Self.ID(), tn.n.transport.LocalAddr(), &raft.InstallSnapshotRequest{
-			RPCHeader: header, SnapshotVersion: meta.Version, Term: tn.n.term(), LastLogIndex: meta.Index + 20, LastLogTerm: meta.Term,
+			RPCHeader: header, SnapshotVersion: meta.Version, Term: tn.n.replica.Term(), LastLogIndex: meta.Index + 20, LastLogTerm: meta.Term,
 			Configuration: raft.EncodeConfiguration(conf), ConfigurationIndex: meta.Index + 10, Size: meta.Size,
 		}, new(raft.InstallSnapshotResponse), bytes.NewReader(data))
-		if err == nil || !strings.Contains(err.Error(), "is a candidate") || tn.n.voters() != 3 {
-			t.Errorf("the candidate counts %d voters; response: %v", tn.n.voters(), err)
+		if err == nil || !strings.Contains(err.Error(), "is a candidate") || tn.n.replica.Voters() != 3 {
+			t.Errorf("the candidate counts %d voters; response: %v", tn.n.replica.Voters(), err)
 		}
 	})
 }

@@ -119,7 +119,7 @@ func (c *compactor) check() (again bool) {
 	}
 
 	// This fails during a membership change, a restore or an InstallSnapshot. Raft logs the cause.
-	if err := n.wait(n.ctx, n.raft.Load().Snapshot()); err != nil {
+	if err := n.replica.Wait(n.ctx, n.replica.Raft().Snapshot()); err != nil {
 		return true
 	}
 	c.counted = n.applier.last.Load()

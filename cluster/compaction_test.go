@@ -262,7 +262,7 @@ func TestOversizedDirectoryShrinks(t *testing.T) {
 		for range 70 { // the entries that stay are small
 			c.churn(8)
 		}
-		if err := tn.n.raft.Load().Snapshot().Error(); err != nil {
+		if err := tn.n.replica.Raft().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		const limit = 2*storage.SegmentSize + 1<<20

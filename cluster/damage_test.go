@@ -111,7 +111,7 @@ func newDamageTrial(t *testing.T, store string, where layout) *damageTrial {
 		c.catchUp(d.victim)
 	}
 	snapshot := func() {
-		if err := d.victim.n.raft.Load().Snapshot().Error(); err != nil {
+		if err := d.victim.n.replica.Raft().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -180,7 +180,7 @@ func (d *damageTrial) run(path string, damaged *fileImage) error {
 	}
 	d.healthy.start()
 	time.Sleep(time.Second) // a starting node compares its configuration with its peers'
-	if err := d.victim.n.failure(); err != nil {
+	if err := d.victim.n.replica.Failure(); err != nil {
 		d.checkAdvice(err)
 		refusal = err
 	}
@@ -189,7 +189,7 @@ func (d *damageTrial) run(path string, damaged *fileImage) error {
 	}
 	d.grant("after")
 	for _, tn := range d.running() {
-		if err := tn.n.failure(); err != nil {
+		if err := tn.n.replica.Failure(); err != nil {
 			t.Fatalf("%s has stopped: %v", tn.cfg.NodeID, err)
 		}
 		d.catchUp(tn)
@@ -341,7 +341,7 @@ func TestRevertedQuorumStopsTheIntactNode(t *testing.T) {
 		for i := range 5 {
 			c.grant(fmt.Sprint("lost", i))
 		}
-		if err := intact.n.raft.Load().Snapshot().Error(); err != nil {
+		if err := intact.n.replica.Raft().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		intact.kill()

@@ -26,7 +26,7 @@ type divergenceCheck struct{ n *Node }
 // log. It runs between inbound RPCs, when only a leader can change either. A restart repairs a mismatch,
 // because raft then reads the configuration from disk.
 func (d *divergenceCheck) checkOwnConfiguration() {
-	r := d.n.raft.Load()
+	r := d.n.replica.Raft()
 	active := r.GetConfiguration().Configuration()
 	if applied, _ := d.n.applier.committedConf(); slices.Equal(active.Servers, applied.Servers) {
 		return
@@ -36,11 +36,11 @@ func (d *divergenceCheck) checkOwnConfiguration() {
 	if !known || slices.Equal(active.Servers, want.Servers) {
 		return
 	}
-	if r.State() == raft.Leader || !slices.Equal(active.Servers, d.n.servers()) {
+	if r.State() == raft.Leader || !slices.Equal(active.Servers, d.n.replica.Servers()) {
 		return // this node was elected and has changed it meanwhile
 	}
 
-	d.n.fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
+	d.n.replica.Fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
 		describeServers(serverInfos(active)), describeServers(serverInfos(want))))
 }
 
@@ -115,7 +115,7 @@ func (d *divergenceCheck) stopPermanently(diagnosis string) {
 	n := d.n
 	n.stream.Fence()
 	err := n.store.WriteFile(datadir.Diverged, []byte(diagnosis+"\n"))
-	n.fail(errors.Join(divergedError(n.cfg.DataDir, diagnosis), err))
+	n.replica.Fail(errors.Join(divergedError(n.cfg.DataDir, diagnosis), err))
 }
 
 // checkNotDiverged refuses a data directory that stopPermanently has marked.

@@ -42,7 +42,7 @@ func TestContradicts(t *testing.T) {
 
 func (tn *testNode) awaitDivergence() {
 	tn.t.Helper()
-	eventually(tn.t, "the node to stop", tn.n.hasFailed)
+	eventually(tn.t, "the node to stop", tn.n.replica.HasFailed)
 	if err := tn.n.Ready(); err == nil || !strings.Contains(err.Error(), "configuration diverged") {
 		tn.t.Fatalf("readiness: %v", err)
 	}
@@ -62,7 +62,7 @@ func TestDivergedSnapshotStopsTheNode(t *testing.T) {
 		c.grant("b")
 		eventually(t, "a snapshot with n4 as a voter", func() bool {
 			_, held := tn.n.Table().Lookup("b")
-			return held && tn.n.raft.Load().Snapshot().Error() == nil
+			return held && tn.n.replica.Raft().Snapshot().Error() == nil
 		})
 		tn.kill()
 
@@ -94,8 +94,8 @@ func TestDivergedSnapshotStopsTheNode(t *testing.T) {
 			t.Fatalf("restart: %v", err)
 		}
 		for _, other := range c.running() {
-			if other.n.hasFailed() {
-				t.Errorf("%s has stopped too: %v", other.cfg.NodeID, other.n.failure())
+			if other.n.replica.HasFailed() {
+				t.Errorf("%s has stopped too: %v", other.cfg.NodeID, other.n.replica.Failure())
 			}
 		}
 		tn.wipe()
@@ -116,7 +116,7 @@ func TestConfigurationThatDiffersFromTheLogStopsTheNode(t *testing.T) {
 		tn.n.applier.conf, tn.n.applier.confIndex = raft.Configuration{Servers: conf.Servers[:2]}, 0 // not compared with peers
 		tn.n.applier.mu.Unlock()
 		tn.awaitDivergence()
-		if err := tn.n.failure(); !strings.Contains(err.Error(), "restart this node") {
+		if err := tn.n.replica.Failure(); !strings.Contains(err.Error(), "restart this node") {
 			t.Fatal(err)
 		}
 		tn.kill()

@@ -28,7 +28,7 @@ func TestSlowDisksElectALeader(t *testing.T) {
 		old.kill()
 		next := c.leader()
 		eventually(t, "the election timeout to be reset", func() bool {
-			return next.n.raft.Load().ReloadableConfig().ElectionTimeout == next.cfg.ElectionTimeout
+			return next.n.replica.Raft().ReloadableConfig().ElectionTimeout == next.cfg.ElectionTimeout
 		})
 	})
 }

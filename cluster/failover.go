@@ -3,9 +3,8 @@ package cluster
 import (
 	"slices"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 )
 
 // newFailoverEnv gives the rules for leader changes what they need of a node.
@@ -37,20 +36,11 @@ func newFailoverEnv(n *Node) *failover.Env {
 	}
 }
 
-// failoverRaft implements failover.Raft. Node embeds replica, so exported methods on that would become public API.
-type failoverRaft struct{ *replica }
-
-func (r failoverRaft) Term() uint64                                { return r.term() }
-func (r failoverRaft) Deposed(term uint64) bool                    { return r.deposed(term) }
-func (r failoverRaft) Leader() (raft.ServerAddress, raft.ServerID) { return r.leader() }
-func (r failoverRaft) VotesUnder(leader raft.ServerID) bool        { return r.votesUnder(leader) }
-func (r failoverRaft) Servers() []raft.Server                      { return r.servers() }
-func (r failoverRaft) Voters() int                                 { return r.voters() }
-func (r failoverRaft) LastIndex() uint64                           { return r.lastIndex() }
-func (r failoverRaft) CommitIndex() uint64                         { return r.commitIndex() }
+// failoverRaft implements failover.Raft.
+type failoverRaft struct{ *replica.Replica }
 
 func (r failoverRaft) Instance() failover.Instance {
-	if instance := r.raft.Load(); instance != nil {
+	if instance := r.Raft(); instance != nil {
 		return instance
 	}
 	return nil // a nil pointer would not be a nil interface

@@ -30,7 +30,7 @@ func (c *testCluster) replaceLeader(before, after string) {
 	t := c.t
 	first := c.grant(before)
 	old := c.leader()
-	term := old.n.term()
+	term := old.n.replica.Term()
 	c.net.Isolate(old.host())
 	c.awaitFailover(old, term)
 	old.kill()
@@ -53,7 +53,7 @@ func (c *testCluster) awaitFailover(old *testNode, term uint64) {
 	begin := time.Now()
 	next := c.leaderOfRest(old)
 	limit := raftTimeout + 2*raftTimeout/8 + prompt // the last node's staggered check, its election and its takeover
-	for split := range next.n.term() - term - 1 {
+	for split := range next.n.replica.Term() - term - 1 {
 		limit += 2 * raftTimeout << split // raft waits up to two election timeouts, which double
 	}
 	if took := time.Since(begin); took > limit {
@@ -171,10 +171,10 @@ func TestStepDownLosesLeadership(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3).start()
 		old := c.leader()
-		term := old.n.term()
+		term := old.n.replica.Term()
 		old.n.transport.Abstain(3 * raftTimeout)
 		old.n.transport.StepDown(term)
-		within(t, prompt, "raft to follow", func() bool { return old.n.raft.Load().State() == raft.Follower })
+		within(t, prompt, "raft to follow", func() bool { return old.n.replica.Raft().State() == raft.Follower })
 		eventually(t, "another leader", func() bool {
 			for _, tn := range c.nodes {
 				if _, ok := tn.f.current(); ok && tn != old {

@@ -28,8 +28,8 @@ func (w *fileWatch) run() {
 
 		// If the directory itself is intact, a new snapshot replaces the missing one.
 		onlySnapshotIsMissing := w.areMissing() && n.store.CheckDirectory() == nil
-		if onlySnapshotIsMissing && !n.hasFailed() {
-			_ = n.wait(n.ctx, n.raft.Load().Snapshot()) // raft logs a failure, and the next check tries again
+		if onlySnapshotIsMissing && !n.replica.HasFailed() {
+			_ = n.replica.Wait(n.ctx, n.replica.Raft().Snapshot()) // raft logs a failure, and the next check tries again
 		}
 	}
 }

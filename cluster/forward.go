@@ -19,10 +19,10 @@ func (n *Node) OnRelay(f RelayFunc) { n.forwardHandler.Store(&f) }
 // port may listen on loopback only. ErrNotLeader means that the request was not handled. After any other
 // error its outcome is unknown.
 func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMessage, error) {
-	if n.raft.Load() == nil {
+	if n.replica.Raft() == nil {
 		return nil, ErrNotLeader
 	}
-	addr, _ := n.leader()
+	addr, _ := n.replica.Leader()
 	name, hostport, err := serverid.ParseAddress(addr)
 	if err != nil || name == n.id.Self {
 		return nil, fmt.Errorf("%w: no leader is known", ErrNotLeader)
@@ -43,7 +43,7 @@ func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMess
 // RelayTo forwards a read to any other member. It fails with ErrRefused if there is no such member.
 func (n *Node) RelayTo(ctx context.Context, node string, request json.RawMessage) (json.RawMessage, error) {
 	failure := fmt.Errorf("%w: %s is not a member", ErrRefused, node)
-	for _, s := range n.servers() { // a node that is being replaced is listed twice
+	for _, s := range n.replica.Servers() { // a node that is being replaced is listed twice
 		name, peer, err := serverPeer(s)
 		if err != nil || name.Node != node {
 			continue

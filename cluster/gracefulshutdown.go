@@ -58,7 +58,7 @@ func (g *gracefulShutdown) await(ctx context.Context) {
 
 	// A cluster of one or two can never spare a node, so waiting would not help. Non-voters count too: a cluster of
 	// three has only two voters while a replaced node catches up, and then the wait does help.
-	if len(n.servers()) < 3 {
+	if len(n.replica.Servers()) < 3 {
 		return
 	}
 
@@ -108,7 +108,7 @@ func (g *gracefulShutdown) survey(ctx context.Context) *safestop.Survey {
 	}
 	probes := n.probes.each(ctx, voters)
 
-	_, leader := n.leader()
+	_, leader := n.replica.Leader()
 	for i, probe := range probes {
 		peer := g.observe(links[i], probe, leader)
 		if peer.Answer != nil {
@@ -119,14 +119,14 @@ func (g *gracefulShutdown) survey(ctx context.Context) *safestop.Survey {
 
 	s.HasLeader = leader != ""
 	s.Fsync, _ = n.store.LatestFsync()
-	s.Live = !n.hasFailed() && n.Liveness() == nil // last, because it can block for seconds
+	s.Live = !n.replica.HasFailed() && n.Liveness() == nil // last, because it can block for seconds
 	return s
 }
 
 // observe combines what the probe, the pings and Raft say about one voter.
 func (g *gracefulShutdown) observe(link failover.Link, probe probeResult, leader raft.ServerID) safestop.Peer {
 	leads := leader == link.ID
-	follows := leader == g.n.self && !g.n.transport.Unreachable(link.ID)
+	follows := leader == g.n.replica.Self() && !g.n.transport.Unreachable(link.ID)
 	peer := safestop.Peer{
 		Node:          link.Node,
 		SincePing:     time.Since(link.Answered),

@@ -139,6 +139,6 @@ func (tn *testNode) proposeUntilFailed(prefix string) {
 			i++
 			tn.propose(term.epoch, term.base, grantOp(fmt.Sprint(prefix, "-", i)))
 		}
-		return tn.n.hasFailed()
+		return tn.n.replica.HasFailed()
 	})
 }

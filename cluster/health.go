@@ -116,7 +116,7 @@ func (h *healthMeter) start(ctx context.Context, req pingRequest) *measurement {
 	ctx, m.cancel = context.WithCancel(ctx)
 
 	pings := map[string]func() error{}
-	for _, s := range n.servers() {
+	for _, s := range n.replica.Servers() {
 		name, peer, err := serverPeer(s)
 		if err != nil || s.Suffrage != raft.Voter || name == n.id.Self {
 			continue
@@ -146,7 +146,7 @@ func (h *healthMeter) start(ctx context.Context, req pingRequest) *measurement {
 func (h *healthMeter) ownReport(m *measurement) health.Report {
 	n := h.n
 	r := m.Report()
-	r.UpToDate = n.Ready() == nil && n.raft.Load().AppliedIndex()+InFlight >= n.transport.LeaderCommit()
+	r.UpToDate = n.Ready() == nil && n.replica.Raft().AppliedIndex()+InFlight >= n.transport.LeaderCommit()
 	n.handovers.AddPauses(&r)
 	return r
 }

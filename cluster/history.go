@@ -2,10 +2,10 @@ package cluster
 
 import (
 	"io"
-	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
@@ -17,11 +17,11 @@ const historyDir = "history"
 type recordingFSM struct {
 	adapter *fsm.Adapter
 	history *history.Recorder
-	raft    *atomic.Pointer[raft.Raft] // nil until it has started
+	replica *replica.Replica
 }
 
 func (f recordingFSM) Apply(l *raft.Log) any {
-	r := f.raft.Load()
+	r := f.replica.Raft()
 	inCurrentTerm := r != nil && r.CurrentTerm() == l.Term
 	e := history.Entry{Index: l.Index, Appended: l.AppendedAt, Current: inCurrentTerm}
 	return history.ApplyEntry(f.history, e, func() fsm.Result { return f.adapter.Apply(l).(fsm.Result) })

@@ -54,7 +54,7 @@ func (w *identityWriter) run() {
 		clusterID := serverid.ClusterID(n.table.ClusterID())
 		before := n.id.ClusterID()
 		if err := n.store.Adopt(clusterID, known == knowsMembership); err != nil {
-			n.fail(err)
+			n.replica.Fail(err)
 			return
 		}
 

@@ -33,7 +33,7 @@ func (j *joiner) joinOnce(ctx context.Context, probes []probeResult) string {
 		return fmt.Sprintf("a leader with a valid address (%v)", err)
 	}
 	if name == n.id.Self {
-		if n.raft.Load().State() != raft.Leader {
+		if n.replica.Raft().State() != raft.Leader {
 			return "an operator: another process is leading the cluster with a copy of this node's data directory: stop one of the two"
 		}
 		return "" // this node was just elected; its own configuration will show that
@@ -41,7 +41,7 @@ func (j *joiner) joinOnce(ctx context.Context, probes []probeResult) string {
 
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
 	defer cancel()
-	req := transport.JoinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.WasMember()}
+	req := transport.JoinRequest{Addr: n.addr, Applied: n.replica.Raft().AppliedIndex(), Member: n.id.WasMember()}
 	resp, err := n.stream.Join(ctx, name, hostport, req)
 	if err != nil {
 		return fmt.Sprintf("the leader %s to answer (%v)", name.Node, shortErr(err))

@@ -20,10 +20,11 @@ const takeoverRetry = 100 * time.Millisecond
 // takeoverTries is the number of attempts before the leader resigns.
 const takeoverTries = 5
 
-// raftReader is what leadership reads of a replica. No method blocks.
-type raftReader interface {
-	state() raft.RaftState
-	term() uint64
+// termReplica is what leadership needs of a [replica.Replica].
+type termReplica interface {
+	State() raft.RaftState
+	Term() uint64
+	HasFailed() bool
 }
 
 // termHost is the node as leadership drives it.
@@ -41,7 +42,6 @@ type termHost interface {
 	propose(entry []byte, done func(fsm.Result, error))
 	// abortProposals tells the callers of the proposals in flight that the outcome is unknown.
 	abortProposals()
-	hasFailed() bool
 	Resign(reason string)
 }
 
@@ -52,7 +52,7 @@ type leadership struct {
 	ctx      context.Context // ends when the node stops
 	cfg      *Config
 	log      *slog.Logger
-	raft     raftReader
+	replica  termReplica
 	host     termHost
 	frontEnd FrontEnd
 
@@ -79,9 +79,9 @@ type takeoverResult struct {
 	err        error
 }
 
-func newLeadership(ctx context.Context, cfg *Config, log *slog.Logger, reader raftReader, host termHost) *leadership {
+func newLeadership(ctx context.Context, cfg *Config, log *slog.Logger, rp termReplica, host termHost) *leadership {
 	return &leadership{
-		ctx: ctx, cfg: cfg, log: log, raft: reader, host: host,
+		ctx: ctx, cfg: cfg, log: log, replica: rp, host: host,
 		results: make(chan takeoverResult, 4), pings: make(chan chan struct{}),
 		lossChecks: make(chan chan struct{}), newTerm: make(chan struct{}, 1),
 		restores: make(chan *restoreRequest),
@@ -128,7 +128,7 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 		case <-stepDowns:
 			// This node has stepped down. Raft reports that, and fails the proposals in flight, only when its main
 			// loop no longer waits for the disk.
-			if l.raft.state() != raft.Leader {
+			if l.replica.State() != raft.Leader {
 				l.handleNotify(false)
 				l.host.abortProposals()
 			}
@@ -140,13 +140,13 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 			l.mayTakeOver = nil
 			l.takeover()
 		case <-l.newTerm:
-			if l.leading && !l.host.hasFailed() {
+			if l.leading && !l.replica.HasFailed() {
 				l.handleNotify(true)
 			}
 		case req := <-l.restores:
 			l.beginRestore(req)
 		case done := <-l.lossChecks:
-			if l.leading && l.raft.state() != raft.Leader {
+			if l.leading && l.replica.State() != raft.Leader {
 				l.handleNotify(false)
 			}
 			close(done)
@@ -168,12 +168,12 @@ func (l *leadership) handleNotify(gained bool) {
 	l.mayTakeOver = nil
 	l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: leadership changed meanwhile", fsm.ErrUnknown))
 	l.endTerm("another node may lead")
-	if !gained || l.host.hasFailed() {
+	if !gained || l.replica.HasFailed() {
 		return
 	}
 
-	l.log.Info("elected, taking over", "raft_term", l.raft.term())
-	if term := l.raft.term(); term != l.electedTerm {
+	l.log.Info("elected, taking over", "raft_term", l.replica.Term())
+	if term := l.replica.Term(); term != l.electedTerm {
 		l.electedTerm = term
 		l.host.elected(term)
 	}
@@ -229,10 +229,10 @@ func (l *leadership) deliver(result takeoverResult) {
 
 // handleTakeoverResult starts leading if the Takeover was applied and leadership has not changed since.
 func (l *leadership) handleTakeoverResult(result takeoverResult) {
-	if result.generation != l.generation || l.leading || l.host.hasFailed() {
+	if result.generation != l.generation || l.leading || l.replica.HasFailed() {
 		return // superseded by a later gain or loss
 	}
-	if l.raft.state() != raft.Leader {
+	if l.replica.State() != raft.Leader {
 		return // the notification of the loss is in flight
 	}
 

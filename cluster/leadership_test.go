@@ -9,11 +9,12 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// fakeLeader is the raftReader of a leader.
+// fakeLeader is the termReplica of a leader.
 type fakeLeader struct{}
 
-func (fakeLeader) state() raft.RaftState { return raft.Leader }
-func (fakeLeader) term() uint64          { return 1 }
+func (fakeLeader) State() raft.RaftState { return raft.Leader }
+func (fakeLeader) Term() uint64          { return 1 }
+func (fakeLeader) HasFailed() bool       { return false }
 
 // fakeHost counts the proposals, and answers none.
 type fakeHost struct {
@@ -24,7 +25,6 @@ type fakeHost struct {
 func (*fakeHost) elected(uint64)                            {}
 func (*fakeHost) probeBeforeTakeover() <-chan struct{}      { return nil }
 func (*fakeHost) stopServing()                              {}
-func (*fakeHost) hasFailed() bool                           { return false }
 func (h *fakeHost) propose([]byte, func(fsm.Result, error)) { h.proposals++ }
 
 // A Takeover retry belongs to its term. If it were appended after a later term's Takeover, it would end

@@ -24,7 +24,7 @@ type leaderWatch struct {
 func (w *leaderWatch) watchProgress(term uint64) {
 	n := w.n
 	watch := failover.NewProgressWatch(w.env.Config, n.clients)
-	for sleep.For(n.ctx, health.StallStep) && !n.deposed(term) && !n.hasFailed() {
+	for sleep.For(n.ctx, health.StallStep) && !n.replica.Deposed(term) && !n.replica.HasFailed() {
 		verdict := watch.Step(w.sample(term))
 		if verdict != nil {
 			n.handovers.ForProgress(n.ctx, term, verdict)
@@ -37,8 +37,8 @@ func (w *leaderWatch) sample(term uint64) failover.Sample {
 	fsync, idle := n.store.LatestFsync()
 	writing := idle == 0 && fsync > 0 // idle is 0 while a write is in progress
 	s := failover.Sample{
-		Commit:    n.commitIndex(),
-		LastIndex: n.lastIndex(),
+		Commit:    n.replica.CommitIndex(),
+		LastIndex: n.replica.LastIndex(),
 		Appending: writing && !n.appends.Idle(),
 		Fsync:     fsync,
 		Epoch:     n.table.Epoch(),
@@ -47,7 +47,7 @@ func (w *leaderWatch) sample(term uint64) failover.Sample {
 	}
 
 	for _, l := range n.monitor.Links() {
-		follower := failover.Follower{Link: l, Match: n.transport.MatchIndex(l.ID, term), Reachable: n.reachable(l.ID)}
+		follower := failover.Follower{Link: l, Match: n.transport.MatchIndex(l.ID, term), Reachable: n.replica.Reachable(l.ID)}
 		s.Followers = append(s.Followers, follower)
 	}
 	return s
@@ -71,7 +71,7 @@ func (w *leaderWatch) watchSpeed(ctx context.Context, term uint64) {
 		wait := longestWait(now.Sub(due))
 		cpuShare := usage.Cores() / float64(runtime.NumCPU())
 		verdict := watch.Step(now, wait, cpuShare)
-		if verdict != nil && !n.deposed(term) {
+		if verdict != nil && !n.replica.Deposed(term) {
 			n.handovers.ForSpeed(n.ctx, term, verdict) // not ctx: the wait for the successor outlasts the term
 		}
 	}
@@ -92,7 +92,7 @@ func (w *leaderWatch) newWaitSampler() func(late time.Duration) time.Duration {
 		before = after
 
 		rpcs := []time.Duration{0} // one per voter; the leader's own copy needs no RPC
-		for _, s := range n.servers() {
+		for _, s := range n.replica.Servers() {
 			if s.Suffrage == raft.Voter && s.ID != n.id.Self.ID() {
 				delays := peers[s.ID]
 				rpcs = append(rpcs, delays.Add(n.transport.TakeSlowestRPC(s.ID)))

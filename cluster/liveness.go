@@ -34,7 +34,7 @@ func (w *watchdog) stallLimit() time.Duration {
 // snapshot transfer or log replay would keep it from ever catching up.
 func (w *watchdog) run() {
 	n := w.n
-	r := n.raft.Load()
+	r := n.replica.Raft()
 	progress := n.store.WatchProgress()
 	ticker := time.NewTicker(w.stallLimit() / stallChecks)
 	defer ticker.Stop()
@@ -80,7 +80,7 @@ func (w *watchdog) pingMainLoop(r *raft.Raft) <-chan struct{} {
 	answered := make(chan struct{})
 	go func() {
 		defer close(answered)
-		_ = w.n.resolve(r.BootstrapCluster(raft.Configuration{}))
+		_ = w.n.replica.Resolve(r.BootstrapCluster(raft.Configuration{}))
 	}()
 	return answered
 }

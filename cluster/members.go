@@ -39,17 +39,17 @@ type Roster struct {
 // Roster probes all members concurrently, for at most one second.
 func (n *Node) Roster(ctx context.Context) Roster {
 	var roster Roster
-	r := n.raft.Load()
+	r := n.replica.Raft()
 	if r == nil {
 		return roster
 	}
 
 	roster.CommitIndex = r.CommitIndex() // read before probing, or every member would appear to lag
-	_, leader := n.leader()
+	_, leader := n.replica.Leader()
 
 	var ask []Peer
 	var memberIndex []int // index in Members of each probed peer
-	for _, s := range n.servers() {
+	for _, s := range n.replica.Servers() {
 		name, peer, err := serverPeer(s)
 		if err != nil {
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
@@ -96,7 +97,7 @@ func (m *membership) do(ctx context.Context, f func(context.Context) error) erro
 
 // InFlight is how many log entries a node may lag and still count as caught up, also for promotion to
 // voter. That many entries can be in flight to a healthy follower.
-const InFlight = 128
+const InFlight = replica.InFlight
 
 // findIncarnations finds a server in a configuration. It returns the server itself, or nil, and the other incarnations
 // of the same node ID, which are its former data directories.
@@ -152,7 +153,7 @@ func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Fu
 	}
 	defer m.n.appends.leave(pending)
 
-	return m.n.wait(ctx, change(m.n.raft.Load()))
+	return m.n.replica.Wait(ctx, change(m.n.replica.Raft()))
 }
 
 // admit takes the next step of a join: it adds the server as a non-voter, removes its previous
@@ -264,7 +265,7 @@ func countOtherMembers(conf raft.Configuration, node string) (n int) {
 // advance takes the next step for a server that is already in the configuration: it updates a changed
 // address, removes the previous incarnation, or promotes the server once it has caught up.
 func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Server, from serverid.Name, req transport.JoinRequest, conf raft.Configuration, index uint64) (transport.JoinResponse, error) {
-	r := m.n.raft.Load()
+	r := m.n.replica.Raft()
 	addr := from.At(req.Addr)
 	switch {
 	case s.Address != addr:
@@ -304,8 +305,8 @@ func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
 		return err
 	}
 
-	commit := m.n.commitIndex()
-	term := m.n.term()
+	commit := m.n.replica.CommitIndex()
+	term := m.n.replica.Term()
 	sleep.Until(ctx, catchUpTime, func() bool { return m.n.transport.MatchIndex(s.ID, term) >= commit })
 
 	// The match index shows only what the server has stored. The probe shows what it has applied.
@@ -391,7 +392,7 @@ func (m *membership) checkQuorumWithout(ctx context.Context, leaving raft.Server
 
 	remaining := 0
 	caughtUp := 0
-	commit := m.n.raft.Load().CommitIndex() // read before probing, or the voters would appear to lag
+	commit := m.n.replica.Raft().CommitIndex() // read before probing, or the voters would appear to lag
 	var ask []Peer
 	expected := map[string]serverid.Name{}
 	for _, s := range conf.Servers {

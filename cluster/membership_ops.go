@@ -258,7 +258,7 @@ func (n *Node) HandOver(ctx context.Context, node string) error {
 	// The target can lose the election that deposed this node, even to this node.
 	var leader raft.ServerID
 	sleep.Until(ctx, 3*n.cfg.PeerTimeout, func() bool {
-		_, leader = n.leader()
+		_, leader = n.replica.Leader()
 		return leader != ""
 	})
 

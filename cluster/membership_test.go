@@ -133,14 +133,14 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 		if ans := (peerHandler{lead.n}).Join(t.Context(), was, transport.JoinRequest{Addr: gone.n.addr}); ans.State != transport.JoinRemoved {
 			t.Fatalf("a delayed join request of the removed node got %+v", ans)
 		}
-		term := lead.n.raft.Load().CurrentTerm()
+		term := lead.n.replica.Raft().CurrentTerm()
 		gone.kill()
 		gone.start()
 		c.waits(gone, "this node was removed")
 		if s := gone.n.Status(); s.Role != RoleRemoved || gone.n.Ready() == nil {
 			t.Fatalf("role %s, ready: %v", s.Role, gone.n.Ready())
 		}
-		if now := gone.n.raft.Load().CurrentTerm(); now > term { // only campaigning would raise its term
+		if now := gone.n.replica.Raft().CurrentTerm(); now > term { // only campaigning would raise its term
 			t.Fatalf("the removed node campaigned: its term is %d after %d", now, term)
 		}
 		if ask := lead.n.Roster(t.Context()).Asking; len(ask) != 1 || !ask[0].Removed {
@@ -321,7 +321,7 @@ func TestRefusedTransferNamesTheReason(t *testing.T) {
 		id, server := follower.cfg.NodeID, follower.n.id.Self.ID()
 		follower.kill() // a running non-voter would be promoted again
 		expect(lead.n.HandOver(t.Context(), id), id+" is unreachable")
-		if err := lead.n.raft.Load().DemoteVoter(server, 0, 0).Error(); err != nil {
+		if err := lead.n.replica.Raft().DemoteVoter(server, 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		expect(lead.n.HandOver(t.Context(), id), id+" is a non-voter")

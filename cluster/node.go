@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -44,7 +45,6 @@ type trackingFrontEnd interface{ Audience() *audience.Tracker }
 // Node is one member of the cluster. Open, Start, then Shutdown; a Node is not
 // reused.
 type Node struct {
-	replica
 	cfg   Config
 	opt   options
 	log   *slog.Logger
@@ -52,16 +52,18 @@ type Node struct {
 	addr  string // the peer address that other nodes dial
 	table *fsm.Table
 
+	replica  replica.Replica
 	store    *storage.Store
 	applier  *applier
 	history  *history.Recorder // nil if it is turned off
 	hadState bool              // the data directory was already part of a cluster at startup
 	started  time.Time
 
-	dialer   *tcp.Dialer
-	stream   *transport.Stream
-	warnings logging.Limiter
-	outbound raft.Transport // transport, or a test's wrapper around it
+	dialer    *tcp.Dialer
+	stream    *transport.Stream
+	transport *transport.Transport
+	warnings  logging.Limiter
+	outbound  raft.Transport // transport, or a test's wrapper around it
 
 	// Each part has its own state, and a file with its methods.
 	identity   *identityWriter
@@ -89,15 +91,11 @@ type Node struct {
 	handovers *failover.Handovers
 	watch     *leaderWatch
 
-	notify      chan bool             // raft's leadership changes
-	failed      chan error            // the one fatal error, for Failed
-	failing     chan struct{}         // closed on that error
-	lastFailure atomic.Pointer[error] // set before failing is closed
-	failOnce    sync.Once
+	notify chan bool  // raft's leadership changes
+	failed chan error // the one fatal error, for Failed
 
-	ctx     context.Context // ends with Shutdown
-	cancel  context.CancelFunc
-	stopped chan struct{} // closed when raft has stopped, or Shutdown has given up on it
+	ctx    context.Context // ends with Shutdown
+	cancel context.CancelFunc
 
 	leading        atomic.Bool                // between Lead and Follow
 	membership     atomic.Pointer[membership] // nil unless leading
@@ -145,7 +143,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	own, _ := cfg.peer(cfg.NodeID)
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, table: seeded.NewTable(),
-		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1), failing: make(chan struct{}), stopped: make(chan struct{}),
+		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1),
 	}
 	n.identity = &identityWriter{n: n, changed: make(chan struct{}, 1)}
 	n.probes = &prober{n: n, runID: rand.Uint64() | 1} // the low bit keeps it from being noRunID
@@ -162,16 +160,18 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.monitor = &peerMonitor{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 
-	n.store, err = storage.Open(storage.Options{
-		Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore, Retention: cfg.retention(),
-		Timeout: cfg.StoreTimeout, OnFail: n.fail, NeedsFollowers: n.needsFollowers, IsCandidate: n.isCandidate,
-		Hook: n.storageHook(), Logger: n.log,
+	err = n.replica.Open(replica.Config{
+		Storage: storage.Options{
+			Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore,
+			Retention: cfg.retention(), Timeout: cfg.StoreTimeout, Hook: n.storageHook(),
+		},
+		Table: n.table, Logger: n.log, OnFail: n.onFailure,
 	})
 	if err != nil {
 		return nil, err
 	}
+	n.store = n.replica.Store()
 	n.id = n.store.Identity
-	n.self = n.store.Identity.Self.ID()
 	defer func() {
 		if err != nil {
 			_ = n.store.Close()
@@ -246,6 +246,7 @@ func (n *Node) openTransport(ln net.Listener) {
 
 	timeouts := transport.Timeouts{Heartbeat: n.cfg.HeartbeatTimeout, RPC: n.cfg.PeerTimeout}
 	n.transport = transport.New(n.stream, timeouts, raftState{n}, localLog{n})
+	n.replica.Connect(n.stream, n.transport)
 	n.outbound = n.transport
 	if n.opt.trans != nil {
 		n.outbound = n.opt.trans(n.transport)
@@ -266,7 +267,7 @@ func (n *Node) assembleLeadership() {
 // sendTimeoutNow tells a server to campaign at once. Raft's own leadership transfer is not used, because it can block
 // forever: see docs/internals/raft-workarounds.md.
 func (n *Node) sendTimeoutNow(to raft.Server) error {
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.self), Addr: []byte(n.id.Self.At(n.addr))}
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.replica.Self()), Addr: []byte(n.id.Self.At(n.addr))}
 	return n.outbound.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 }
 
@@ -282,7 +283,7 @@ func (n *Node) probeBeforeTakeover() <-chan struct{} { return n.others.probeBefo
 // beginServing implements termHost.
 func (n *Node) beginServing(ctx context.Context) {
 	m := newMembership(ctx, n)
-	term := n.term()
+	term := n.replica.Term()
 	n.spawn(m.run)
 	if n.cfg.LeaderHandover {
 		n.spawn(func() { n.watch.watchSpeed(ctx, term) })
@@ -309,7 +310,7 @@ func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
 		return adapter
 	}
 	n.history = history.Open(history.Config{Dir: dir, MaxBytes: int64(n.cfg.HistoryBytes), Logger: n.log}, n.table)
-	return recordingFSM{adapter, n.history, &n.raft}
+	return recordingFSM{adapter, n.history, &n.replica}
 }
 
 // Start runs the node. It bootstraps, joins or rejoins its cluster in the background, and calls f when
@@ -327,9 +328,9 @@ func (n *Node) Start(f FrontEnd) error {
 		n.clients = tracking.Audience()
 	}
 	n.started = time.Now()
-	n.raft.Store(r) // before the peer port accepts connections, because the handlers of RPCs use it
+	n.replica.Publish(r) // before the peer port accepts connections, because the handlers of RPCs use it
 
-	n.spawn(func() { n.lead.run(f, n.notify, n.transport.StepDowns(), n.failing) })
+	n.spawn(func() { n.lead.run(f, n.notify, n.transport.StepDowns(), n.replica.Failing()) })
 	n.spawn(func() { n.transfers.Run(n.ctx) })
 	n.stream.Start()
 
@@ -404,15 +405,15 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	select {
 	case out := <-res:
 		if out.err != nil {
-			if cause := n.failure(); cause != nil {
+			if cause := n.replica.Failure(); cause != nil {
 				return nil, cause
 			}
 			return nil, fmt.Errorf("start raft: data directory %s is corrupt or unreadable: %w; %s",
 				n.cfg.DataDir, out.err, storage.Remedy)
 		}
 		return out.r, nil
-	case <-n.failing:
-		return nil, n.failure()
+	case <-n.replica.Failing():
+		return nil, n.replica.Failure()
 	}
 }
 
@@ -424,37 +425,23 @@ func (n *Node) Table() *fsm.Table { return n.table }
 // directory are missing, because the lock table in memory may then be the last copy.
 func (n *Node) Failed() <-chan error { return n.failed }
 
-// fail stops the node permanently. It does not block.
-func (n *Node) fail(err error) {
-	n.failOnce.Do(func() {
-		n.lastFailure.Store(&err)
-		close(n.failing)
-		go n.reportFailure(err)
-		if n.stream != nil {
-			// Raft sends heartbeats from other goroutines than the one that failed. Without fencing, a
-			// leader with a dead disk would remain leader.
-			go n.stream.Fence()
-		}
-	})
+// onFailure reports the fatal error and disconnects the peers. It does not block.
+func (n *Node) onFailure(err error) {
+	go n.reportFailure(err)
+	if n.stream != nil {
+		// Raft sends heartbeats from other goroutines than the one that failed. Without fencing, a
+		// leader with a dead disk would remain leader.
+		go n.stream.Fence()
+	}
 }
 
 // reportFailure delivers the fatal error, as soon as the process can exit without losing the node's data.
 func (n *Node) reportFailure(err error) {
-	if n.raft.Load() != nil {
+	if n.replica.Raft() != nil {
 		n.files.awaitFiles(err)
 	}
 	n.failed <- err
 }
-
-// failure returns the fatal error, nil if there was none.
-func (n *Node) failure() error {
-	if p := n.lastFailure.Load(); p != nil {
-		return *p
-	}
-	return nil
-}
-
-func (n *Node) hasFailed() bool { return n.failure() != nil }
 
 // fatalEntry is called on raft's FSM goroutine for a log entry that this version
 // cannot apply. The goroutine ends: no later entry may be applied over the gap.
@@ -464,9 +451,9 @@ func (n *Node) fatalEntry(err error) {
 		// A restart could replay the log that has replaced the applied entries, and so hide that locks were lost.
 		n.divergence.stopPermanently(err.Error())
 	case errors.Is(err, fsm.ErrVersion): // the data is intact, so storage.Remedy does not apply
-		n.fail(err)
+		n.replica.Fail(err)
 	default:
-		n.fail(fmt.Errorf("%w; %s", err, storage.Remedy))
+		n.replica.Fail(fmt.Errorf("%w; %s", err, storage.Remedy))
 	}
 	runtime.Goexit()
 }

@@ -69,12 +69,12 @@ func (o *otherClusters) isSuperseded() bool { return o.superseded.Load() != nil 
 
 // isRecovered reports whether this node is a cluster of one that has never served, as "holdfast recover" creates it.
 func (o *otherClusters) isRecovered() bool {
-	return o.n.hadState && o.isOnlyMember() && !o.n.clusterID().Known()
+	return o.n.hadState && o.isOnlyMember() && !o.n.replica.ClusterID().Known()
 }
 
 func (o *otherClusters) isOnlyMember() bool {
-	servers := o.n.servers()
-	return len(servers) == 1 && servers[0].ID == o.n.self
+	servers := o.n.replica.Servers()
+	return len(servers) == 1 && servers[0].ID == o.n.replica.Self()
 }
 
 // isServing reports whether this node's cluster has a leader that serves clients, or had one a moment ago.
@@ -87,13 +87,13 @@ func (o *otherClusters) isServing() bool {
 	// Contact alone may be with a leader that still probes for other clusters and does not serve. The replay ends only
 	// after a Takeover.
 	longestElection := max(leaderlessAfter, maxSilentTimeouts*n.cfg.ElectionTimeout)
-	return n.replay.check() && time.Since(n.lastContact(n.raft.Load())) < longestElection
+	return n.replay.check() && time.Since(n.replica.LastContact(n.replica.Raft())) < longestElection
 }
 
 // isOther reports whether an answer comes from another cluster. A node without a cluster ID, whether this one or the
 // peer, may just be joining the other's cluster. A recovered node has no ID either, but is a cluster of its own.
 func (o *otherClusters) isOther(answer *transport.ProbeResponse) bool {
-	own := o.n.clusterID()
+	own := o.n.replica.ClusterID()
 	switch {
 	case !own.Known() && !o.isRecovered():
 		return false
@@ -144,9 +144,9 @@ func (o *otherClusters) isRehearsal(ctx context.Context) bool {
 // self describes this node to package giveway.
 func (o *otherClusters) self() giveway.Node {
 	return giveway.Node{
-		Cluster:  origin.NewCluster(o.n.clusterID(), o.n.origin.get()),
+		Cluster:  origin.NewCluster(o.n.replica.ClusterID(), o.n.origin.get()),
 		Serving:  o.isServing(),
-		Members:  len(o.n.servers()),
+		Members:  len(o.n.replica.Servers()),
 		NoGrants: o.noGrants.Load(),
 	}
 }
@@ -203,7 +203,7 @@ func (o *otherClusters) decide(round []probeResult) {
 // that, the peer has more likely been started with its old data, and resuming would revive the cluster that a recovery
 // has replaced.
 func (o *otherClusters) wasStaleDNS(marker *supersession, round []probeResult) bool {
-	own := o.n.clusterID()
+	own := o.n.replica.ClusterID()
 	isRecent := time.Since(marker.Found).Abs() < staleDNSTime
 	return own.Known() && isRecent && slices.ContainsFunc(round, func(res probeResult) bool {
 		return res.err == nil && res.peer.ID == marker.Node && res.resp.Cluster == own
@@ -241,17 +241,17 @@ func (o *otherClusters) resume() {
 // each probe only after their election, so at least one sees the other.
 func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 	n := o.n
-	isNew := !n.hadState && !n.clusterID().Known() // it has just bootstrapped, with the consent of its peers
+	isNew := !n.hadState && !n.replica.ClusterID().Known() // it has just bootstrapped, with the consent of its peers
 	if isNew || (o.isServing() && !o.isSuperseded()) {
 		return nil
 	}
 
-	term := n.term()
+	term := n.replica.Term()
 	mayTakeOver := make(chan struct{})
 	n.spawn(func() {
 		o.probeAsElected()
 		for o.isSuperseded() {
-			if !sleep.For(n.ctx, memberPollInterval) || n.deposed(term) {
+			if !sleep.For(n.ctx, memberPollInterval) || n.replica.Deposed(term) {
 				return
 			}
 		}
@@ -266,14 +266,14 @@ func (o *otherClusters) probeAsElected() {
 	listsPeers := len(n.cfg.Peers) > 1
 	if o.isOnlyMember() && listsPeers {
 		// Raft replays the log only after the election. A barrier returns once all of it has been applied.
-		err := n.wait(n.ctx, n.raft.Load().Barrier(0))
+		err := n.replica.Wait(n.ctx, n.replica.Raft().Barrier(0))
 		o.noGrants.Store(err == nil && n.table.Len() == 0)
 	}
 
 	// During an outage holders are waiting to renew, so a dead peer must not delay the Takeover for long. A blank node has
 	// no holders, and a recovered one, which has no cluster ID yet, has no clients. Both can give slow peers more time.
 	timeout := min(n.cfg.HeartbeatTimeout, probeTimeout)
-	if !n.clusterID().Known() || o.self().IsBlank() {
+	if !n.replica.ClusterID().Known() || o.self().IsBlank() {
 		timeout = n.cfg.PeerTimeout
 	}
 	n.probes.allWithin(n.ctx, timeout)
@@ -317,7 +317,7 @@ func (o *otherClusters) ownProblem() *problem.Problem {
 	found := fmt.Sprintf("%s at %s belonged to %s, which had a leader at %s", marker.Node, marker.Addr, marker.Cluster, marker.Found.Format(time.RFC3339))
 	otherwise := `if that cluster is the mistake, stop all its nodes, and run "holdfast reinstate" on each superseded node; ` + seeTwoClusters
 
-	if !o.n.clusterID().Known() {
+	if !o.n.replica.ClusterID().Known() {
 		return &problem.Problem{Kind: problem.SecondCluster, Text: fmt.Sprintf(
 			"node %s was recovered as a second cluster and serves no clients, because %s: if \"holdfast locks\" shows "+
 				"that that cluster has the locks, start %s with the data directory that it last used there, or with an empty one; %s", node, found, node, otherwise)}

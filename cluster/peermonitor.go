@@ -81,7 +81,7 @@ func (m *peerMonitor) connect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	servers := n.servers()
+	servers := n.replica.Servers()
 	if n.joiner.removed.Load() {
 		servers = nil
 	}
@@ -194,7 +194,7 @@ func (m *peerMonitor) awaitsDNS() bool {
 // unappliedLeader returns the voter that claims to lead in a term of which this node has applied no entry. claim is nil
 // if there is none. Raft learns of a leader through the disk, so with a slow or hung one it could not redirect clients.
 func (m *peerMonitor) unappliedLeader() (node string, claim *leaderClaim) {
-	minTerm := max(m.n.term(), m.n.applier.term.Load()+1)
+	minTerm := max(m.n.replica.Term(), m.n.applier.term.Load()+1)
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -251,7 +251,7 @@ func (m *peerMonitor) answer(req pingRequest) pingResponse {
 		resp.Stranded = m.n.clients.Stranded(req.Epoch)
 	}
 
-	term := m.n.term() // read first, so that a deposed leader cannot claim its successor's term
+	term := m.n.replica.Term() // read first, so that a deposed leader cannot claim its successor's term
 	if m.n.Leading() {
 		cfg := &m.n.cfg
 		resp.Leading = &leaderClaim{
@@ -342,7 +342,7 @@ func (m *peerMonitor) View() quorum.View {
 	m.connect()
 
 	view := quorum.View{}
-	if own, ok := m.n.ownServer(); ok && own.Suffrage == raft.Voter {
+	if own, ok := m.n.replica.OwnServer(); ok && own.Suffrage == raft.Voter {
 		view[m.n.cfg.NodeID] = m.ownState().Voter()
 	}
 	for _, l := range m.Links() {

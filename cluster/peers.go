@@ -107,7 +107,7 @@ func (h peerHandler) Hosts(node string) (listed, reported []string) {
 	for _, p := range n.cfg.Peers {
 		listed = append(listed, hostOf(p)...)
 	}
-	for _, s := range n.servers() {
+	for _, s := range n.replica.Servers() {
 		if _, p, err := serverPeer(s); err == nil {
 			listed = append(listed, hostOf(p)...)
 		}

@@ -38,7 +38,7 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	resp.Slow = n.handovers.IsLastChoice(resp.State.Fsync)
 	n.shutdown.describe(&resp)
 
-	r := n.raft.Load()
+	r := n.replica.Raft()
 	if r == nil {
 		return resp
 	}
@@ -61,11 +61,11 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	// Read Recovered before the cluster ID. A node stops being recovered when it gets an ID, so in the other order it
 	// could report neither, and peers would take it for a node that is joining them.
 	resp.Recovered = n.others.isRecovered()
-	resp.Cluster = n.clusterID()
+	resp.Cluster = n.replica.ClusterID()
 	resp.Origin = n.origin.get()
 
 	// A superseded node reports no leader, although raft still makes a recovered node the leader of its cluster of one.
-	if addr, id := n.leader(); !n.others.isSuperseded() {
+	if addr, id := n.replica.Leader(); !n.others.isSuperseded() {
 		resp.LeaderID = string(id)
 		resp.LeaderAddr = string(addr)
 	}
@@ -104,7 +104,7 @@ func (pr *prober) allWithin(ctx context.Context, timeout time.Duration) []probeR
 	n := pr.n
 	ask := slices.Clone(n.cfg.Peers)
 	configured := map[serverid.Name]string{} // the address of each server, until it has answered there
-	for _, s := range n.servers() {
+	for _, s := range n.replica.Servers() {
 		if name, p, err := serverPeer(s); err == nil {
 			configured[name] = p.Addr
 			if !slices.Contains(ask, p) {
@@ -151,9 +151,9 @@ func (pr *prober) each(ctx context.Context, peers []Peer) []probeResult {
 
 // leader probes the leader, if that is another node.
 func (pr *prober) leader(ctx context.Context) {
-	addr, id := pr.n.leader()
+	addr, id := pr.n.replica.Leader()
 	_, p, err := serverPeer(raft.Server{Address: addr})
-	if err == nil && id != pr.n.self {
+	if err == nil && id != pr.n.replica.Self() {
 		pr.each(ctx, []Peer{p})
 	}
 }
@@ -175,7 +175,7 @@ func (pr *prober) one(ctx context.Context, p Peer) probeResult {
 	}
 
 	n.monitor.record(resp.Server.ID(), resp.State)
-	sameCluster := resp.Cluster.Known() && resp.Cluster == n.clusterID()
+	sameCluster := resp.Cluster.Known() && resp.Cluster == n.replica.ClusterID()
 	if sameCluster {
 		n.origin.merge(resp.Origin)
 	}
@@ -206,7 +206,7 @@ func serverPeer(s raft.Server) (serverid.Name, Peer, error) {
 func (pr *prober) OtherVoters(ctx context.Context, include func(raft.ServerID) bool) (found []failover.Voter) {
 	var ask []Peer
 	servers := map[string]raft.Server{}
-	for _, s := range pr.n.servers() {
+	for _, s := range pr.n.replica.Servers() {
 		if s.Suffrage != raft.Voter || s.ID == pr.n.id.Self.ID() || !include(s.ID) {
 			continue
 		}

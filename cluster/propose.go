@@ -1,14 +1,13 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -33,8 +32,8 @@ func (n *Node) Propose(entry []byte, done func(fsm.Result, error)) {
 
 // propose is Propose without the leadership check, which the Takeover itself could not pass.
 func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
-	r := n.raft.Load()
-	if r == nil || n.hasFailed() {
+	r := n.replica.Raft()
+	if r == nil || n.replica.HasFailed() {
 		go done(fsm.Result{}, fmt.Errorf("%w: this node is not running", fsm.ErrNotExecuted))
 		return
 	}
@@ -60,9 +59,9 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 	})
 
 	go func() {
-		err := n.resolve(future)
+		err := n.replica.Resolve(future)
 		timeout.Stop()
-		if errors.Is(err, errStopped) { // raft may still own the future, so its index cannot be read
+		if errors.Is(err, replica.ErrStopped) { // raft may still own the future, so its index cannot be read
 			finish(fsm.Result{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
 			return
 		}
@@ -104,44 +103,5 @@ func classify(err error, index uint64) error {
 		return fmt.Errorf("%w: %w", fsm.ErrNotExecuted, err)
 	default:
 		return fmt.Errorf("%w: %w", fsm.ErrUnknown, err)
-	}
-}
-
-var errStopped = errors.New("the node has stopped")
-
-// resolve waits for a raft future, or until the node has stopped. Raft never resolves the futures that are
-// queued when it shuts down or that a failed goroutine held, and their Error method would block forever.
-//
-// Error also returns when the future's ShutdownCh is closed. Raft sets that exported field only on futures
-// that it awaits itself, and their types are unexported, hence the reflection.
-func (n *Node) resolve(f raft.Future) error {
-	v := reflect.ValueOf(f)
-	if v.Kind() != reflect.Pointer {
-		return f.Error() // raft did not queue the request
-	}
-	v.Elem().FieldByName("ShutdownCh").Set(reflect.ValueOf(n.stopped))
-
-	err := f.Error()
-	select {
-	case <-n.stopped:
-		if errors.Is(err, raft.ErrRaftShutdown) {
-			return errStopped // raft's error would imply that it had dealt with the request
-		}
-	default:
-	}
-	return err
-}
-
-// wait waits for a raft future until ctx ends or the node fails.
-func (n *Node) wait(ctx context.Context, f raft.Future) error {
-	done := make(chan error, 1)
-	go func() { done <- n.resolve(f) }()
-	select {
-	case err := <-done:
-		return err
-	case <-n.failing:
-		return n.failure()
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

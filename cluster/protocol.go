@@ -45,7 +45,7 @@ func (p *peerProtocols) record(peer raft.ServerID, version uint8) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.reported) >= maxProtocolReports {
-		members := p.n.servers()
+		members := p.n.replica.Servers()
 		maps.DeleteFunc(p.reported, func(id raft.ServerID, _ protocolReport) bool {
 			return !slices.ContainsFunc(members, func(s raft.Server) bool { return s.ID == id })
 		})
@@ -92,7 +92,7 @@ func (p *peerProtocols) memberWith(protocol uint8) string {
 	if p.n.table.Extended() {
 		return ""
 	}
-	for _, s := range p.n.servers() {
+	for _, s := range p.n.replica.Servers() {
 		if p.of(s.ID).version == protocol {
 			return serverid.NodeOf(s.ID)
 		}

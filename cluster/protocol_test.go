@@ -106,7 +106,7 @@ func TestExtendedClusterRefusesOlderRelease(t *testing.T) {
 		c.expectRefusal(want, func(ctx context.Context, n *Node) error {
 			return n.ReplaceMember(ctx, lost.cfg.NodeID, lost.cfg.PeerAddr)
 		})
-		if servers := c.leaderOfRest(lost).n.servers(); len(servers) != 3 || !strings.Contains(fmt.Sprint(servers), before.String()) {
+		if servers := c.leaderOfRest(lost).n.replica.Servers(); len(servers) != 3 || !strings.Contains(fmt.Sprint(servers), before.String()) {
 			t.Errorf("the configuration changed: %v", servers)
 		}
 
@@ -143,7 +143,7 @@ func TestNonvoterHoldsUpExtendedOps(t *testing.T) {
 		if err := n.CheckExtendedOps(); err != nil {
 			t.Errorf("before the older server is a member: %v", err)
 		}
-		if err := n.raft.Load().AddNonvoter(joiner.ID(), joiner.At(newAddr(t)), 0, 0).Error(); err != nil {
+		if err := n.replica.Raft().AddNonvoter(joiner.ID(), joiner.At(newAddr(t)), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.CheckExtendedOps(); !strings.Contains(fmt.Sprint(err), "member n2 runs an older release") || n.OldestProtocol() != protocolBasic {

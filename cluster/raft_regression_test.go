@@ -77,7 +77,7 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 				}
 			}
 			grants(200)
-			if err := lead.n.raft.Load().Snapshot().Error(); err != nil {
+			if err := lead.n.replica.Raft().Snapshot().Error(); err != nil {
 				t.Fatal(err)
 			}
 			all, _ := lead.n.store.Snapshots.List()
@@ -88,7 +88,7 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 			tune(tn)
 			tn.start()
 			c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, id, tn.cfg.PeerAddr) })
-			eventually(t, id+" votes", func() bool { return lead.n.voters() == want })
+			eventually(t, id+" votes", func() bool { return lead.n.replica.Voters() == want })
 		}
 
 		// f's link is bad: heartbeats pass, the log does not.
@@ -143,15 +143,17 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 		logPasses.Store(true)
 		grants(10)
 		within(t, 30*time.Second, "all have the whole log", func() bool {
-			return !slices.ContainsFunc(c.nodes, func(tn *testNode) bool { return tn.n.raft.Load().AppliedIndex() != lead.n.raft.Load().LastIndex() })
+			return !slices.ContainsFunc(c.nodes, func(tn *testNode) bool {
+				return tn.n.replica.Raft().AppliedIndex() != lead.n.replica.Raft().LastIndex()
+			})
 		})
 		for _, tn := range c.nodes {
-			if err := tn.n.failure(); err != nil {
+			if err := tn.n.replica.Failure(); err != nil {
 				t.Errorf("%s: %v", tn.cfg.NodeID, err)
 			}
-			t.Logf("%s: applied %d, voters %d, ready: %v", tn.cfg.NodeID, tn.n.raft.Load().AppliedIndex(), tn.n.voters(), tn.n.Ready())
+			t.Logf("%s: applied %d, voters %d, ready: %v", tn.cfg.NodeID, tn.n.replica.Raft().AppliedIndex(), tn.n.replica.Voters(), tn.n.Ready())
 		}
-		if f.n.voters() == 5 {
+		if f.n.replica.Voters() == 5 {
 			return
 		}
 
@@ -172,7 +174,7 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 			if p.err != nil || p.res.Outcomes[0].Code != fsm.Granted {
 				t.Fatalf("%s: %+v", tn.cfg.NodeID, p)
 			}
-			t.Errorf("%s (term %d) GRANTED \"the one lock\" to owner %d, token %d", tn.cfg.NodeID, tn.n.raft.Load().CurrentTerm(), op.Owner, p.res.Outcomes[0].Token)
+			t.Errorf("%s (term %d) GRANTED \"the one lock\" to owner %d, token %d", tn.cfg.NodeID, tn.n.replica.Raft().CurrentTerm(), op.Owner, p.res.Outcomes[0].Token)
 		}
 	})
 }
@@ -201,18 +203,18 @@ func TestTransferFlagDoesNotStick(t *testing.T) {
 		lead.n.Propose(entry, func(fsm.Result, error) {})
 		<-syncing
 		began := time.Now()
-		last := lead.n.raft.Load().LastIndex
+		last := lead.n.replica.Raft().LastIndex
 		eventually(t, "the followers to have the entry", func() bool {
-			return !slices.ContainsFunc(c.nodes, func(tn *testNode) bool { return tn.n.raft.Load().LastIndex() < last() })
+			return !slices.ContainsFunc(c.nodes, func(tn *testNode) bool { return tn.n.replica.Raft().LastIndex() < last() })
 		})
 		for range 2 { // the operator wants leadership off the slow disk, and tries again
 			t.Log("leader transfer:", lead.n.HandOver(t.Context(), ""))
 		}
 		c.net.Isolate(lead.host())
-		eventually(t, "step down", func() bool { return lead.n.raft.Load().State() != raft.Leader })
+		eventually(t, "step down", func() bool { return lead.n.replica.Raft().State() != raft.Leader })
 		hooks[lead].arm(func(storage.Op, uint64, bool) error { return nil })
 		close(release)
-		t.Log("one sync took", time.Since(began).Round(time.Millisecond), "; failed:", lead.n.failure())
+		t.Log("one sync took", time.Since(began).Round(time.Millisecond), "; failed:", lead.n.replica.Failure())
 		c.net.Heal()
 		c.depose(lead) // in case it was elected again
 		c.handOver(lead)

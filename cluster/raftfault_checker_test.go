@@ -301,7 +301,7 @@ func raftStat(stats map[string]string, name string) uint64 {
 // inspect checks a running node's role, configuration and table. Raft keeps running meanwhile, so
 // each check reads its values in an order in which a concurrent change cannot make it fail.
 func (c *raftChecker) inspect(n *Node) {
-	r, self := n.raft.Load(), n.id.Self.ID()
+	r, self := n.replica.Raft(), n.id.Self.ID()
 	c.mu.Lock()
 	reached := c.snapshots[self]
 	c.mu.Unlock()
@@ -346,7 +346,7 @@ func (c *raftChecker) currentConf(server raft.ServerID, conf []string, reached u
 
 // inspectLog compares the newest entries in a running node's log store with the leaders' logs.
 func (c *raftChecker) inspectLog(n *Node, entries uint64) {
-	r, self := n.raft.Load(), n.id.Self.String()
+	r, self := n.replica.Raft(), n.id.Self.String()
 	commit, last := r.CommitIndex(), r.LastIndex()
 	// What the store still has below the snapshot may be left from a log that the snapshot replaced.
 	first := max(raftStat(r.Stats(), "last_snapshot_index"), last-min(last, entries)) + 1

@@ -39,7 +39,7 @@ func (r *raftFaultRun) startNode(fn *faultyNode) {
 		if <-started; node == nil {
 			return 0
 		}
-		return node.raft.Load().CurrentTerm()
+		return node.replica.Raft().CurrentTerm()
 	}
 	fn.opt.trans = func(p *transport.Transport) raft.Transport {
 		p.Sending = r.check.sentEntries
@@ -121,7 +121,7 @@ func (r *raftFaultRun) leaders() (found []*nodeProcess) {
 // leader returns the serving node with the highest term, or nil.
 func (r *raftFaultRun) leader() (newest *nodeProcess) {
 	for _, p := range r.leaders() {
-		if newest == nil || p.raft.Load().CurrentTerm() > newest.raft.Load().CurrentTerm() {
+		if newest == nil || p.replica.Raft().CurrentTerm() > newest.replica.Raft().CurrentTerm() {
 			newest = p
 		}
 	}
@@ -203,7 +203,7 @@ const minVoters = 3
 // whether it still has a server whose data directory was wiped.
 func (r *raftFaultRun) members(lead *nodeProcess) (suffrage map[*faultyNode]raft.ServerSuffrage, voters int, wiped bool) {
 	suffrage = map[*faultyNode]raft.ServerSuffrage{}
-	for _, s := range lead.raft.Load().GetConfiguration().Configuration().Servers {
+	for _, s := range lead.replica.Raft().GetConfiguration().Configuration().Servers {
 		i := slices.IndexFunc(r.nodes, func(fn *faultyNode) bool { return fn.server.Load() == s.ID })
 		if i < 0 {
 			wiped = true
@@ -218,10 +218,10 @@ func (r *raftFaultRun) members(lead *nodeProcess) (suffrage map[*faultyNode]raft
 
 // survivesWipe reports whether the committed configuration keeps its quorum without any one node.
 func (r *raftFaultRun) survivesWipe(lead *nodeProcess) bool {
-	term := lead.raft.Load().CurrentTerm()
+	term := lead.replica.Raft().CurrentTerm()
 	_, voters, wiped := r.members(lead)
 	// An entry that commits in the same term commits the configuration before it.
-	return voters >= minVoters && !wiped && r.clients.propose(r.faults, lead) && lead.raft.Load().CurrentTerm() == term
+	return voters >= minVoters && !wiped && r.clients.propose(r.faults, lead) && lead.replica.Raft().CurrentTerm() == term
 }
 
 // changeMembership adds, promotes or removes the node; if it is a voter that the cluster cannot

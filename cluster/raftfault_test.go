@@ -254,7 +254,7 @@ func (r *raftFaultRun) checkRecovery() {
 	for _, fn := range r.nodes {
 		r.inspectNode(fn, func(n *Node) {
 			r.check.inspect(n)
-			r.check.inspectLog(n, n.raft.Load().LastIndex())
+			r.check.inspectLog(n, n.replica.Raft().LastIndex())
 			r.check.inspectSnapshots(n)
 			r.check.inspectTable(n)
 			r.clients.checkHolders(n)
@@ -285,7 +285,7 @@ func (r *raftFaultRun) converged() bool {
 		if p.Ready() != nil {
 			return false
 		}
-		rf := p.raft.Load()
+		rf := p.replica.Raft()
 		states[fmt.Sprint(rf.LastIndex(), p.Table().Hash(), serverList(rf.GetConfiguration().Configuration()))] = true
 	}
 	return len(states) == 1
@@ -295,10 +295,10 @@ func (r *raftFaultRun) describeNodes() string {
 	var b strings.Builder
 	for _, fn := range r.nodes {
 		if p := fn.process.Load(); p != nil {
-			s := p.raft.Load().Stats()
+			s := p.replica.Raft().Stats()
 			fmt.Fprintf(&b, "%s: %s in term %s, snapshot %s, last entry %s of term %s, commit %s, applied %s, ready: %v, %v\n",
 				p.id.Self, s["state"], s["term"], s["last_snapshot_index"], s["last_log_index"], s["last_log_term"], s["commit_index"],
-				s["applied_index"], p.Ready(), serverList(p.raft.Load().GetConfiguration().Configuration()))
+				s["applied_index"], p.Ready(), serverList(p.replica.Raft().GetConfiguration().Configuration()))
 		}
 	}
 	return b.String()

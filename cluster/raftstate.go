@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 )
 
-// raftState implements transport.RaftState. Raft may send RPCs before n.raft is set, but receives none.
+// raftState implements transport.RaftState. Raft may send RPCs before it is published, but receives none.
 type raftState struct{ n *Node }
 
-func (s raftState) Term() uint64      { return s.n.term() }
-func (s raftState) Members() int      { return len(s.n.servers()) }
-func (s raftState) Voters() int       { return s.n.voters() }
-func (s raftState) IsCandidate() bool { return s.n.isCandidate() }
+func (s raftState) Term() uint64      { return s.n.replica.Term() }
+func (s raftState) Members() int      { return len(s.n.replica.Servers()) }
+func (s raftState) Voters() int       { return s.n.replica.Voters() }
+func (s raftState) IsCandidate() bool { return s.n.replica.IsCandidate() }
 
 func (s raftState) VoteTime(peer raft.ServerID) time.Duration {
 	return failover.VoteTime(s.n.monitor.fsyncOf(peer))
@@ -25,7 +25,7 @@ func (s raftState) VoteTime(peer raft.ServerID) time.Duration {
 func (s raftState) SuspendElectionTimeout(suspend bool) { s.n.elections.Suspend(suspend) }
 
 func (s raftState) CommitIndex() uint64 {
-	if r := s.n.raft.Load(); r != nil {
+	if r := s.n.replica.Raft(); r != nil {
 		return r.CommitIndex()
 	}
 	return 0
@@ -33,10 +33,10 @@ func (s raftState) CommitIndex() uint64 {
 
 func (s raftState) Leads(peer raft.ServerID) bool {
 	isPeer := func(server raft.Server) bool { return server.ID == peer }
-	return s.n.state() == raft.Leader && slices.ContainsFunc(s.n.servers(), isPeer)
+	return s.n.replica.State() == raft.Leader && slices.ContainsFunc(s.n.replica.Servers(), isPeer)
 }
 
-func (s raftState) VotesUnder(leader raft.ServerID) bool { return s.n.votesUnder(leader) }
+func (s raftState) VotesUnder(leader raft.ServerID) bool { return s.n.replica.VotesUnder(leader) }
 
 func (s raftState) SuspectedLeader() raft.ServerAddress { return s.n.elections.SuspectedLeader() }
 
@@ -48,7 +48,7 @@ func (s raftState) SuspectedLeader() raft.ServerAddress { return s.n.elections.S
 // shorter log.
 func (s raftState) VoterID(candidate []byte) []byte {
 	voter := candidate
-	for _, server := range s.n.servers() {
+	for _, server := range s.n.replica.Servers() {
 		if server.Suffrage != raft.Voter {
 			continue
 		}
@@ -73,13 +73,13 @@ func (l localLog) SnapshotIndex() uint64 { return l.n.store.SnapshotIndex() }
 func (l localLog) HasEntry(index, term uint64) bool {
 	var entry raft.Log
 	inLog := l.n.store.Log.GetLog(index, &entry) == nil && entry.Term == term
-	return inLog || index <= l.n.raft.Load().AppliedIndex()
+	return inLog || index <= l.n.replica.Raft().AppliedIndex()
 }
 
 // ExtendBatch implements transport.LocalLog. Raft ends a batch after MaxAppendEntries, however small the entries are.
 // ExtendBatch appends further ones until the data of the whole batch exceeds budget, in bytes.
 func (l localLog) ExtendBatch(batch []*raft.Log, budget int) []*raft.Log {
-	r := l.n.raft.Load()
+	r := l.n.replica.Raft()
 	last := batch[len(batch)-1].Index
 	if r == nil || len(batch) < l.n.cfg.MaxAppendEntries {
 		return batch

@@ -38,7 +38,7 @@ func (rd *readiness) noteCommit(index uint64) {
 
 // check implements Node.Ready.
 func (rd *readiness) check() error {
-	if err := rd.n.failure(); err != nil {
+	if err := rd.n.replica.Failure(); err != nil {
 		return err
 	}
 	if superseded := rd.n.others.ownProblem(); superseded != nil {
@@ -63,7 +63,7 @@ func (rd *readiness) diskHangs() bool {
 // checkRole returns nil for a leader that serves, and for a follower that is in contact with it and caught up.
 func (rd *readiness) checkRole() error {
 	n := rd.n
-	r := n.raft.Load()
+	r := n.replica.Raft()
 	if r == nil {
 		return errors.New("not started")
 	}
@@ -89,8 +89,8 @@ func (rd *readiness) checkRole() error {
 		return errors.New("stopped")
 	}
 
-	_, leader := n.leader()
-	lastContact := n.lastContact(r)
+	_, leader := n.replica.Leader()
+	lastContact := n.replica.LastContact(r)
 	if leader == "" || lastContact.IsZero() {
 		return errors.New("no leader is known")
 	}

@@ -74,7 +74,7 @@ func TestWipedNodeNeverVotesUnderItsOldIdentity(t *testing.T) {
 		if err := lead.n.transport.NetworkTransport.RequestVote(oldName.ID(), oldName.At(victim.n.addr), req, &resp); err == nil || resp.Granted {
 			t.Fatalf("the old identity voted: %v %+v", err, resp)
 		}
-		if victim.n.raft.Load().CurrentTerm() != 0 {
+		if victim.n.replica.Raft().CurrentTerm() != 0 {
 			t.Fatal("a raft message reached the wiped node")
 		}
 		eventually(t, "the wiped node to report what it is waiting for", func() bool { return strings.Contains(victim.n.Status().Waiting, "leader") })
@@ -261,7 +261,7 @@ func TestSuccessorIsReplacedToo(t *testing.T) {
 		id := victim.cfg.NodeID
 		victim.kill()
 		lost := serverid.Name{Node: id, Incarnation: 1}
-		if err := c.leader().n.raft.Load().AddNonvoter(lost.ID(), lost.At(victim.cfg.PeerAddr), 0, 0).Error(); err != nil {
+		if err := c.leader().n.replica.Raft().AddNonvoter(lost.ID(), lost.At(victim.cfg.PeerAddr), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		replace := func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, id, "") }

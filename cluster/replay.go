@@ -17,7 +17,7 @@ func (p *replay) check() bool {
 	if p.complete.Load() {
 		return true
 	}
-	r := p.n.raft.Load()
+	r := p.n.replica.Raft()
 	if r == nil {
 		return false
 	}

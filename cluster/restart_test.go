@@ -50,7 +50,7 @@ func TestReplayingNodeIsNotThePreferredTransferTarget(t *testing.T) {
 		}
 		close(slow)
 		eventually(t, "the node to be ready", func() bool {
-			committed := c.leader().n.raft.Load().CommitIndex()
+			committed := c.leader().n.replica.Raft().CommitIndex()
 			if restarted.n.Ready() != nil {
 				return false
 			}

@@ -58,7 +58,7 @@ func (req *restoreRequest) applyTo(t *fsm.Takeover) {
 
 // beginRestore starts a new term whose Takeover installs the grants staged for req.
 func (l *leadership) beginRestore(req *restoreRequest) {
-	if !l.leading || l.host.hasFailed() {
+	if !l.leading || l.replica.HasFailed() {
 		req.done <- restoreResult{err: ErrNotLeader}
 		return
 	}
@@ -128,7 +128,7 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	}
 
 	// Record the ancestor first, because the Takeover can succeed without this node learning of it.
-	isAncestor := m.ClusterID != n.clusterID().String()
+	isAncestor := m.ClusterID != n.replica.ClusterID().String()
 	if isAncestor {
 		source := origin.Cluster{ID: m.ClusterID, Origin: m.Origin}
 		n.origin.merge(source.Inheritance())
@@ -149,7 +149,7 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 			return res, errors.New("nothing was restored: leadership changed meanwhile; try again")
 		}
 		res.Restored = int(out.outcome.Token) // for fsm.Restored, this field holds the number of grants
-	case <-n.failing:
+	case <-n.replica.Failing():
 		return res, fmt.Errorf("%w: the node failed", fsm.ErrUnknown)
 	case <-n.ctx.Done():
 		return res, fmt.Errorf("%w: the node stopped", fsm.ErrUnknown)

@@ -74,8 +74,8 @@ func TestStaleSnapshotChangesNothing(t *testing.T) {
 			}
 			write()
 			same("the follower goes on")
-			if tn.n.hasFailed() {
-				t.Error(tn.n.failure())
+			if tn.n.replica.HasFailed() {
+				t.Error(tn.n.replica.Failure())
 			}
 		})
 	}
@@ -104,7 +104,7 @@ func (tn *testNode) install(to *testNode, req raft.InstallSnapshotRequest, data 
 	self, peer := tn.n.id.Self, to.n.id.Self
 	addr := tn.n.transport.NetworkTransport.EncodePeer(self.ID(), self.At(tn.n.addr))
 	req.RPCHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID()), Addr: addr}
-	req.SnapshotVersion, req.Term, req.Leader = raft.SnapshotVersionMax, tn.n.raft.Load().CurrentTerm(), addr
+	req.SnapshotVersion, req.Term, req.Leader = raft.SnapshotVersionMax, tn.n.replica.Raft().CurrentTerm(), addr
 	if req.Configuration == nil {
 		req.Configuration = raft.EncodeConfiguration(raft.Configuration{})
 	}
@@ -193,7 +193,7 @@ func TestResponseLostAfterASnapshot(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if behind = lead.n.raft.Load().LastIndex(); len(snaps) > 0 {
+				if behind = lead.n.replica.Raft().LastIndex(); len(snaps) > 0 {
 					behind -= snaps[0].Index
 				}
 				if lead.compacted() && behind > 1 && behind < threshold/2 {

@@ -59,7 +59,7 @@ func (n *Node) fsyncs(op storage.Op) int {
 		if n.cfg.LogStore != LogStoreWAL {
 			return 2
 		}
-		if !n.needsFollowers() {
+		if !n.replica.NeedsFollowers() {
 			return 1
 		}
 	}

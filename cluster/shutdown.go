@@ -33,7 +33,7 @@ func (n *Node) AwaitSafeStop(ctx context.Context) { n.shutdown.await(ctx) }
 // leader's client address is known here, so that waiting clients can be redirected. It does nothing on a
 // node that is not raft's leader, and fails if no other voter can take over.
 func (n *Node) TransferLeadership(ctx context.Context) error {
-	if n.hasFailed() {
+	if n.replica.HasFailed() {
 		return nil
 	}
 	return n.transfers.ToNode(ctx, "")
@@ -54,7 +54,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		defer cancel()
 
 		transferCtx, cancelTransfer := context.WithTimeout(ctx, transferLimit)
-		if err := n.TransferLeadership(transferCtx); err != nil && n.voters() > 1 {
+		if err := n.TransferLeadership(transferCtx); err != nil && n.replica.Voters() > 1 {
 			n.log.Warn("stopping without transferring leadership", "error", err)
 		}
 		cancelTransfer()
@@ -80,7 +80,7 @@ func (n *Node) Kill() error {
 func (n *Node) stop(ctx context.Context) error {
 	var errs []error
 
-	r := n.raft.Load()
+	r := n.replica.Raft()
 	var raftStopped raft.Future
 	if r != nil {
 		n.applier.stopping.Store(true)
@@ -91,12 +91,12 @@ func (n *Node) stop(ctx context.Context) error {
 	if r != nil {
 		raftCtx := ctx
 		cancel := context.CancelFunc(func() {})
-		if n.hasFailed() { // raft may be waiting for goroutines that exited in a storage call
+		if n.replica.HasFailed() { // raft may be waiting for goroutines that exited in a storage call
 			raftCtx, cancel = context.WithTimeout(ctx, failedStopLimit)
 		}
 		err := await(raftCtx, func() { _ = raftStopped.Error() })
 		cancel()
-		if err != nil && !n.hasFailed() {
+		if err != nil && !n.replica.HasFailed() {
 			errs = append(errs, fmt.Errorf("raft did not stop: %w", err))
 		}
 	}
@@ -106,7 +106,7 @@ func (n *Node) stop(ctx context.Context) error {
 	n.stopping = true
 	n.mu.Unlock()
 	n.cancel()
-	close(n.stopped) // releases the goroutines that wait for futures; see resolve
+	n.replica.ReleaseWaiters()
 	waitForLoops := func() {
 		n.wg.Wait()
 		n.stream.Wait()

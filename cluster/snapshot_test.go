@@ -113,8 +113,8 @@ func TestCrashBetweenSnapshotAndLogTruncation(t *testing.T) {
 			c.depose(lead) // the next one has not sent the snapshot
 			tn.start()
 			eventually(t, "the same state", func() bool {
-				if tn.n.hasFailed() {
-					t.Fatal(tn.n.failure())
+				if tn.n.replica.HasFailed() {
+					t.Fatal(tn.n.replica.Failure())
 				}
 				return tn.n.Table().Hash() == c.leader().n.Table().Hash()
 			})
@@ -326,7 +326,7 @@ func TestUnreadableEntryStopsTheNode(t *testing.T) {
 		c := newCluster(t, 1).start()
 		c.grant("a")
 		tn := c.leader()
-		tn.n.raft.Load().Apply([]byte{0xfe, 1, 2, 3}, time.Second)
+		tn.n.replica.Raft().Apply([]byte{0xfe, 1, 2, 3}, time.Second)
 		err := failedWithin(t, tn, 5*time.Second)
 		if !errors.Is(err, fsm.ErrVersion) || !strings.Contains(err.Error(), "cannot be executed") || !strings.Contains(err.Error(), "start that version on this node") {
 			t.Fatal(err)

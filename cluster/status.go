@@ -103,7 +103,7 @@ func (n *Node) Status() Status {
 	s.Problems = append(s.Problems, n.others.problems()...)
 	s.Problems = append(s.Problems, dialProblems(n.cfg.NodeID, n.monitor.dialWatches())...)
 
-	r := n.raft.Load()
+	r := n.replica.Raft()
 	if r == nil {
 		return s
 	}
@@ -113,7 +113,7 @@ func (n *Node) Status() Status {
 	s.CommitIndex = r.CommitIndex()
 	s.LastIndex = r.LastIndex()
 
-	if _, id := n.leader(); id != "" && s.Role != RoleSuperseded {
+	if _, id := n.replica.Leader(); id != "" && s.Role != RoleSuperseded {
 		if name, err := serverid.ParseID(id); err == nil {
 			s.LeaderID = name.Node
 			takeover := n.currentTakeover(r, name.Node)
@@ -135,14 +135,14 @@ func (n *Node) Status() Status {
 		s.LeaderTakesWaited = claim.HTTPAddr != "" // every release that makes claims accepts waited_ms
 	}
 
-	switch last := n.lastContact(r); {
-	case n.state() == raft.Leader:
+	switch last := n.replica.LastContact(r); {
+	case n.replica.State() == raft.Leader:
 		s.LastContact = 0
 	case !last.IsZero():
 		s.LastContact = time.Since(last)
 	}
 
-	for _, srv := range n.servers() {
+	for _, srv := range n.replica.Servers() {
 		m := Member{Voter: srv.Suffrage == raft.Voter}
 		if name, hostport, err := serverid.ParseAddress(srv.Address); err == nil {
 			m.NodeID = name.Node
@@ -160,14 +160,14 @@ func (n *Node) Leading() bool {
 }
 
 func (n *Node) role() Role {
-	if n.hasFailed() {
+	if n.replica.HasFailed() {
 		return RoleStopped
 	}
 	if n.others.isSuperseded() {
 		return RoleSuperseded
 	}
 
-	switch n.state() {
+	switch n.replica.State() {
 	case raft.Leader:
 		if n.leading.Load() {
 			return RoleLeader
@@ -183,7 +183,7 @@ func (n *Node) role() Role {
 	}
 
 	// To raft, a non-voter and a node outside the configuration are followers too.
-	own, isMember := n.ownServer()
+	own, isMember := n.replica.OwnServer()
 	switch {
 	case n.joiner.removed.Load():
 		return RoleRemoved
@@ -199,7 +199,7 @@ func (n *Node) role() Role {
 // not known: no leader, a silent one, or one that does not serve yet. It is
 // cheap enough to be called for every redirect.
 func (n *Node) LeaderClientAddr() string {
-	r := n.raft.Load()
+	r := n.replica.Raft()
 	if r == nil {
 		return ""
 	}
@@ -207,7 +207,7 @@ func (n *Node) LeaderClientAddr() string {
 		return claim.ClientAddr
 	}
 
-	_, id := n.leader()
+	_, id := n.replica.Leader()
 	name, err := serverid.ParseID(id)
 	if err != nil { // also: no leader is known
 		return ""
@@ -217,7 +217,7 @@ func (n *Node) LeaderClientAddr() string {
 	if isSelf && !n.leading.Load() {
 		return ""
 	}
-	if !isSelf && time.Since(n.lastContact(r)) > max(redirectWithin, 3*n.cfg.CommitTimeout) {
+	if !isSelf && time.Since(n.replica.LastContact(r)) > max(redirectWithin, 3*n.cfg.CommitTimeout) {
 		return ""
 	}
 	return n.currentTakeover(r, name.Node).ClientAddr
@@ -259,10 +259,10 @@ func (n *Node) Liveness() error {
 	if n.files.areMissing() {
 		return nil
 	}
-	if err := n.failure(); err != nil {
+	if err := n.replica.Failure(); err != nil {
 		return err
 	}
-	if n.raft.Load() == nil {
+	if n.replica.Raft() == nil {
 		return errors.New("not started")
 	}
 	if n.watchdog.stuck.Load() {
@@ -310,14 +310,7 @@ func (n *Node) ClusterIdentity() (name string, id [16]byte) {
 	if n.others.withholdsClusterID() {
 		return n.cfg.ClusterName, id
 	}
-	return n.cfg.ClusterName, n.clusterID()
-}
-
-func (n *Node) clusterID() serverid.ClusterID {
-	if saved := n.id.ClusterID(); saved.Known() {
-		return saved
-	}
-	return n.table.ClusterID() // a new leader serves clients before it has saved the ID
+	return n.cfg.ClusterName, n.replica.ClusterID()
 }
 
 // OldestProtocol returns 1 if a member is known to run a release without protocol version 2, and otherwise 2.

@@ -12,7 +12,7 @@ func TestRedirectsStopNamingASilentLeader(t *testing.T) {
 		c := newCluster(t, 2).start()
 		leader := c.leader()
 		follower := c.other(leader)
-		r := follower.n.raft.Load()
+		r := follower.n.replica.Raft()
 		timeouts := r.ReloadableConfig()
 		timeouts.HeartbeatTimeout = time.Hour
 		timeouts.ElectionTimeout = time.Hour

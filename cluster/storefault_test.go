@@ -88,7 +88,7 @@ func (f *faultRun) fail(nth int, leader, after bool) {
 	if nth%4 == 3 { // elections write, too
 		f.leader().n.Resign("the test wants an election")
 	}
-	eventually(f.t, what, func() bool { f.load(); return tn.n.hasFailed() })
+	eventually(f.t, what, func() bool { f.load(); return tn.n.replica.HasFailed() })
 	if err := failedWithin(f.t, tn, time.Second); !strings.Contains(err.Error(), "input/output error") {
 		f.t.Fatalf("%s: %v", what, err)
 	}
@@ -129,7 +129,7 @@ func (f *faultRun) load() {
 			var a answer
 			select {
 			case a = <-answers:
-			case <-tn.n.failing: // raft may never answer
+			case <-tn.n.replica.Failing(): // raft may never answer
 				return
 			}
 			if a.err == nil && !a.res.Stale && a.res.Outcomes[0].Code == fsm.Granted {

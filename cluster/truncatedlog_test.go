@@ -187,7 +187,7 @@ func TestUncommittedTailAfterOwnSnapshot(t *testing.T) {
 		c.start()
 		c.grant("before")
 		old := c.leader()
-		r := old.n.raft.Load()
+		r := old.n.replica.Raft()
 		committed := r.LastIndex()
 		term := r.CurrentTerm()
 		rpcs.onAppend(func(call appendCall) error {

@@ -28,7 +28,7 @@ func TestVoterThatMissedAMembershipChangeVotes(t *testing.T) {
 		absent.kill()
 		added := c.join("n4").start()
 		c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, "n4", added.cfg.PeerAddr) })
-		eventually(t, "n4 to become a voter", func() bool { own, _ := added.n.ownServer(); return own.Suffrage == raft.Voter && own.ID != "" })
+		eventually(t, "n4 to become a voter", func() bool { own, _ := added.n.replica.OwnServer(); return own.Suffrage == raft.Voter && own.ID != "" })
 		c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, "n1") })
 		eventually(t, "n4 to apply the removal of n1", func() bool { return len(added.n.Status().Members) == 3 })
 		first.kill()
@@ -54,13 +54,13 @@ func TestRemovedNodeCannotWinAnElection(t *testing.T) {
 		})
 		lead.kill()
 		left := c.running()[0]
-		term := left.n.raft.Load().CurrentTerm()
+		term := left.n.replica.Raft().CurrentTerm()
 		gone.start()
 		eventually(t, "the removed node to be denied a pre-vote", func() bool {
 			return left.lines.has("rejecting pre-vote request since our last")
 		})
-		if now := left.n.raft.Load().CurrentTerm(); now != term || gone.n.raft.Load().CurrentTerm() > term {
-			t.Errorf("term %d after %d; the removed node is in %d", now, term, gone.n.raft.Load().CurrentTerm())
+		if now := left.n.replica.Raft().CurrentTerm(); now != term || gone.n.replica.Raft().CurrentTerm() > term {
+			t.Errorf("term %d after %d; the removed node is in %d", now, term, gone.n.replica.Raft().CurrentTerm())
 		}
 		lead.start()
 		if c.leaderOfRest(nil) == gone {
@@ -93,7 +93,7 @@ func TestUnknownNewLeaderIsAcceptedOverTLS(t *testing.T) {
 				func(ctx context.Context, n *Node) error { return n.HandOver(ctx, "n4") },
 			} {
 				c.change(change)
-				eventually(t, "n4 to become a voter", func() bool { own, _ := added.n.ownServer(); return own.Suffrage == raft.Voter && own.ID != "" })
+				eventually(t, "n4 to become a voter", func() bool { own, _ := added.n.replica.OwnServer(); return own.Suffrage == raft.Voter && own.ID != "" })
 			}
 			c.grant("b")
 			if lost {
@@ -188,8 +188,8 @@ func TestNoTransferToALaggingVoter(t *testing.T) {
 			return nil
 		}
 		behind.start()
-		had := behind.n.raft.Load().LastIndex()
-		eventually(t, "the voter to start catching up", func() bool { return behind.n.raft.Load().LastIndex() > had+8 })
+		had := behind.n.replica.Raft().LastIndex()
+		eventually(t, "the voter to start catching up", func() bool { return behind.n.replica.Raft().LastIndex() > had+8 })
 		for range 3 {
 			if err := lead.n.HandOver(t.Context(), behind.cfg.NodeID); !errors.Is(err, ErrRefused) {
 				t.Errorf("transfer to a lagging voter: got %v, want ErrRefused", err)

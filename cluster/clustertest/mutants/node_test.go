@@ -41,7 +41,7 @@ var nodeMutants = []mutant{
 		"resp.Unready = resp.State.Unready || ", "resp.Unready = ",
 		"./cluster/systemtest", "TestStopWaitsForDegradedCluster"},
 	{"a lagging node is the target of a handover", "cluster/health.go",
-		"n.Ready() == nil && n.raft.Load().AppliedIndex()+InFlight >= n.transport.LeaderCommit()", "n.Ready() == nil",
+		"n.Ready() == nil && n.replica.Raft().AppliedIndex()+InFlight >= n.transport.LeaderCommit()", "n.Ready() == nil",
 		"./cluster", "TestLaggingVoterIsNoHandoverTarget"},
 
 	// An identity stays at its quota for grants that it never got.
