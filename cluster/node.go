@@ -81,7 +81,6 @@ type Node struct {
 	watchdog   *watchdog
 	divergence *divergenceCheck
 	others     *otherClusters
-	files      *fileWatch
 	clients    *audience.Tracker // set by Start
 
 	// The rules for leader changes.
@@ -91,8 +90,7 @@ type Node struct {
 	handovers *failover.Handovers
 	watch     *leaderWatch
 
-	notify chan bool  // raft's leadership changes
-	failed chan error // the one fatal error, for Failed
+	notify chan bool // raft's leadership changes
 
 	ctx    context.Context // ends with Shutdown
 	cancel context.CancelFunc
@@ -143,7 +141,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	own, _ := cfg.peer(cfg.NodeID)
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, table: seeded.NewTable(),
-		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1),
+		opt: opt, notify: make(chan bool, 64),
 	}
 	n.identity = &identityWriter{n: n, changed: make(chan struct{}, 1)}
 	n.probes = &prober{n: n, runID: rand.Uint64() | 1} // the low bit keeps it from being noRunID
@@ -156,16 +154,15 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.shutdown = &gracefulShutdown{n: n}
 	n.replay = &replay{n: n}
 	n.others = &otherClusters{n: n, foreign: map[Peer]foreignPeer{}}
-	n.files = &fileWatch{n: n}
 	n.monitor = &peerMonitor{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 
-	err = n.replica.Open(replica.Config{
+	err = n.replica.Open(n.ctx, replica.Config{
 		Storage: storage.Options{
 			Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore,
 			Retention: cfg.retention(), Timeout: cfg.StoreTimeout, Hook: n.storageHook(),
 		},
-		Table: n.table, Logger: n.log, OnFail: n.onFailure,
+		Table: n.table, Logger: n.log, Warnings: &n.warnings,
 	})
 	if err != nil {
 		return nil, err
@@ -338,7 +335,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.spawn(n.identity.run)
 	n.spawn(func() { n.origin.run(n.ctx, n.probes.leader) })
 	n.spawn(n.watchdog.run)
-	n.spawn(n.files.run)
+	n.spawn(n.replica.Files().Run)
 	n.spawn((&compactor{n: n}).run)
 	n.spawn(func() { n.elections.Run(n.ctx) })
 	n.spawn(func() { n.crashes.Run(n.ctx) })
@@ -423,25 +420,7 @@ func (n *Node) Table() *fsm.Table { return n.table }
 // Failed delivers at most one error: the storage or the state machine has failed. The node has
 // disconnected from its peers, and the process must exit. The error is withheld while files of the data
 // directory are missing, because the lock table in memory may then be the last copy.
-func (n *Node) Failed() <-chan error { return n.failed }
-
-// onFailure reports the fatal error and disconnects the peers. It does not block.
-func (n *Node) onFailure(err error) {
-	go n.reportFailure(err)
-	if n.stream != nil {
-		// Raft sends heartbeats from other goroutines than the one that failed. Without fencing, a
-		// leader with a dead disk would remain leader.
-		go n.stream.Fence()
-	}
-}
-
-// reportFailure delivers the fatal error, as soon as the process can exit without losing the node's data.
-func (n *Node) reportFailure(err error) {
-	if n.replica.Raft() != nil {
-		n.files.awaitFiles(err)
-	}
-	n.failed <- err
-}
+func (n *Node) Failed() <-chan error { return n.replica.Failed() }
 
 // fatalEntry is called on raft's FSM goroutine for a log entry that this version
 // cannot apply. The goroutine ends: no later entry may be applied over the gap.

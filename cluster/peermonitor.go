@@ -305,7 +305,7 @@ func (m *peerMonitor) ownState() *quorum.State {
 	n := m.n
 	s := &quorum.State{
 		Unready: n.Ready() != nil, Stopping: n.shutdown.requested.Load(), Commit: raftState{n}.CommitIndex(),
-		Pause: n.handovers.Pause(), Links: map[string]quorum.Link{}, FilesMissing: n.files.areMissing(),
+		Pause: n.handovers.Pause(), Links: map[string]quorum.Link{}, FilesMissing: n.replica.Files().AreMissing(),
 	}
 	s.Fsync, _ = n.store.LatestFsync()
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
@@ -94,7 +96,7 @@ func (n *Node) stop(ctx context.Context) error {
 		if n.replica.HasFailed() { // raft may be waiting for goroutines that exited in a storage call
 			raftCtx, cancel = context.WithTimeout(ctx, failedStopLimit)
 		}
-		err := await(raftCtx, func() { _ = raftStopped.Error() })
+		err := sleep.Await(raftCtx, func() { _ = raftStopped.Error() })
 		cancel()
 		if err != nil && !n.replica.HasFailed() {
 			errs = append(errs, fmt.Errorf("raft did not stop: %w", err))
@@ -111,7 +113,7 @@ func (n *Node) stop(ctx context.Context) error {
 		n.wg.Wait()
 		n.stream.Wait()
 	}
-	if err := await(ctx, waitForLoops); err != nil {
+	if err := sleep.Await(ctx, waitForLoops); err != nil {
 		errs = append(errs, fmt.Errorf("the node's loops did not stop: %w", err))
 	}
 
@@ -126,19 +128,4 @@ func (n *Node) stop(ctx context.Context) error {
 
 	n.log.Info("stopped")
 	return errors.Join(errs...)
-}
-
-// await runs f on another goroutine and waits for it. If ctx ends first, it returns the error and f keeps running.
-func await(ctx context.Context, f func()) error {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		f()
-	}()
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -97,7 +97,7 @@ func (n *Node) Status() Status {
 	if w := n.joiner.waiting.Load(); w != nil {
 		s.Waiting = *w
 	}
-	if missing := n.files.missing.Load(); missing != nil {
+	if missing := n.replica.Files().Problem(); missing != nil {
 		s.Problems = append(s.Problems, *missing)
 	}
 	s.Problems = append(s.Problems, n.others.problems()...)
@@ -256,7 +256,7 @@ func (n *Node) Ready() error { return n.readiness.check() }
 // main loop is stuck. It never depends on a quorum, on peers or on a leader. It also returns nil while
 // files of the data directory are missing, because a restart would then lose the lock table.
 func (n *Node) Liveness() error {
-	if n.files.areMissing() {
+	if n.replica.Files().AreMissing() {
 		return nil
 	}
 	if err := n.replica.Failure(); err != nil {

@@ -30,3 +30,18 @@ func Until(ctx context.Context, limit time.Duration, cond func() bool) bool {
 	}
 	return true
 }
+
+// Await runs f on another goroutine and waits for it. If ctx ends first, it returns the error and f keeps running.
+func Await(ctx context.Context, f func()) error {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

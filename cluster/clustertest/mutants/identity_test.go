@@ -101,8 +101,8 @@ var identityMutants = []mutant{
 		"./cluster/systemtest", "TestCopyInAnotherNamespace"},
 
 	// The last copy of the locks is lost.
-	{"a failed node exits without its files", "cluster/node.go",
-		"n.files.awaitFiles(err)", "",
+	{"a failed node exits without its files", "cluster/internal/replica/replica.go",
+		"rp.files.awaitFiles(err)", "",
 		"./cluster/systemtest", "TestFailedNodeOutlivesItsFiles"},
 	{"the log of a moved directory is compacted", "cluster/internal/storage/snapshots.go",
 		"if err := p.checkDirectory(); err != nil {", "if err := p.checkDirectory(); err != nil && false {",

@@ -1,12 +1,14 @@
 package replica
 
 import (
+	"context"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -19,21 +21,22 @@ const InFlight = 128
 // Config is what a Replica needs of its node.
 type Config struct {
 	// Storage describes the data directory. The replica sets the callbacks and the logger.
-	Storage storage.Options
-	Table   *fsm.Table
-	Logger  *slog.Logger
-	OnFail  func(error) // called once, with the fatal error; it must not block
+	Storage  storage.Options
+	Table    *fsm.Table
+	Logger   *slog.Logger
+	Warnings *logging.Limiter
 }
 
 // Replica is a node's raft instance with its log and its state machine. Read the role and the leader here and not from
 // raft, which learns late that a leader has stepped down: see State.
 type Replica struct {
 	latch
-	cfg   Config
-	log   *slog.Logger
-	table *fsm.Table
+	cfg    Config
+	log    *slog.Logger
+	table  *fsm.Table
+	files  *FileWatch
+	failed chan error // the one fatal error, for Failed
 
-	// Set by Open.
 	store *storage.Store
 	self  raft.ServerID
 
@@ -44,12 +47,14 @@ type Replica struct {
 	raft atomic.Pointer[raft.Raft] // nil before Publish
 }
 
-// Open initializes a zero Replica, and opens or creates its data directory.
-func (rp *Replica) Open(cfg Config) (err error) {
+// Open initializes a zero Replica, and opens or creates its data directory. ctx ends when the node stops.
+func (rp *Replica) Open(ctx context.Context, cfg Config) (err error) {
 	rp.cfg = cfg
 	rp.log = cfg.Logger
 	rp.table = cfg.Table
-	rp.latch = latch{onFail: cfg.OnFail, failing: make(chan struct{}), stopped: make(chan struct{})}
+	rp.latch = latch{onFail: rp.onFailure, failing: make(chan struct{}), stopped: make(chan struct{})}
+	rp.failed = make(chan error, 1)
+	rp.files = &FileWatch{rp: rp, ctx: ctx}
 
 	options := cfg.Storage
 	options.OnFail = rp.Fail
@@ -72,6 +77,30 @@ func (rp *Replica) Connect(stream *transport.Stream, t *transport.Transport) {
 
 // Publish makes a started raft instance visible. Other goroutines then take the whole node for started.
 func (rp *Replica) Publish(r *raft.Raft) { rp.raft.Store(r) }
+
+// onFailure reports the fatal error and disconnects the peers. It does not block.
+func (rp *Replica) onFailure(err error) {
+	go rp.reportFailure(err)
+	if rp.stream != nil {
+		// Raft sends heartbeats from other goroutines than the one that failed. Without fencing, a
+		// leader with a dead disk would remain leader.
+		go rp.stream.Fence()
+	}
+}
+
+// reportFailure delivers the fatal error, as soon as the process can exit without losing the node's data.
+func (rp *Replica) reportFailure(err error) {
+	if rp.Raft() != nil {
+		rp.files.awaitFiles(err)
+	}
+	rp.failed <- err
+}
+
+// Failed delivers the fatal error, once no files of the data directory are missing.
+func (rp *Replica) Failed() <-chan error { return rp.failed }
+
+// Files returns the watch over the data directory, which the node must run.
+func (rp *Replica) Files() *FileWatch { return rp.files }
 
 // Raft returns the raft instance, or nil before Publish.
 func (rp *Replica) Raft() *raft.Raft { return rp.raft.Load() }
