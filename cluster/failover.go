@@ -26,7 +26,7 @@ func newFailoverEnv(n *Node) *failover.Env {
 		Stream:       n.stream,
 		Peers:        n.monitor,
 		Prober:       n.probes,
-		Appends:      &n.appends,
+		Appends:      n.replica.Appends(),
 		LatestFsync:  n.store.LatestFsync,
 		LastTakeover: func() string { return n.table.Leader().NodeID },
 		TimeoutNow:   n.sendTimeoutNow,

@@ -25,6 +25,8 @@ type termReplica interface {
 	State() raft.RaftState
 	Term() uint64
 	HasFailed() bool
+	Propose(entry []byte, done func(fsm.Result, error))
+	AbortProposals()
 }
 
 // termHost is the node as leadership drives it.
@@ -39,9 +41,6 @@ type termHost interface {
 	stopServing()
 	// watchTokens warns in the background while the token counter is far ahead of the clock, until ctx ends.
 	watchTokens(ctx context.Context)
-	propose(entry []byte, done func(fsm.Result, error))
-	// abortProposals tells the callers of the proposals in flight that the outcome is unknown.
-	abortProposals()
 	Resign(reason string)
 }
 
@@ -130,7 +129,7 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 			// loop no longer waits for the disk.
 			if l.replica.State() != raft.Leader {
 				l.handleNotify(false)
-				l.host.abortProposals()
+				l.replica.AbortProposals()
 			}
 		case result := <-l.results:
 			l.handleTakeoverResult(result)
@@ -216,7 +215,7 @@ func (l *leadership) takeover() {
 		go done(fsm.Result{}, err) // done may block until run, which is this goroutine, receives the result
 		return
 	}
-	l.host.propose(entry, done)
+	l.replica.Propose(entry, done)
 }
 
 // deliver passes the result of a Takeover to run.
@@ -282,7 +281,7 @@ func appliedAsTakeover(res fsm.Result) bool {
 func (l *leadership) announceTakeover(took fsm.Result) {
 	entry, err := fsm.AppendEntry(nil, &fsm.Entry{Epoch: took.Index, Stamp: took.Clock, Ops: []fsm.Op{{Kind: fsm.KindTick}}})
 	if err == nil {
-		l.host.propose(entry, func(fsm.Result, error) {})
+		l.replica.Propose(entry, func(fsm.Result, error) {})
 	}
 }
 

@@ -39,7 +39,7 @@ func (w *leaderWatch) sample(term uint64) failover.Sample {
 	s := failover.Sample{
 		Commit:    n.replica.CommitIndex(),
 		LastIndex: n.replica.LastIndex(),
-		Appending: writing && !n.appends.Idle(),
+		Appending: writing && !n.replica.Appends().Idle(),
 		Fsync:     fsync,
 		Epoch:     n.table.Epoch(),
 		Locks:     n.table.Len(),

@@ -134,26 +134,12 @@ func (m *membership) conf() (raft.Configuration, uint64, error) {
 
 // configure adds or updates a server, provided that the configuration is still the one at index.
 func (m *membership) configure(ctx context.Context, s raft.Server, index uint64) error {
-	return m.commit(ctx, func(r *raft.Raft) raft.Future {
+	return m.n.replica.ChangeConfiguration(ctx, func(r *raft.Raft) raft.Future {
 		if s.Suffrage == raft.Voter {
 			return r.AddVoter(s.ID, s.Address, index, m.n.cfg.JoinTimeout)
 		}
 		return r.AddNonvoter(s.ID, s.Address, index, m.n.cfg.JoinTimeout)
 	})
-}
-
-// commit makes one configuration change and waits for it, unless leadership is being transferred.
-func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Future) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
-	pending := &pendingAppend{abort: cancel}
-	if err := m.n.appends.enter(pending); err != nil {
-		return err
-	}
-	defer m.n.appends.leave(pending)
-
-	return m.n.replica.Wait(ctx, change(m.n.replica.Raft()))
 }
 
 // admit takes the next step of a join: it adds the server as a non-voter, removes its previous
@@ -347,7 +333,7 @@ func (m *membership) retire(ctx context.Context, old raft.Server, successor serv
 // remove takes a server out of the configuration. The caller has checked that a quorum remains.
 func (m *membership) remove(ctx context.Context, s raft.Server, index uint64) error {
 	m.removed[s.ID] = true
-	err := m.commit(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(s.ID, index, m.n.cfg.JoinTimeout) })
+	err := m.n.replica.ChangeConfiguration(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(s.ID, index, m.n.cfg.JoinTimeout) })
 	if err != nil {
 		return fmt.Errorf("remove %s: %w", s.ID, err)
 	}

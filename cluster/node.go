@@ -77,7 +77,6 @@ type Node struct {
 	monitor    *peerMonitor
 	health     *healthMeter
 	lead       *leadership
-	appends    appendGate
 	watchdog   *watchdog
 	divergence *divergenceCheck
 	others     *otherClusters
@@ -162,7 +161,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 			Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore,
 			Retention: cfg.retention(), Timeout: cfg.StoreTimeout, Hook: n.storageHook(),
 		},
-		Table: n.table, Logger: n.log, Warnings: &n.warnings,
+		Table: n.table, Logger: n.log, Warnings: &n.warnings, ProposeTimeout: cfg.ProposeTimeout,
 	})
 	if err != nil {
 		return nil, err
@@ -412,6 +411,20 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	case <-n.replica.Failing():
 		return nil, n.replica.Failure()
 	}
+}
+
+// Propose appends one encoded entry to the log and takes ownership of entry. done is called exactly once,
+// from another goroutine, within ProposeTimeout.
+//
+// A nil error means that the entry is committed and applied on this node, and the Result (which may be
+// Stale) is its outcome. fsm.ErrNotExecuted means that it was not appended and never will be.
+// fsm.ErrUnknown means that it may have been, or may yet be.
+func (n *Node) Propose(entry []byte, done func(fsm.Result, error)) {
+	if !n.leading.Load() {
+		go done(fsm.Result{}, fmt.Errorf("%w: not the leader", fsm.ErrNotExecuted))
+		return
+	}
+	n.replica.Propose(entry, done)
 }
 
 // Table returns the node's lock table, read-only for callers.

@@ -46,8 +46,8 @@ func (l *latch) HasFailed() bool { return l.Failure() != nil }
 // ReleaseWaiters ends every wait for a future. Call it once, when raft has stopped or the node has given up on it.
 func (l *latch) ReleaseWaiters() { close(l.stopped) }
 
-// ErrStopped means that raft may still own the future.
-var ErrStopped = errors.New("the node has stopped")
+// errStopped means that raft may still own the future.
+var errStopped = errors.New("the node has stopped")
 
 // Resolve waits for a raft future, or until the node has stopped. Raft never resolves the futures that are
 // queued when it shuts down or that a failed goroutine held, and their Error method would block forever.
@@ -65,7 +65,7 @@ func (l *latch) Resolve(f raft.Future) error {
 	select {
 	case <-l.stopped:
 		if errors.Is(err, raft.ErrRaftShutdown) {
-			return ErrStopped // raft's error would imply that it had dealt with the request
+			return errStopped // raft's error would imply that it had dealt with the request
 		}
 	default:
 	}

@@ -25,6 +25,8 @@ type Config struct {
 	Table    *fsm.Table
 	Logger   *slog.Logger
 	Warnings *logging.Limiter
+
+	ProposeTimeout time.Duration // after this, a proposal's outcome is reported as unknown
 }
 
 // Replica is a node's raft instance with its log and its state machine. Read the role and the leader here and not from
@@ -44,7 +46,8 @@ type Replica struct {
 	stream    *transport.Stream
 	transport *transport.Transport
 
-	raft atomic.Pointer[raft.Raft] // nil before Publish
+	raft    atomic.Pointer[raft.Raft] // nil before Publish
+	appends AppendGate
 }
 
 // Open initializes a zero Replica, and opens or creates its data directory. ctx ends when the node stops.

@@ -1,4 +1,4 @@
-package cluster
+package replica
 
 import (
 	"maps"
@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// appendGate tracks the log appends in flight, and rejects new ones during a leadership transfer.
-type appendGate struct {
+// AppendGate tracks the log appends in flight, and rejects new ones during a leadership transfer.
+type AppendGate struct {
 	mu      sync.Mutex
 	paused  bool
 	pending map[*pendingAppend]struct{}
@@ -21,7 +21,7 @@ type pendingAppend struct {
 }
 
 // enter admits an append, which must leave when it has been resolved.
-func (g *appendGate) enter(a *pendingAppend) error {
+func (g *AppendGate) enter(a *pendingAppend) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.paused {
@@ -36,7 +36,7 @@ func (g *appendGate) enter(a *pendingAppend) error {
 }
 
 // leave reports whether the append was still in flight, which is true for exactly one call.
-func (g *appendGate) leave(a *pendingAppend) bool {
+func (g *AppendGate) leave(a *pendingAppend) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	_, inFlight := g.pending[a]
@@ -45,14 +45,14 @@ func (g *appendGate) leave(a *pendingAppend) bool {
 }
 
 // Idle implements failover.AppendGate.
-func (g *appendGate) Idle() bool {
+func (g *AppendGate) Idle() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.pending) == 0
 }
 
 // SetPaused implements failover.AppendGate.
-func (g *appendGate) SetPaused(paused bool) {
+func (g *AppendGate) SetPaused(paused bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.paused = paused
@@ -60,7 +60,7 @@ func (g *appendGate) SetPaused(paused bool) {
 
 // abortAll gives up on the appends in flight. Raft does that when it loses the leadership, but not while its main loop
 // waits for the disk.
-func (g *appendGate) abortAll() {
+func (g *AppendGate) abortAll() {
 	g.mu.Lock()
 	pending := slices.Collect(maps.Keys(g.pending))
 	g.mu.Unlock()

@@ -1,13 +1,13 @@
-package cluster
+package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -16,37 +16,23 @@ import (
 // so a timeout of a few milliseconds would cause spurious rejections on a busy machine.
 const enqueueTimeout = 250 * time.Millisecond
 
-// Propose appends one encoded entry to the log and takes ownership of entry. done is called exactly once,
-// from another goroutine, within ProposeTimeout.
-//
-// A nil error means that the entry is committed and applied on this node, and the Result (which may be
-// Stale) is its outcome. fsm.ErrNotExecuted means that it was not appended and never will be.
-// fsm.ErrUnknown means that it may have been, or may yet be.
-func (n *Node) Propose(entry []byte, done func(fsm.Result, error)) {
-	if !n.leading.Load() {
-		go done(fsm.Result{}, fmt.Errorf("%w: not the leader", fsm.ErrNotExecuted))
-		return
-	}
-	n.propose(entry, done)
-}
-
-// propose is Propose without the leadership check, which the Takeover itself could not pass.
-func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
-	r := n.replica.Raft()
-	if r == nil || n.replica.HasFailed() {
+// Propose implements cluster.Node.Propose without the leadership check, which the Takeover itself could not pass.
+func (rp *Replica) Propose(entry []byte, done func(fsm.Result, error)) {
+	r := rp.Raft()
+	if r == nil || rp.HasFailed() {
 		go done(fsm.Result{}, fmt.Errorf("%w: this node is not running", fsm.ErrNotExecuted))
 		return
 	}
 
-	// Raft's answer, the timeout and abortProposals race to finish the proposal. Only the first calls done.
+	// Raft's answer, the timeout and AbortProposals race to finish the proposal. Only the first calls done.
 	pending := new(pendingAppend)
 	finish := func(res fsm.Result, err error) {
-		if n.appends.leave(pending) {
+		if rp.appends.leave(pending) {
 			done(res, err)
 		}
 	}
 	pending.abort = func() { go finish(fsm.Result{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, raft.ErrLeadershipLost)) }
-	if err := n.appends.enter(pending); err != nil {
+	if err := rp.appends.enter(pending); err != nil {
 		go done(fsm.Result{}, classify(err, noIndex))
 		return
 	}
@@ -54,14 +40,14 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 	future := r.Apply(entry, enqueueTimeout)
 
 	// After a failure raft never resolves some futures, so a timer enforces ProposeTimeout.
-	timeout := time.AfterFunc(n.cfg.ProposeTimeout, func() {
-		finish(fsm.Result{}, fmt.Errorf("%w: no answer within %v", fsm.ErrUnknown, n.cfg.ProposeTimeout))
+	timeout := time.AfterFunc(rp.cfg.ProposeTimeout, func() {
+		finish(fsm.Result{}, fmt.Errorf("%w: no answer within %v", fsm.ErrUnknown, rp.cfg.ProposeTimeout))
 	})
 
 	go func() {
-		err := n.replica.Resolve(future)
+		err := rp.Resolve(future)
 		timeout.Stop()
-		if errors.Is(err, replica.ErrStopped) { // raft may still own the future, so its index cannot be read
+		if errors.Is(err, errStopped) { // raft may still own the future, so its index cannot be read
 			finish(fsm.Result{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
 			return
 		}
@@ -79,8 +65,25 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 	}()
 }
 
-// abortProposals implements termHost.
-func (n *Node) abortProposals() { n.appends.abortAll() }
+// ChangeConfiguration makes one configuration change and waits for it, unless leadership is being transferred.
+func (rp *Replica) ChangeConfiguration(ctx context.Context, change func(*raft.Raft) raft.Future) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	pending := &pendingAppend{abort: cancel}
+	if err := rp.appends.enter(pending); err != nil {
+		return err
+	}
+	defer rp.appends.leave(pending)
+
+	return rp.Wait(ctx, change(rp.Raft()))
+}
+
+// Appends returns the gate that proposals and configuration changes pass.
+func (rp *Replica) Appends() *AppendGate { return &rp.appends }
+
+// AbortProposals tells the callers of the proposals in flight that the outcome is unknown.
+func (rp *Replica) AbortProposals() { rp.appends.abortAll() }
 
 // noIndex is the log index of a proposal that raft has not appended.
 const noIndex = 0
@@ -88,7 +91,7 @@ const noIndex = 0
 // classify maps a failed proposal to ErrNotExecuted or ErrUnknown. In raft v1.7.3:
 //   - ErrNotLeader is returned for entries that a follower, a candidate or a leader that is stepping down
 //     dequeued and dropped.
-//   - ErrLeadershipTransferInProgress is returned by appendGate before the entry is queued.
+//   - ErrLeadershipTransferInProgress is returned by AppendGate before the entry is queued.
 //   - ErrEnqueueTimeout means that the entry was not queued.
 //   - ErrRaftShutdown means that the entry was not queued, or is already committed. Only in the latter case
 //     does it have an index.
