@@ -2,16 +2,13 @@ package cluster
 
 import (
 	"fmt"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
 // While a restarted node replays its log, an earlier term's leader may be the current leader at an old
@@ -25,7 +22,9 @@ func TestTakeoverOfAnEarlierTermGivesNoAddress(t *testing.T) {
 		want := lead.cfg.AdvertiseClientAddr
 		address := func() string { return tn.n.currentTakeover(tn.n.replica.Raft(), lead.cfg.NodeID).ClientAddr }
 		eventually(t, "no leader address before the leader's term is applied", func() bool {
-			tn.n.applier.term.Store(tn.n.replica.Raft().CurrentTerm() - 1) // until the next entry
+			applier := tn.n.replica.Applier()
+			earlier := &raft.Log{Type: raft.LogBarrier, Index: applier.Index(), Term: tn.n.replica.Term() - 1}
+			applier.ApplyBatch([]*raft.Log{earlier}) // until the next entry
 			return address() == ""
 		})
 		term, _ := lead.f.current() // not c.grant, which waits until all nodes know the leader
@@ -36,19 +35,6 @@ func TestTakeoverOfAnEarlierTermGivesNoAddress(t *testing.T) {
 	})
 }
 
-// busySnapshot writes without ever blocking.
-type busySnapshot struct {
-	raft.FSMSnapshot
-	writes int
-}
-
-func (s busySnapshot) Persist(sink raft.SnapshotSink) (err error) {
-	for i := 0; i < s.writes && err == nil; i++ {
-		_, err = sink.Write(nil)
-	}
-	return err
-}
-
 // The throttling pauses of a large snapshot add up to more than the shutdown timeout.
 func TestStoppingNodeDoesNotThrottleItsSnapshot(t *testing.T) {
 	t.Parallel()
@@ -57,35 +43,18 @@ func TestStoppingNodeDoesNotThrottleItsSnapshot(t *testing.T) {
 		if err := n.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		begun := time.Now()
-		err := ownSnapshot{busySnapshot{writes: 100}, n.applier}.Persist(&raft.DiscardSnapshotSink{})
-		if err != nil || time.Since(begun) > 0 {
-			t.Errorf("%v after %v", err, time.Since(begun))
-		}
-	})
-}
-
-func TestOwnSnapshotAndInstallationExcludeEachOther(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		r := &applier{BatchingFSM: &fsm.Adapter{Table: seeded.NewTable()}, snapshotting: make(chan struct{}, 1), snapshotAt: func(uint64) {}}
-		snap, err := r.Snapshot()
+		applier := n.replica.Applier()
+		applier.BatchingFSM = &fsm.Adapter{Table: n.table} // without the history, which is closed
+		snap, err := applier.Snapshot()
 		if err != nil {
 			t.Fatal(err)
 		}
-		var installed atomic.Bool
-		go r.withoutOwnSnapshot(nil, func() {
-			if _, err := r.Snapshot(); err == nil {
-				t.Error("a snapshot was begun during an installation")
-			}
-			installed.Store(true)
-		})
-		if synctest.Wait(); installed.Load() {
-			t.Error("the installation did not wait for the snapshot")
-		}
-		snap.Release()
-		if synctest.Wait(); !installed.Load() {
-			t.Error("the installation did not follow the snapshot")
+		defer snap.Release()
+
+		begun := time.Now()
+		err = snap.Persist(&raft.DiscardSnapshotSink{})
+		if err != nil || time.Since(begun) > 0 {
+			t.Errorf("%v after %v", err, time.Since(begun))
 		}
 	})
 }

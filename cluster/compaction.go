@@ -109,7 +109,7 @@ func (c *compactor) check() (again bool) {
 		return false
 	}
 
-	applied := n.applier.last.Load()
+	applied := n.replica.Applier().Index()
 	replaying := applied < min(c.inherited, last)
 	if replaying {
 		return true
@@ -122,7 +122,7 @@ func (c *compactor) check() (again bool) {
 	if err := n.replica.Wait(n.ctx, n.replica.Raft().Snapshot()); err != nil {
 		return true
 	}
-	c.counted = n.applier.last.Load()
+	c.counted = n.replica.Applier().Index()
 	c.forced = max(c.forced-1, 0)
 	if c.forced > 0 {
 		return true

@@ -242,7 +242,7 @@ func TestFollowerCatchesUpWhileTheLogIsCompacted(t *testing.T) {
 		tn.start()
 		eventually(t, "the follower to get entries after a snapshot", func() bool {
 			c.churn(8)
-			return tn.n.Ready() == nil && tn.n.applier.last.Load() > had+10 && tn.n.Table().Len() == 1
+			return tn.n.Ready() == nil && tn.n.replica.Applier().Index() > had+10 && tn.n.Table().Len() == 1
 		})
 	})
 }

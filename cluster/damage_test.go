@@ -73,8 +73,8 @@ func (tn *testNode) revert(image diskImage) {
 // catchUp waits until the node has applied all that the leader has.
 func (c *testCluster) catchUp(tn *testNode) {
 	c.t.Helper()
-	want := c.leader().n.applier.last.Load()
-	eventually(c.t, tn.cfg.NodeID+" to catch up", func() bool { return tn.n.applier.last.Load() >= want })
+	want := c.leader().n.replica.Applier().Index()
+	eventually(c.t, tn.cfg.NodeID+" to catch up", func() bool { return tn.n.replica.Applier().Index() >= want })
 }
 
 // A layout says where a node has its newest grants.

@@ -28,7 +28,7 @@ type divergenceCheck struct{ n *Node }
 func (d *divergenceCheck) checkOwnConfiguration() {
 	r := d.n.replica.Raft()
 	active := r.GetConfiguration().Configuration()
-	if applied, _ := d.n.applier.committedConf(); slices.Equal(active.Servers, applied.Servers) {
+	if applied, _ := d.n.replica.Applier().CommittedConf(); slices.Equal(active.Servers, applied.Servers) {
 		return
 	}
 
@@ -47,7 +47,7 @@ func (d *divergenceCheck) checkOwnConfiguration() {
 // newestConfiguration returns the last configuration in the log or snapshot. It reports false while more
 // entries are unapplied than the log cache holds: they are checked once the FSM has caught up.
 func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
-	applied := d.n.applier.last.Load()
+	applied := d.n.replica.Applier().Index()
 	last := r.LastIndex()
 	if last > applied+InFlight {
 		return raft.Configuration{}, false
@@ -63,14 +63,14 @@ func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration,
 		}
 	}
 
-	conf, _ := d.n.applier.committedConf()
+	conf, _ := d.n.replica.Applier().CommittedConf()
 	return conf, true
 }
 
 // appliedConfiguration returns nil until the node knows its cluster ID and a configuration.
 func (d *divergenceCheck) appliedConfiguration() *transport.AppliedConfiguration {
 	cluster := d.n.id.ClusterID()
-	conf, index := d.n.applier.committedConf()
+	conf, index := d.n.replica.Applier().CommittedConf()
 	if !cluster.Known() || index == 0 {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (d *divergenceCheck) comparePeerConfiguration(peer transport.ProbeResponse)
 	n := d.n
 	// Read the index first. The applier updates the configuration before the index, so own is then at least as new as
 	// applied, and a change that is just being applied does not look skipped.
-	applied := n.applier.last.Load()
+	applied := n.replica.Applier().Index()
 	own := d.appliedConfiguration()
 	if !contradicts(peer.Configuration, own, applied, Role(peer.Role) == RoleLeader) {
 		return

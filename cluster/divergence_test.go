@@ -55,7 +55,7 @@ func TestDivergedSnapshotStopsTheNode(t *testing.T) {
 		c := newCluster(t, 3).start()
 		c.grant("a")
 		tn := c.follower()
-		old, oldIndex := tn.n.applier.committedConf()
+		old, oldIndex := tn.n.replica.Applier().CommittedConf()
 		n4 := c.join("n4").start()
 		c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, "n4", n4.cfg.PeerAddr) })
 		c.voters(c.nodes...)
@@ -111,10 +111,13 @@ func TestConfigurationThatDiffersFromTheLogStopsTheNode(t *testing.T) {
 		c := newCluster(t, 3).start()
 		c.grant("a")
 		tn := c.follower()
-		conf, _ := tn.n.applier.committedConf()
-		tn.n.applier.mu.Lock()
-		tn.n.applier.conf, tn.n.applier.confIndex = raft.Configuration{Servers: conf.Servers[:2]}, 0 // not compared with peers
-		tn.n.applier.mu.Unlock()
+		applier := tn.n.replica.Applier()
+		conf, _ := applier.CommittedConf()
+		wrong := raft.EncodeConfiguration(raft.Configuration{Servers: conf.Servers[:2]})
+		applier.ApplyBatch([]*raft.Log{
+			{Type: raft.LogConfiguration, Index: 1 << 40, Data: wrong},            // so far ahead that no peer contradicts it
+			{Type: raft.LogBarrier, Index: applier.Index(), Term: applier.Term()}, // keeps the applied index
+		})
 		tn.awaitDivergence()
 		if err := tn.n.replica.Failure(); !strings.Contains(err.Error(), "restart this node") {
 			t.Fatal(err)

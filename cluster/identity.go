@@ -25,7 +25,7 @@ func (w *identityWriter) known() int32 {
 	if w.n.table.ClusterID() == (serverid.ClusterID{}) {
 		return knowsNothing
 	}
-	if !w.n.applier.member.Load() {
+	if !w.n.replica.Applier().WasMember() {
 		return knowsClusterID
 	}
 	return knowsMembership

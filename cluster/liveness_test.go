@@ -230,13 +230,13 @@ func TestLivenessWhileTheMainLoopWaitsForWork(t *testing.T) {
 			if err := frozen.Persist(&snapshot); err != nil {
 				tn.t.Error(err)
 			}
-			_ = tn.n.applier.BatchingFSM.Restore(io.NopCloser(throttled{iotest.OneByteReader(&snapshot), ctx, time.Second}))
+			_ = tn.n.replica.Applier().BatchingFSM.Restore(io.NopCloser(throttled{iotest.OneByteReader(&snapshot), ctx, time.Second}))
 		},
 		"reading the log": func(ctx context.Context, tn *testNode) {
 			repeat(ctx, func() { _ = tn.n.store.Log.GetLog(uncachedIndex, new(raft.Log)) })
 		},
 		"applying entries": func(ctx context.Context, tn *testNode) {
-			repeat(ctx, func() { tn.n.applier.ApplyBatch([]*raft.Log{{Type: raft.LogBarrier}}) })
+			repeat(ctx, func() { tn.n.replica.Applier().ApplyBatch([]*raft.Log{{Type: raft.LogBarrier}}) })
 		},
 	} {
 		simulateSub(t, name, func(t *testing.T) {

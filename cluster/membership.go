@@ -125,7 +125,7 @@ func incarnationsOf(conf raft.Configuration, node string) ([]raft.Server, error)
 
 // conf returns the committed configuration and its index, on which the next change must be conditional.
 func (m *membership) conf() (raft.Configuration, uint64, error) {
-	conf, index := m.n.applier.committedConf()
+	conf, index := m.n.replica.Applier().CommittedConf()
 	if index == 0 {
 		return conf, 0, errors.New("the leader does not know its configuration yet")
 	}

@@ -54,7 +54,6 @@ type Node struct {
 
 	replica  replica.Replica
 	store    *storage.Store
-	applier  *applier
 	history  *history.Recorder // nil if it is turned off
 	hadState bool              // the data directory was already part of a cluster at startup
 	started  time.Time
@@ -196,13 +195,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.others.loadMarker()
 
 	n.assembleLeadership()
-	n.applier = &applier{
-		BatchingFSM:  n.store.TrackFSM(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry})),
-		self:         n.id.Self.ID(),
-		applied:      n.noteApplied,
-		snapshotAt:   n.store.SetSnapshotIndex,
-		snapshotting: make(chan struct{}, 1),
-	}
+	n.replica.OpenStateMachine(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry}), n.noteApplied)
 	return n, nil
 }
 
@@ -395,7 +388,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 
 		started := n.store.AttachRaft()
 		defer started()
-		out.r, out.err = raft.NewRaft(n.raftConfig(), n.applier, n.store.Log, n.store.Stable, n.store.Snapshots, n.outbound)
+		out.r, out.err = raft.NewRaft(n.raftConfig(), n.replica.Applier(), n.store.Log, n.store.Stable, n.store.Snapshots, n.outbound)
 	}()
 
 	select {

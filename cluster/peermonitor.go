@@ -194,7 +194,7 @@ func (m *peerMonitor) awaitsDNS() bool {
 // unappliedLeader returns the voter that claims to lead in a term of which this node has applied no entry. claim is nil
 // if there is none. Raft learns of a leader through the disk, so with a slow or hung one it could not redirect clients.
 func (m *peerMonitor) unappliedLeader() (node string, claim *leaderClaim) {
-	minTerm := max(m.n.replica.Term(), m.n.applier.term.Load()+1)
+	minTerm := max(m.n.replica.Term(), m.n.replica.Applier().Term()+1)
 
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -76,7 +76,7 @@ func (h peerHandler) Forward(ctx context.Context, from serverid.Name, request js
 	}
 
 	// Check the committed configuration: any node can claim to be a member.
-	conf, _ := n.applier.committedConf()
+	conf, _ := n.replica.Applier().CommittedConf()
 	if own, _, err := findIncarnations(conf, from); err != nil || own == nil {
 		return transport.ForwardResponse{Refused: fmt.Sprintf("%s is not a member: send the request to a member", from.Node)}
 	}

@@ -113,7 +113,7 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 			if call.to == f.cfg.NodeID && second.CompareAndSwap(true, false) {
 				all, _ := io.ReadAll(call.data)
 				call.data = &midway{all, func() {
-					for end := time.Now().Add(time.Second); len(f.n.applier.snapshotting) == 0 && time.Now().Before(end); {
+					for end := time.Now().Add(time.Second); !f.n.replica.Applier().Snapshotting() && time.Now().Before(end); {
 						time.Sleep(time.Millisecond)
 					}
 					go func() { fate <- (*late.Load())() }() // it arrives while the snapshot is being received

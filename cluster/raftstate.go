@@ -106,7 +106,7 @@ func (l localLog) WaitDurable(index uint64, stop <-chan struct{}) error {
 }
 
 func (l localLog) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
-	l.n.applier.withoutOwnSnapshot(stop, f)
+	l.n.replica.Applier().WithoutOwnSnapshot(stop, f)
 }
 
 func (l localLog) TrackReceive(r io.Reader) io.Reader { return l.n.store.TrackReceive(r) }

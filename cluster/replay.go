@@ -24,10 +24,10 @@ func (p *replay) check() bool {
 
 	p.target.CompareAndSwap(0, max(p.n.transport.LeaderCommit(), r.CommitIndex()))
 	target := p.target.Load()
-	reached := target > 0 && p.n.applier.last.Load() >= target
+	reached := target > 0 && p.n.replica.Applier().Index() >= target
 
 	// A new leader's own commit index is too low until it has committed an entry of its term.
-	current := p.n.applier.term.Load() >= r.CurrentTerm()
+	current := p.n.replica.Applier().Term() >= r.CurrentTerm()
 	if reached && current {
 		p.complete.Store(true)
 	}

@@ -137,8 +137,8 @@ func TestSnapshotThatStopsHalfWay(t *testing.T) {
 		go func() {
 			sent <- lead.install(tn, raft.InstallSnapshotRequest{LastLogIndex: 1 << 20, LastLogTerm: 1, Size: 1 << 20}, stuck{released})
 		}()
-		eventually(t, "the follower to read the snapshot", func() bool { return len(tn.n.applier.snapshotting) == 1 })
-		within(t, 5*tn.n.cfg.PeerTimeout+prompt, "the follower to give up", func() bool { return len(tn.n.applier.snapshotting) == 0 })
+		eventually(t, "the follower to read the snapshot", tn.n.replica.Applier().Snapshotting)
+		within(t, 5*tn.n.cfg.PeerTimeout+prompt, "the follower to give up", func() bool { return !tn.n.replica.Applier().Snapshotting() })
 		c.grant("b") // needs both remaining nodes
 		close(released)
 		if err := <-sent; err == nil {

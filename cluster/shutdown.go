@@ -85,7 +85,7 @@ func (n *Node) stop(ctx context.Context) error {
 	r := n.replica.Raft()
 	var raftStopped raft.Future
 	if r != nil {
-		n.applier.stopping.Store(true)
+		n.replica.Applier().Unthrottle()
 		raftStopped = r.Shutdown()
 	}
 	_ = n.transport.Close()

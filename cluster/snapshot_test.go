@@ -81,7 +81,7 @@ func TestNodeCatchesUpFromASnapshot(t *testing.T) {
 				eventually(t, "the same state", func() bool { return tn.n.Table().Hash() == c.leader().n.Table().Hash() })
 			}
 			// It can lead and change the membership with what it learnt from the snapshot.
-			if _, index := tn.n.applier.committedConf(); index == 0 {
+			if _, index := tn.n.replica.Applier().CommittedConf(); index == 0 {
 				t.Fatal("the configuration's index is not known")
 			}
 		})
@@ -188,7 +188,7 @@ func TestCorruptSnapshots(t *testing.T) {
 			if taken == 3 { // another snapshot would compact entries that the second one needs
 				return tn.compacted()
 			}
-			for tn.n.applier.last.Load() < newest+tn.cfg.SnapshotThreshold*5/4 { // some entries arrive before the check runs
+			for tn.n.replica.Applier().Index() < newest+tn.cfg.SnapshotThreshold*5/4 { // some entries arrive before the check runs
 				keys++
 				c.grant(fmt.Sprint("k", keys))
 			}

@@ -242,7 +242,7 @@ const redirectWithin = 2 * time.Second
 // addresses.
 func (n *Node) currentTakeover(r *raft.Raft, leader string) fsm.Takeover {
 	t := n.table.Leader()
-	if t.NodeID != leader || n.applier.term.Load() < r.CurrentTerm() {
+	if t.NodeID != leader || n.replica.Applier().Term() < r.CurrentTerm() {
 		return fsm.Takeover{}
 	}
 	return t

@@ -35,7 +35,7 @@ func TestRepeatedAppendAfterASnapshot(t *testing.T) {
 			if err != nil {
 				return false
 			}
-			last, due := lead.n.applier.last.Load(), all[0].Index+lead.cfg.SnapshotThreshold
+			last, due := lead.n.replica.Applier().Index(), all[0].Index+lead.cfg.SnapshotThreshold
 			if last+2 >= due && last < due {
 				c.grant(fmt.Sprint("after ", last))
 			}

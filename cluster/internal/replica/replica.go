@@ -46,6 +46,9 @@ type Replica struct {
 	stream    *transport.Stream
 	transport *transport.Transport
 
+	// Set by OpenStateMachine.
+	applier *Applier
+
 	raft    atomic.Pointer[raft.Raft] // nil before Publish
 	appends AppendGate
 }
@@ -78,6 +81,18 @@ func (rp *Replica) Connect(stream *transport.Stream, t *transport.Transport) {
 	rp.transport = t
 }
 
+// OpenStateMachine prepares the lock table for raft. applied runs on raft's FSM goroutine after each batch of entries
+// and each restored snapshot, and must be cheap.
+func (rp *Replica) OpenStateMachine(machine raft.BatchingFSM, applied func()) {
+	rp.applier = &Applier{
+		BatchingFSM:  rp.store.TrackFSM(machine),
+		self:         rp.self,
+		applied:      applied,
+		snapshotAt:   rp.store.SetSnapshotIndex,
+		snapshotting: make(chan struct{}, 1),
+	}
+}
+
 // Publish makes a started raft instance visible. Other goroutines then take the whole node for started.
 func (rp *Replica) Publish(r *raft.Raft) { rp.raft.Store(r) }
 
@@ -107,6 +122,9 @@ func (rp *Replica) Files() *FileWatch { return rp.files }
 
 // Raft returns the raft instance, or nil before Publish.
 func (rp *Replica) Raft() *raft.Raft { return rp.raft.Load() }
+
+// Applier returns the state machine as raft drives it.
+func (rp *Replica) Applier() *Applier { return rp.applier }
 
 // Store returns the open data directory.
 func (rp *Replica) Store() *storage.Store { return rp.store }

@@ -1,4 +1,4 @@
-package cluster
+package replica
 
 import (
 	"errors"
@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
-// applier sits between raft and the lock table's adapter. It tracks what raft does not expose: the index
+// Applier sits between raft and the lock table's adapter. It tracks what raft does not expose: the index
 // of the committed configuration, which is needed to make a membership change conditional on the
 // configuration that it was decided on.
-type applier struct {
+type Applier struct {
 	raft.BatchingFSM
 	self       raft.ServerID
 	applied    func()             // called after anything was applied, on raft's FSM goroutine
@@ -35,7 +35,7 @@ type applier struct {
 }
 
 // ApplyBatch implements raft.BatchingFSM.
-func (a *applier) ApplyBatch(logs []*raft.Log) []any {
+func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
 			a.recordConf(raft.DecodeConfiguration(l.Data), l.Index)
@@ -51,10 +51,10 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	return res
 }
 
-// withoutOwnSnapshot runs f while this node takes no snapshot, or not at all if stop closes first. Raft takes
+// WithoutOwnSnapshot runs f while this node takes no snapshot, or not at all if stop closes first. Raft takes
 // snapshots outside its main loop. One that finished after a newer snapshot was installed would move raft's
 // snapshot index backwards, and compact the log while the main loop deletes it.
-func (a *applier) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
+func (a *Applier) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
 	select {
 	case a.snapshotting <- struct{}{}:
 		defer func() { <-a.snapshotting }()
@@ -65,7 +65,7 @@ func (a *applier) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
 
 // Snapshot implements raft.FSM. It fails while the leader's snapshot is being installed. Waiting would deadlock,
 // because the installation needs raft's FSM goroutine, on which this method runs.
-func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
+func (a *Applier) Snapshot() (raft.FSMSnapshot, error) {
 	select {
 	case a.snapshotting <- struct{}{}:
 	default:
@@ -85,7 +85,7 @@ func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 // ownSnapshot is a snapshot that this node takes. Raft releases it after compaction, or when it gives up.
 type ownSnapshot struct {
 	raft.FSMSnapshot
-	applier *applier
+	applier *Applier
 }
 
 func (s ownSnapshot) Persist(sink raft.SnapshotSink) error {
@@ -116,7 +116,7 @@ func (s ownSnapshot) Release() {
 }
 
 // Restore implements raft.FSM.
-func (a *applier) Restore(rc io.ReadCloser) error {
+func (a *Applier) Restore(rc io.ReadCloser) error {
 	meta, err := storage.SnapshotMeta(rc)
 	if err != nil {
 		return err
@@ -134,7 +134,7 @@ func (a *applier) Restore(rc io.ReadCloser) error {
 }
 
 // recordConf keeps a committed configuration, unless a newer one is known.
-func (a *applier) recordConf(c raft.Configuration, index uint64) {
+func (a *Applier) recordConf(c raft.Configuration, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if index > a.confIndex {
@@ -146,10 +146,25 @@ func (a *applier) recordConf(c raft.Configuration, index uint64) {
 	}
 }
 
-// committedConf returns the configuration of the newest committed change that
+// CommittedConf returns the configuration of the newest committed change that
 // this node has applied, and its index; 0 if there is none yet. Callers must not modify it.
-func (a *applier) committedConf() (raft.Configuration, uint64) {
+func (a *Applier) CommittedConf() (raft.Configuration, uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.conf, a.confIndex
 }
+
+// Index returns the index of the latest entry applied, or of the snapshot restored.
+func (a *Applier) Index() uint64 { return a.last.Load() }
+
+// Term returns the term of the latest entry applied, or of the snapshot restored.
+func (a *Applier) Term() uint64 { return a.term.Load() }
+
+// Snapshotting reports whether a snapshot is being taken or installed. Tests time their faults by it.
+func (a *Applier) Snapshotting() bool { return len(a.snapshotting) > 0 }
+
+// WasMember reports whether this server has been in a committed configuration.
+func (a *Applier) WasMember() bool { return a.member.Load() }
+
+// Unthrottle lets a snapshot in progress finish quickly.
+func (a *Applier) Unthrottle() { a.stopping.Store(true) }

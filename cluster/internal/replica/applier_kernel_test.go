@@ -1,6 +1,6 @@
 //go:build integration
 
-package cluster
+package replica
 
 import (
 	"io"
@@ -40,10 +40,23 @@ func TestSnapshotDoesNotStarveTheNetwork(t *testing.T) {
 		}
 	}()
 	const writes = 200
-	if err := (ownSnapshot{busySnapshot{writes: writes}, new(applier)}).Persist(&raft.DiscardSnapshotSink{}); err != nil {
+	if err := (ownSnapshot{busySnapshot{writes: writes}, new(Applier)}).Persist(&raft.DiscardSnapshotSink{}); err != nil {
 		t.Fatal(err)
 	}
 	if n := trips.Load(); n < writes/4 {
 		t.Errorf("%d round trips during %d writes", n, writes)
 	}
+}
+
+// busySnapshot writes without ever blocking.
+type busySnapshot struct {
+	raft.FSMSnapshot
+	writes int
+}
+
+func (s busySnapshot) Persist(sink raft.SnapshotSink) (err error) {
+	for i := 0; i < s.writes && err == nil; i++ {
+		_, err = sink.Write(nil)
+	}
+	return err
 }
