@@ -166,7 +166,7 @@ func (j *joiner) bootstrapOrJoin(ctx context.Context, isMember bool) string {
 func (j *joiner) isFresh() bool {
 	n := j.n
 	r := n.replica.Raft()
-	return r != nil && !n.hadState && !n.id.ClusterID().Known() && r.LastIndex() == 0 && r.CurrentTerm() == 0
+	return r != nil && !n.replica.HadState() && !n.id.ClusterID().Known() && r.LastIndex() == 0 && r.CurrentTerm() == 0
 }
 
 // bootstrapBlocker returns why this node must not take part in a bootstrap that the peer lists would

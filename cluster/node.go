@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,11 +51,10 @@ type Node struct {
 	addr  string // the peer address that other nodes dial
 	table *fsm.Table
 
-	replica  replica.Replica
-	store    *storage.Store
-	history  *history.Recorder // nil if it is turned off
-	hadState bool              // the data directory was already part of a cluster at startup
-	started  time.Time
+	replica replica.Replica
+	store   *storage.Store
+	history *history.Recorder // nil if it is turned off
+	started time.Time
 
 	dialer    *tcp.Dialer
 	stream    *transport.Stream
@@ -65,21 +63,20 @@ type Node struct {
 	outbound  raft.Transport // transport, or a test's wrapper around it
 
 	// Each part has its own state, and a file with its methods.
-	identity   *identityWriter
-	origin     *originRecord
-	joiner     *joiner
-	readiness  *readiness
-	replay     *replay
-	shutdown   *gracefulShutdown
-	probes     *prober
-	protocols  *peerProtocols
-	monitor    *peerMonitor
-	health     *healthMeter
-	lead       *leadership
-	watchdog   *watchdog
-	divergence *divergenceCheck
-	others     *otherClusters
-	clients    *audience.Tracker // set by Start
+	identity  *identityWriter
+	origin    *originRecord
+	joiner    *joiner
+	readiness *readiness
+	replay    *replay
+	shutdown  *gracefulShutdown
+	probes    *prober
+	protocols *peerProtocols
+	monitor   *peerMonitor
+	health    *healthMeter
+	lead      *leadership
+	watchdog  *watchdog
+	others    *otherClusters
+	clients   *audience.Tracker // set by Start
 
 	// The rules for leader changes.
 	elections *failover.ElectionTimer
@@ -146,7 +143,6 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
 	n.health = &healthMeter{n: n}
 	n.watchdog = &watchdog{n: n}
-	n.divergence = &divergenceCheck{n}
 	n.joiner = &joiner{n: n}
 	n.readiness = &readiness{n: n}
 	n.shutdown = &gracefulShutdown{n: n}
@@ -173,13 +169,6 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		}
 	}()
 
-	if err := checkNotDiverged(cfg.DataDir); err != nil {
-		return nil, err
-	}
-	n.hadState, err = n.store.HasState()
-	if err != nil {
-		return nil, err
-	}
 	n.origin, err = loadOriginRecord(n.store, n.log)
 	if err != nil {
 		return nil, err
@@ -195,7 +184,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.others.loadMarker()
 
 	n.assembleLeadership()
-	n.replica.OpenStateMachine(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry}), n.noteApplied)
+	n.replica.OpenStateMachine(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.replica.FatalEntry}), n.noteApplied)
 	return n, nil
 }
 
@@ -291,7 +280,7 @@ func (n *Node) stopServing() {
 // openHistory returns the state machine for raft, which records the history if that is enabled.
 func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
 	dir := filepath.Join(n.cfg.DataDir, historyDir)
-	if !n.hadState { // a history that is left in the directory may have the log indexes of another cluster
+	if !n.replica.HadState() { // a history that is left in the directory may have the log indexes of another cluster
 		history.Discard(dir)
 	}
 
@@ -305,7 +294,7 @@ func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
 // Start runs the node. It bootstraps, joins or rejoins its cluster in the background, and calls f when
 // leadership changes. Call it once. If it fails, the node has been shut down.
 func (n *Node) Start(f FrontEnd) error {
-	n.log.Info("starting", "server", n.id.Self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.ClusterID().String(), "peer_addr", n.addr, "had_state", n.hadState)
+	n.log.Info("starting", "server", n.id.Self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.ClusterID().String(), "peer_addr", n.addr, "had_state", n.replica.HadState())
 	r, err := n.startRaft()
 	if err != nil {
 		_ = n.Kill() // releases the files and the port; err is the error to report
@@ -427,18 +416,3 @@ func (n *Node) Table() *fsm.Table { return n.table }
 // disconnected from its peers, and the process must exit. The error is withheld while files of the data
 // directory are missing, because the lock table in memory may then be the last copy.
 func (n *Node) Failed() <-chan error { return n.replica.Failed() }
-
-// fatalEntry is called on raft's FSM goroutine for a log entry that this version
-// cannot apply. The goroutine ends: no later entry may be applied over the gap.
-func (n *Node) fatalEntry(err error) {
-	switch {
-	case errors.Is(err, fsm.ErrDiverged):
-		// A restart could replay the log that has replaced the applied entries, and so hide that locks were lost.
-		n.divergence.stopPermanently(err.Error())
-	case errors.Is(err, fsm.ErrVersion): // the data is intact, so storage.Remedy does not apply
-		n.replica.Fail(err)
-	default:
-		n.replica.Fail(fmt.Errorf("%w; %s", err, storage.Remedy))
-	}
-	runtime.Goexit()
-}

@@ -69,7 +69,7 @@ func (o *otherClusters) isSuperseded() bool { return o.superseded.Load() != nil 
 
 // isRecovered reports whether this node is a cluster of one that has never served, as "holdfast recover" creates it.
 func (o *otherClusters) isRecovered() bool {
-	return o.n.hadState && o.isOnlyMember() && !o.n.replica.ClusterID().Known()
+	return o.n.replica.HadState() && o.isOnlyMember() && !o.n.replica.ClusterID().Known()
 }
 
 func (o *otherClusters) isOnlyMember() bool {
@@ -241,7 +241,7 @@ func (o *otherClusters) resume() {
 // each probe only after their election, so at least one sees the other.
 func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 	n := o.n
-	isNew := !n.hadState && !n.replica.ClusterID().Known() // it has just bootstrapped, with the consent of its peers
+	isNew := !n.replica.HadState() && !n.replica.ClusterID().Known() // it has just bootstrapped, with the consent of its peers
 	if isNew || (o.isServing() && !o.isSuperseded()) {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
@@ -70,16 +71,9 @@ func (pr *prober) Answer() transport.ProbeResponse {
 		resp.LeaderAddr = string(addr)
 	}
 
-	resp.Servers = serverInfos(r.GetConfiguration().Configuration())
-	resp.Configuration = n.divergence.appliedConfiguration()
+	resp.Servers = replica.ServerInfos(r.GetConfiguration().Configuration())
+	resp.Configuration = n.replica.Divergence().AppliedConfiguration()
 	return resp
-}
-
-func serverInfos(conf raft.Configuration) (infos []transport.ServerInfo) {
-	for _, s := range conf.Servers {
-		infos = append(infos, transport.ServerInfo{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter})
-	}
-	return infos
 }
 
 // probeResult is the outcome of one probe.
@@ -128,7 +122,7 @@ func (pr *prober) allWithin(ctx context.Context, timeout time.Duration) []probeR
 		// Trust only the process at the configured address. Any other may be a clone with a history of its own, which
 		// must neither stop this node nor receive the original's RPCs.
 		if configured[p.resp.Server] == p.peer.Addr {
-			n.divergence.comparePeerConfiguration(p.resp)
+			n.replica.Divergence().ComparePeerConfiguration(p.resp, p.isFromLeader())
 			n.stream.ClearMoved(p.resp.Server)
 			delete(configured, p.resp.Server)
 		}

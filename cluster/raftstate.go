@@ -111,4 +111,4 @@ func (l localLog) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
 
 func (l localLog) TrackReceive(r io.Reader) io.Reader { return l.n.store.TrackReceive(r) }
 
-func (l localLog) CheckConfiguration() { l.n.divergence.checkOwnConfiguration() }
+func (l localLog) CheckConfiguration() { l.n.replica.Divergence().CheckOwnConfiguration() }

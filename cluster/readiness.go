@@ -126,7 +126,7 @@ const minAppendStall = 10 * time.Second
 // should be stopped for an upgrade. A node that started without a log was caught up when it was promoted.
 func (rd *readiness) checkCaughtUp(r *raft.Raft) error {
 	n := rd.n
-	if !n.hadState || rd.upToDate.Load() {
+	if !n.replica.HadState() || rd.upToDate.Load() {
 		return nil
 	}
 

@@ -12,7 +12,7 @@ var identityMutants = []mutant{
 		"./cluster/systemtest", "TestMovesWithOutdatedPeerLists"},
 	// A healthy node stops for good.
 	{"any peer can prove a configuration wrong", "cluster/probe.go",
-		"n.joiner.reportedServers.Store(p.peer.ID, p.resp.Servers)", "n.divergence.comparePeerConfiguration(p.resp)",
+		"n.joiner.reportedServers.Store(p.peer.ID, p.resp.Servers)", "n.replica.Divergence().ComparePeerConfiguration(p.resp, p.isFromLeader())",
 		"./cluster/systemtest", "TestListedCloneStopsNoNode"},
 
 	// Two clusters grant the same key.

@@ -2,7 +2,10 @@ package replica
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -39,8 +42,9 @@ type Replica struct {
 	files  *FileWatch
 	failed chan error // the one fatal error, for Failed
 
-	store *storage.Store
-	self  raft.ServerID
+	store    *storage.Store
+	self     raft.ServerID
+	hadState bool
 
 	// Set by Connect.
 	stream    *transport.Stream
@@ -72,7 +76,17 @@ func (rp *Replica) Open(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	rp.self = rp.store.Identity.Self.ID()
-	return nil
+	defer func() {
+		if err != nil {
+			_ = rp.store.Close()
+		}
+	}()
+
+	if err := checkNotDiverged(options.Dir); err != nil {
+		return err
+	}
+	rp.hadState, err = rp.store.HasState()
+	return err
 }
 
 // Connect gives the replica its peer port, which can be set up only once Open has read the server's identity.
@@ -95,6 +109,21 @@ func (rp *Replica) OpenStateMachine(machine raft.BatchingFSM, applied func()) {
 
 // Publish makes a started raft instance visible. Other goroutines then take the whole node for started.
 func (rp *Replica) Publish(r *raft.Raft) { rp.raft.Store(r) }
+
+// FatalEntry is called on raft's FSM goroutine for a log entry that this version
+// cannot apply. The goroutine ends: no later entry may be applied over the gap.
+func (rp *Replica) FatalEntry(err error) {
+	switch {
+	case errors.Is(err, fsm.ErrDiverged):
+		// A restart could replay the log that has replaced the applied entries, and so hide that locks were lost.
+		rp.Divergence().stopPermanently(err.Error())
+	case errors.Is(err, fsm.ErrVersion): // the data is intact, so storage.Remedy does not apply
+		rp.Fail(err)
+	default:
+		rp.Fail(fmt.Errorf("%w; %s", err, storage.Remedy))
+	}
+	runtime.Goexit()
+}
 
 // onFailure reports the fatal error and disconnects the peers. It does not block.
 func (rp *Replica) onFailure(err error) {
@@ -137,6 +166,9 @@ func (rp *Replica) Transport() *transport.Transport { return rp.transport }
 
 // Self returns this server's ID.
 func (rp *Replica) Self() raft.ServerID { return rp.self }
+
+// HadState reports whether the data directory was already part of a cluster at startup.
+func (rp *Replica) HadState() bool { return rp.hadState }
 
 // ClusterID returns the cluster's ID, which is zero until this node has joined.
 func (rp *Replica) ClusterID() serverid.ClusterID {

@@ -1,4 +1,4 @@
-package cluster
+package replica
 
 import (
 	"errors"
@@ -17,18 +17,21 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 )
 
-// divergenceCheck stops a node that counts other voters than its peers, so that it neither reports ready nor
+// DivergenceCheck stops a node that counts other voters than its peers, so that it neither reports ready nor
 // campaigns. Such a node could form a second quorum. One check compares raft's configuration with the node's own log,
 // and the other compares the applied configuration with a peer's.
-type divergenceCheck struct{ n *Node }
+type DivergenceCheck struct{ rp *Replica }
 
-// checkOwnConfiguration verifies that the configuration raft uses is the newest one in the snapshot and the
+// Divergence returns the checks of this replica's configuration.
+func (rp *Replica) Divergence() DivergenceCheck { return DivergenceCheck{rp} }
+
+// CheckOwnConfiguration verifies that the configuration raft uses is the newest one in the snapshot and the
 // log. It runs between inbound RPCs, when only a leader can change either. A restart repairs a mismatch,
 // because raft then reads the configuration from disk.
-func (d *divergenceCheck) checkOwnConfiguration() {
-	r := d.n.replica.Raft()
+func (d DivergenceCheck) CheckOwnConfiguration() {
+	r := d.rp.Raft()
 	active := r.GetConfiguration().Configuration()
-	if applied, _ := d.n.replica.Applier().CommittedConf(); slices.Equal(active.Servers, applied.Servers) {
+	if applied, _ := d.rp.applier.CommittedConf(); slices.Equal(active.Servers, applied.Servers) {
 		return
 	}
 
@@ -36,18 +39,18 @@ func (d *divergenceCheck) checkOwnConfiguration() {
 	if !known || slices.Equal(active.Servers, want.Servers) {
 		return
 	}
-	if r.State() == raft.Leader || !slices.Equal(active.Servers, d.n.replica.Servers()) {
+	if r.State() == raft.Leader || !slices.Equal(active.Servers, d.rp.Servers()) {
 		return // this node was elected and has changed it meanwhile
 	}
 
-	d.n.replica.Fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
-		describeServers(serverInfos(active)), describeServers(serverInfos(want))))
+	d.rp.Fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
+		describeServers(ServerInfos(active)), describeServers(ServerInfos(want))))
 }
 
 // newestConfiguration returns the last configuration in the log or snapshot. It reports false while more
 // entries are unapplied than the log cache holds: they are checked once the FSM has caught up.
-func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
-	applied := d.n.replica.Applier().Index()
+func (d DivergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
+	applied := d.rp.applier.Index()
 	last := r.LastIndex()
 	if last > applied+InFlight {
 		return raft.Configuration{}, false
@@ -55,7 +58,7 @@ func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration,
 
 	for index := last; index > applied; index-- {
 		var l raft.Log
-		if err := d.n.store.Log.GetLog(index, &l); err != nil {
+		if err := d.rp.store.Log.GetLog(index, &l); err != nil {
 			return raft.Configuration{}, false // applied and compacted meanwhile
 		}
 		if l.Type == raft.LogConfiguration {
@@ -63,18 +66,18 @@ func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration,
 		}
 	}
 
-	conf, _ := d.n.replica.Applier().CommittedConf()
+	conf, _ := d.rp.applier.CommittedConf()
 	return conf, true
 }
 
-// appliedConfiguration returns nil until the node knows its cluster ID and a configuration.
-func (d *divergenceCheck) appliedConfiguration() *transport.AppliedConfiguration {
-	cluster := d.n.id.ClusterID()
-	conf, index := d.n.replica.Applier().CommittedConf()
+// AppliedConfiguration returns nil until the node knows its cluster ID and a configuration.
+func (d DivergenceCheck) AppliedConfiguration() *transport.AppliedConfiguration {
+	cluster := d.rp.store.Identity.ClusterID()
+	conf, index := d.rp.applier.CommittedConf()
 	if !cluster.Known() || index == 0 {
 		return nil
 	}
-	return &transport.AppliedConfiguration{Cluster: cluster.String(), Index: index, Servers: serverInfos(conf)}
+	return &transport.AppliedConfiguration{Cluster: cluster.String(), Index: index, Servers: ServerInfos(conf)}
 }
 
 // contradicts reports whether a peer's configuration proves this node's own wrong. applied is the index up to which
@@ -93,15 +96,15 @@ func contradicts(peer, own *transport.AppliedConfiguration, applied uint64, peer
 	return own.Index < peer.Index && peer.Index <= applied
 }
 
-// comparePeerConfiguration stops the node if a peer contradicts its applied configuration. That configuration
+// ComparePeerConfiguration stops the node if a peer contradicts its applied configuration. That configuration
 // is on disk, and after a restart the node could campaign before it reaches a peer, so the directory is marked.
-func (d *divergenceCheck) comparePeerConfiguration(peer transport.ProbeResponse) {
-	n := d.n
+func (d DivergenceCheck) ComparePeerConfiguration(peer transport.ProbeResponse, peerLeads bool) {
+	rp := d.rp
 	// Read the index first. The applier updates the configuration before the index, so own is then at least as new as
 	// applied, and a change that is just being applied does not look skipped.
-	applied := n.replica.Applier().Index()
-	own := d.appliedConfiguration()
-	if !contradicts(peer.Configuration, own, applied, Role(peer.Role) == RoleLeader) {
+	applied := rp.applier.Index()
+	own := d.AppliedConfiguration()
+	if !contradicts(peer.Configuration, own, applied, peerLeads) {
 		return
 	}
 
@@ -111,11 +114,11 @@ func (d *divergenceCheck) comparePeerConfiguration(peer transport.ProbeResponse)
 }
 
 // stopPermanently stops the node, and marks its data directory so that it does not start again.
-func (d *divergenceCheck) stopPermanently(diagnosis string) {
-	n := d.n
-	n.stream.Fence()
-	err := n.store.WriteFile(datadir.Diverged, []byte(diagnosis+"\n"))
-	n.replica.Fail(errors.Join(divergedError(n.cfg.DataDir, diagnosis), err))
+func (d DivergenceCheck) stopPermanently(diagnosis string) {
+	rp := d.rp
+	rp.stream.Fence()
+	err := rp.store.WriteFile(datadir.Diverged, []byte(diagnosis+"\n"))
+	rp.Fail(errors.Join(divergedError(rp.cfg.Storage.Dir, diagnosis), err))
 }
 
 // checkNotDiverged refuses a data directory that stopPermanently has marked.
@@ -148,4 +151,12 @@ func describeServers(servers []transport.ServerInfo) string {
 		}
 	}
 	return "[" + strings.Join(names, ", ") + "]"
+}
+
+// ServerInfos returns a configuration in the form that probes carry.
+func ServerInfos(conf raft.Configuration) (infos []transport.ServerInfo) {
+	for _, s := range conf.Servers {
+		infos = append(infos, transport.ServerInfo{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter})
+	}
+	return infos
 }
