@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +20,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
-	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -53,7 +50,6 @@ type Node struct {
 
 	replica replica.Replica
 	store   *storage.Store
-	history *history.Recorder // nil if it is turned off
 	started time.Time
 
 	dialer    *tcp.Dialer
@@ -156,7 +152,8 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 			Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore,
 			Retention: cfg.retention(), Timeout: cfg.StoreTimeout, Hook: n.storageHook(),
 		},
-		Table: n.table, Logger: n.log, Warnings: &n.warnings, ProposeTimeout: cfg.ProposeTimeout,
+		Table: n.table, Logger: n.log, Warnings: &n.warnings,
+		ProposeTimeout: cfg.ProposeTimeout, HistoryBytes: cfg.HistoryBytes,
 	})
 	if err != nil {
 		return nil, err
@@ -184,7 +181,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.others.loadMarker()
 
 	n.assembleLeadership()
-	n.replica.OpenStateMachine(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.replica.FatalEntry}), n.noteApplied)
+	n.replica.OpenStateMachine(n.noteApplied)
 	return n, nil
 }
 
@@ -277,25 +274,11 @@ func (n *Node) stopServing() {
 	n.membership.Store(nil)
 }
 
-// openHistory returns the state machine for raft, which records the history if that is enabled.
-func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
-	dir := filepath.Join(n.cfg.DataDir, historyDir)
-	if !n.replica.HadState() { // a history that is left in the directory may have the log indexes of another cluster
-		history.Discard(dir)
-	}
-
-	if n.cfg.HistoryBytes == 0 {
-		return adapter
-	}
-	n.history = history.Open(history.Config{Dir: dir, MaxBytes: int64(n.cfg.HistoryBytes), Logger: n.log}, n.table)
-	return recordingFSM{adapter, n.history, &n.replica}
-}
-
 // Start runs the node. It bootstraps, joins or rejoins its cluster in the background, and calls f when
 // leadership changes. Call it once. If it fails, the node has been shut down.
 func (n *Node) Start(f FrontEnd) error {
 	n.log.Info("starting", "server", n.id.Self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.ClusterID().String(), "peer_addr", n.addr, "had_state", n.replica.HadState())
-	r, err := n.startRaft()
+	r, err := n.replica.StartRaft(n.raftConfig(), n.outbound)
 	if err != nil {
 		_ = n.Kill() // releases the files and the port; err is the error to report
 		return err
@@ -355,44 +338,6 @@ func (n *Node) raftConfig() *raft.Config {
 	c.Logger = logging.NewRaftLogger(n.log)
 	c.NoLegacyTelemetry = true
 	return c
-}
-
-// startRaft calls raft.NewRaft on a separate goroutine, because a storage failure ends the calling
-// goroutine and a gap in the log makes NewRaft panic.
-func (n *Node) startRaft() (*raft.Raft, error) {
-	type outcome struct {
-		r   *raft.Raft
-		err error
-	}
-
-	res := make(chan outcome, 1)
-	go func() {
-		out := outcome{err: errors.New("storage failed")} // the result if the goroutine ends inside NewRaft
-		defer func() {
-			if p := recover(); p != nil {
-				out = outcome{err: fmt.Errorf("%v", p)}
-			}
-			res <- out
-		}()
-
-		started := n.store.AttachRaft()
-		defer started()
-		out.r, out.err = raft.NewRaft(n.raftConfig(), n.replica.Applier(), n.store.Log, n.store.Stable, n.store.Snapshots, n.outbound)
-	}()
-
-	select {
-	case out := <-res:
-		if out.err != nil {
-			if cause := n.replica.Failure(); cause != nil {
-				return nil, cause
-			}
-			return nil, fmt.Errorf("start raft: data directory %s is corrupt or unreadable: %w; %s",
-				n.cfg.DataDir, out.err, storage.Remedy)
-		}
-		return out.r, nil
-	case <-n.replica.Failing():
-		return nil, n.replica.Failure()
-	}
 }
 
 // Propose appends one encoded entry to the log and takes ownership of entry. done is called exactly once,

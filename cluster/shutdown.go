@@ -6,18 +6,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
-	stopLimit       = 15 * time.Second // for Shutdown, if the caller's context allows that long
-	transferLimit   = 3 * time.Second  // for the leadership transfer when stopping
-	killLimit       = 10 * time.Second // for Kill
-	failedStopLimit = time.Second      // for raft to stop after a storage failure
-	// historyStopLimit is for the history's last writes. The next start derives them from the log if they are lost.
-	historyStopLimit = time.Second
+	stopLimit     = 15 * time.Second // for Shutdown, if the caller's context allows that long
+	transferLimit = 3 * time.Second  // for the leadership transfer when stopping
+	killLimit     = 10 * time.Second // for Kill
 )
 
 // OnReadyDelay sets the check that fails while this node is ready, but must not yet replace another: its new address
@@ -81,26 +76,8 @@ func (n *Node) Kill() error {
 // stopped, and closes the files once they are unused.
 func (n *Node) stop(ctx context.Context) error {
 	var errs []error
-
-	r := n.replica.Raft()
-	var raftStopped raft.Future
-	if r != nil {
-		n.replica.Applier().Unthrottle()
-		raftStopped = r.Shutdown()
-	}
-	_ = n.transport.Close()
-
-	if r != nil {
-		raftCtx := ctx
-		cancel := context.CancelFunc(func() {})
-		if n.replica.HasFailed() { // raft may be waiting for goroutines that exited in a storage call
-			raftCtx, cancel = context.WithTimeout(ctx, failedStopLimit)
-		}
-		err := sleep.Await(raftCtx, func() { _ = raftStopped.Error() })
-		cancel()
-		if err != nil && !n.replica.HasFailed() {
-			errs = append(errs, fmt.Errorf("raft did not stop: %w", err))
-		}
+	if err := n.replica.StopRaft(ctx); err != nil {
+		errs = append(errs, err)
 	}
 
 	// Raft no longer needs its notifications read, so the node's own loops can end.
@@ -117,12 +94,7 @@ func (n *Node) stop(ctx context.Context) error {
 		errs = append(errs, fmt.Errorf("the node's loops did not stop: %w", err))
 	}
 
-	if n.history != nil { // before the data directory is unlocked
-		historyCtx, cancel := context.WithTimeout(ctx, historyStopLimit)
-		n.history.Close(historyCtx)
-		cancel()
-	}
-	if err := n.store.Shutdown(ctx); err != nil {
+	if err := n.replica.Close(ctx); err != nil {
 		errs = append(errs, err)
 	}
 

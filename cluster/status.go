@@ -284,7 +284,7 @@ func (n *Node) Liveness() error {
 }
 
 // History returns the node's lock history for package admin, or nil if Config.HistoryBytes is 0.
-func (n *Node) History() *history.Recorder { return n.history }
+func (n *Node) History() *history.Recorder { return n.replica.History() }
 
 // Quorum returns what the node knows of the voters and their links, for package admin.
 func (n *Node) Quorum() quorum.Observer { return n.monitor }

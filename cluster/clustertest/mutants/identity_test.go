@@ -101,7 +101,7 @@ var identityMutants = []mutant{
 		"./cluster/systemtest", "TestCopyInAnotherNamespace"},
 
 	// The last copy of the locks is lost.
-	{"a failed node exits without its files", "cluster/internal/replica/replica.go",
+	{"a failed node exits without its files", "cluster/internal/replica/lifecycle.go",
 		"rp.files.awaitFiles(err)", "",
 		"./cluster/systemtest", "TestFailedNodeOutlivesItsFiles"},
 	{"the log of a moved directory is compacted", "cluster/internal/storage/snapshots.go",

@@ -165,6 +165,3 @@ func (a *Applier) Snapshotting() bool { return len(a.snapshotting) > 0 }
 
 // WasMember reports whether this server has been in a committed configuration.
 func (a *Applier) WasMember() bool { return a.member.Load() }
-
-// Unthrottle lets a snapshot in progress finish quickly.
-func (a *Applier) Unthrottle() { a.stopping.Store(true) }

@@ -1,11 +1,7 @@
 package replica
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"log/slog"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/history"
 )
 
 // InFlight is how many log entries can be in flight to a healthy follower.
@@ -30,6 +27,7 @@ type Config struct {
 	Warnings *logging.Limiter
 
 	ProposeTimeout time.Duration // after this, a proposal's outcome is reported as unknown
+	HistoryBytes   uint64        // disk space for the lock history; 0 = none is kept
 }
 
 // Replica is a node's raft instance with its log and its state machine. Read the role and the leader here and not from
@@ -52,99 +50,11 @@ type Replica struct {
 
 	// Set by OpenStateMachine.
 	applier *Applier
+	history *history.Recorder // nil if it is turned off
 
 	raft    atomic.Pointer[raft.Raft] // nil before Publish
 	appends AppendGate
 }
-
-// Open initializes a zero Replica, and opens or creates its data directory. ctx ends when the node stops.
-func (rp *Replica) Open(ctx context.Context, cfg Config) (err error) {
-	rp.cfg = cfg
-	rp.log = cfg.Logger
-	rp.table = cfg.Table
-	rp.latch = latch{onFail: rp.onFailure, failing: make(chan struct{}), stopped: make(chan struct{})}
-	rp.failed = make(chan error, 1)
-	rp.files = &FileWatch{rp: rp, ctx: ctx}
-
-	options := cfg.Storage
-	options.OnFail = rp.Fail
-	options.NeedsFollowers = rp.NeedsFollowers
-	options.IsCandidate = rp.IsCandidate
-	options.Logger = rp.log
-	rp.store, err = storage.Open(options)
-	if err != nil {
-		return err
-	}
-	rp.self = rp.store.Identity.Self.ID()
-	defer func() {
-		if err != nil {
-			_ = rp.store.Close()
-		}
-	}()
-
-	if err := checkNotDiverged(options.Dir); err != nil {
-		return err
-	}
-	rp.hadState, err = rp.store.HasState()
-	return err
-}
-
-// Connect gives the replica its peer port, which can be set up only once Open has read the server's identity.
-func (rp *Replica) Connect(stream *transport.Stream, t *transport.Transport) {
-	rp.stream = stream
-	rp.transport = t
-}
-
-// OpenStateMachine prepares the lock table for raft. applied runs on raft's FSM goroutine after each batch of entries
-// and each restored snapshot, and must be cheap.
-func (rp *Replica) OpenStateMachine(machine raft.BatchingFSM, applied func()) {
-	rp.applier = &Applier{
-		BatchingFSM:  rp.store.TrackFSM(machine),
-		self:         rp.self,
-		applied:      applied,
-		snapshotAt:   rp.store.SetSnapshotIndex,
-		snapshotting: make(chan struct{}, 1),
-	}
-}
-
-// Publish makes a started raft instance visible. Other goroutines then take the whole node for started.
-func (rp *Replica) Publish(r *raft.Raft) { rp.raft.Store(r) }
-
-// FatalEntry is called on raft's FSM goroutine for a log entry that this version
-// cannot apply. The goroutine ends: no later entry may be applied over the gap.
-func (rp *Replica) FatalEntry(err error) {
-	switch {
-	case errors.Is(err, fsm.ErrDiverged):
-		// A restart could replay the log that has replaced the applied entries, and so hide that locks were lost.
-		rp.Divergence().stopPermanently(err.Error())
-	case errors.Is(err, fsm.ErrVersion): // the data is intact, so storage.Remedy does not apply
-		rp.Fail(err)
-	default:
-		rp.Fail(fmt.Errorf("%w; %s", err, storage.Remedy))
-	}
-	runtime.Goexit()
-}
-
-// onFailure reports the fatal error and disconnects the peers. It does not block.
-func (rp *Replica) onFailure(err error) {
-	go rp.reportFailure(err)
-	if rp.stream != nil {
-		// Raft sends heartbeats from other goroutines than the one that failed. Without fencing, a
-		// leader with a dead disk would remain leader.
-		go rp.stream.Fence()
-	}
-}
-
-// reportFailure delivers the fatal error, as soon as the process can exit without losing the node's data.
-func (rp *Replica) reportFailure(err error) {
-	if rp.Raft() != nil {
-		rp.files.awaitFiles(err)
-	}
-	rp.failed <- err
-}
-
-// Failed delivers the fatal error, once no files of the data directory are missing.
-func (rp *Replica) Failed() <-chan error { return rp.failed }
 
 // Files returns the watch over the data directory, which the node must run.
 func (rp *Replica) Files() *FileWatch { return rp.files }
@@ -160,6 +70,9 @@ func (rp *Replica) Store() *storage.Store { return rp.store }
 
 // Table returns the lock table, read-only for callers.
 func (rp *Replica) Table() *fsm.Table { return rp.table }
+
+// History returns the lock history, or nil if it is turned off.
+func (rp *Replica) History() *history.Recorder { return rp.history }
 
 // Transport returns the transport that Connect has set.
 func (rp *Replica) Transport() *transport.Transport { return rp.transport }

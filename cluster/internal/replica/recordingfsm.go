@@ -1,11 +1,10 @@
-package cluster
+package replica
 
 import (
 	"io"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
@@ -17,7 +16,7 @@ const historyDir = "history"
 type recordingFSM struct {
 	adapter *fsm.Adapter
 	history *history.Recorder
-	replica *replica.Replica
+	replica *Replica
 }
 
 func (f recordingFSM) Apply(l *raft.Log) any {
