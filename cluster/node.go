@@ -220,7 +220,8 @@ func (n *Node) openTransport(ln net.Listener) {
 	})
 
 	timeouts := transport.Timeouts{Heartbeat: n.cfg.HeartbeatTimeout, RPC: n.cfg.PeerTimeout}
-	n.transport = transport.New(n.stream, timeouts, raftState{n}, localLog{n})
+	localLog := replica.NewLocalLog(&n.replica, n.cfg.MaxAppendEntries, n.cfg.maxBatchEntries())
+	n.transport = transport.New(n.stream, timeouts, raftState{n}, localLog)
 	n.replica.Connect(n.stream, n.transport)
 	n.outbound = n.transport
 	if n.opt.trans != nil {

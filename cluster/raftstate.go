@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"io"
 	"slices"
 	"time"
 
@@ -59,56 +58,3 @@ func (s raftState) VoterID(candidate []byte) []byte {
 	}
 	return voter
 }
-
-// placeholderTerm is the term of the entry that the log store returns for one that a snapshot has replaced.
-const placeholderTerm = 0
-
-// localLog implements transport.LocalLog.
-type localLog struct{ n *Node }
-
-func (l localLog) SnapshotIndex() uint64 { return l.n.store.SnapshotIndex() }
-
-// HasEntry implements transport.LocalLog. It reads the log before the applied index. An entry is compacted only after
-// it was applied, so in this order one of the two shows it.
-func (l localLog) HasEntry(index, term uint64) bool {
-	var entry raft.Log
-	inLog := l.n.store.Log.GetLog(index, &entry) == nil && entry.Term == term
-	return inLog || index <= l.n.replica.Raft().AppliedIndex()
-}
-
-// ExtendBatch implements transport.LocalLog. Raft ends a batch after MaxAppendEntries, however small the entries are.
-// ExtendBatch appends further ones until the data of the whole batch exceeds budget, in bytes.
-func (l localLog) ExtendBatch(batch []*raft.Log, budget int) []*raft.Log {
-	r := l.n.replica.Raft()
-	last := batch[len(batch)-1].Index
-	if r == nil || len(batch) < l.n.cfg.MaxAppendEntries {
-		return batch
-	}
-
-	for _, entry := range batch {
-		budget -= len(entry.Data)
-	}
-
-	end := min(r.LastIndex(), batch[0].Index+l.n.cfg.maxBatchEntries()-1)
-	for index := last + 1; index <= end && budget >= 0; index++ {
-		entry := new(raft.Log)
-		if l.n.store.Log.GetLog(index, entry) != nil || entry.Term == placeholderTerm {
-			break // compacted, or replaced by a snapshot
-		}
-		batch = append(batch, entry)
-		budget -= len(entry.Data)
-	}
-	return batch
-}
-
-func (l localLog) WaitDurable(index uint64, stop <-chan struct{}) error {
-	return l.n.store.WaitDurable(index, stop)
-}
-
-func (l localLog) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
-	l.n.replica.Applier().WithoutOwnSnapshot(stop, f)
-}
-
-func (l localLog) TrackReceive(r io.Reader) io.Reader { return l.n.store.TrackReceive(r) }
-
-func (l localLog) CheckConfiguration() { l.n.replica.Divergence().CheckOwnConfiguration() }

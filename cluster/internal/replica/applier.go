@@ -51,10 +51,10 @@ func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
 	return res
 }
 
-// WithoutOwnSnapshot runs f while this node takes no snapshot, or not at all if stop closes first. Raft takes
+// withoutOwnSnapshot runs f while this node takes no snapshot, or not at all if stop closes first. Raft takes
 // snapshots outside its main loop. One that finished after a newer snapshot was installed would move raft's
 // snapshot index backwards, and compact the log while the main loop deletes it.
-func (a *Applier) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
+func (a *Applier) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
 	select {
 	case a.snapshotting <- struct{}{}:
 		defer func() { <-a.snapshotting }()

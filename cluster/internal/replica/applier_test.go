@@ -18,7 +18,7 @@ func TestOwnSnapshotAndInstallationExcludeEachOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		var installed atomic.Bool
-		go r.WithoutOwnSnapshot(nil, func() {
+		go r.withoutOwnSnapshot(nil, func() {
 			if _, err := r.Snapshot(); err == nil {
 				t.Error("a snapshot was begun during an installation")
 			}

@@ -25,10 +25,10 @@ type DivergenceCheck struct{ rp *Replica }
 // Divergence returns the checks of this replica's configuration.
 func (rp *Replica) Divergence() DivergenceCheck { return DivergenceCheck{rp} }
 
-// CheckOwnConfiguration verifies that the configuration raft uses is the newest one in the snapshot and the
+// checkOwnConfiguration verifies that the configuration raft uses is the newest one in the snapshot and the
 // log. It runs between inbound RPCs, when only a leader can change either. A restart repairs a mismatch,
 // because raft then reads the configuration from disk.
-func (d DivergenceCheck) CheckOwnConfiguration() {
+func (d DivergenceCheck) checkOwnConfiguration() {
 	r := d.rp.Raft()
 	active := r.GetConfiguration().Configuration()
 	if applied, _ := d.rp.applier.CommittedConf(); slices.Equal(active.Servers, applied.Servers) {
