@@ -71,7 +71,7 @@ func (tn *testNode) staysLive(stop <-chan struct{}) {
 
 // pastStallLimit returns a context that ends when a stuck main loop would have been reported.
 func (tn *testNode) pastStallLimit() context.Context {
-	ctx, cancel := context.WithTimeout(tn.t.Context(), tn.n.watchdog.stallLimit()*3/2)
+	ctx, cancel := context.WithTimeout(tn.t.Context(), tn.n.watchdog.StallLimit()*3/2)
 	tn.t.Cleanup(cancel)
 	return ctx
 }

@@ -70,7 +70,7 @@ type Node struct {
 	monitor   *peerMonitor
 	health    *healthMeter
 	lead      *leadership
-	watchdog  *watchdog
+	watchdog  *replica.Watchdog
 	others    *otherClusters
 	clients   *audience.Tracker // set by Start
 
@@ -138,7 +138,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.probes = &prober{n: n, runID: rand.Uint64() | 1} // the low bit keeps it from being noRunID
 	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
 	n.health = &healthMeter{n: n}
-	n.watchdog = &watchdog{n: n}
+	n.watchdog = replica.NewWatchdog(&n.replica)
 	n.joiner = &joiner{n: n}
 	n.readiness = &readiness{n: n}
 	n.shutdown = &gracefulShutdown{n: n}
@@ -299,7 +299,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(n.identity.run)
 	n.spawn(func() { n.origin.run(n.ctx, n.probes.leader) })
-	n.spawn(n.watchdog.run)
+	n.spawn(func() { n.watchdog.Run(n.ctx) })
 	n.spawn(n.replica.Files().Run)
 	n.spawn((&compactor{n: n}).run)
 	n.spawn(func() { n.elections.Run(n.ctx) })

@@ -252,6 +252,9 @@ func (n *Node) currentTakeover(r *raft.Raft, leader string) fsm.Takeover {
 // Otherwise the error gives the reason.
 func (n *Node) Ready() error { return n.readiness.check() }
 
+// livenessWait is how long the leadership loop may take to answer.
+const livenessWait = 2 * time.Second
+
 // Liveness returns nil unless the node has failed, its leadership loop does not answer, or raft's
 // main loop is stuck. It never depends on a quorum, on peers or on a leader. It also returns nil while
 // files of the data directory are missing, because a restart would then lose the lock table.
@@ -265,8 +268,8 @@ func (n *Node) Liveness() error {
 	if n.replica.Raft() == nil {
 		return errors.New("not started")
 	}
-	if n.watchdog.stuck.Load() {
-		return fmt.Errorf("raft's main loop has neither answered nor made progress for %v: restart the node", n.watchdog.stallLimit())
+	if n.watchdog.Stuck() {
+		return fmt.Errorf("raft's main loop has neither answered nor made progress for %v: restart the node", n.watchdog.StallLimit())
 	}
 
 	// The leadership loop is live if it receives the ping.

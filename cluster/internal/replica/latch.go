@@ -49,12 +49,12 @@ func (l *latch) ReleaseWaiters() { close(l.stopped) }
 // errStopped means that raft may still own the future.
 var errStopped = errors.New("the node has stopped")
 
-// Resolve waits for a raft future, or until the node has stopped. Raft never resolves the futures that are
+// resolve waits for a raft future, or until the node has stopped. Raft never resolves the futures that are
 // queued when it shuts down or that a failed goroutine held, and their Error method would block forever.
 //
 // Error also returns when the future's ShutdownCh is closed. Raft sets that exported field only on futures
 // that it awaits itself, and their types are unexported, hence the reflection.
-func (l *latch) Resolve(f raft.Future) error {
+func (l *latch) resolve(f raft.Future) error {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer {
 		return f.Error() // raft did not queue the request
@@ -75,7 +75,7 @@ func (l *latch) Resolve(f raft.Future) error {
 // Wait waits for a raft future until ctx ends or the node fails.
 func (l *latch) Wait(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
-	go func() { done <- l.Resolve(f) }()
+	go func() { done <- l.resolve(f) }()
 	select {
 	case err := <-done:
 		return err

@@ -45,7 +45,7 @@ func (rp *Replica) Propose(entry []byte, done func(fsm.Result, error)) {
 	})
 
 	go func() {
-		err := rp.Resolve(future)
+		err := rp.resolve(future)
 		timeout.Stop()
 		if errors.Is(err, errStopped) { // raft may still own the future, so its index cannot be read
 			finish(fsm.Result{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, err))

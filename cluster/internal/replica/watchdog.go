@@ -1,6 +1,7 @@
-package cluster
+package replica
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -8,8 +9,8 @@ import (
 )
 
 const (
-	// livenessWait is how long the leadership loop may take to answer.
-	livenessWait = 2 * time.Second
+	// minLoopStall keeps a short StoreTimeout from making a busy loop look stuck.
+	minLoopStall = 2 * time.Second
 	// maxLoopStall keeps a long StoreTimeout from hiding a deadlock.
 	maxLoopStall = 6 * time.Second
 	// stallChecks is how many consecutive checks must find raft's main loop stalled. Counting
@@ -17,33 +18,39 @@ const (
 	stallChecks = 6
 )
 
-// watchdog detects that raft's main loop is stuck.
-type watchdog struct {
-	n     *Node
+// Watchdog detects that raft's main loop is stuck.
+type Watchdog struct {
+	rp    *Replica
 	stuck atomic.Bool
 }
 
-// stallLimit is how long raft's main loop may go without answering or making progress. A write counts as
+// NewWatchdog returns the watchdog of a replica.
+func NewWatchdog(rp *Replica) *Watchdog { return &Watchdog{rp: rp} }
+
+// Stuck reports whether the main loop was stuck at the last check.
+func (w *Watchdog) Stuck() bool { return w.stuck.Load() }
+
+// StallLimit is how long raft's main loop may go without answering or making progress. A write counts as
 // progress until StoreTimeout, so a disk that pauses does not get the node restarted.
-func (w *watchdog) stallLimit() time.Duration {
-	return min(max(2*w.n.cfg.StoreTimeout, livenessWait), maxLoopStall)
+func (w *Watchdog) StallLimit() time.Duration {
+	return min(max(2*w.rp.cfg.Storage.Timeout, minLoopStall), maxLoopStall)
 }
 
-// run maintains w.stuck until the node stops. A main loop that does not answer is not
+// Run checks the main loop until ctx ends. A main loop that does not answer is not
 // stuck while it makes progress: a supervisor that restarted a node in the middle of a long
 // snapshot transfer or log replay would keep it from ever catching up.
-func (w *watchdog) run() {
-	n := w.n
-	r := n.replica.Raft()
-	progress := n.store.WatchProgress()
-	ticker := time.NewTicker(w.stallLimit() / stallChecks)
+func (w *Watchdog) Run(ctx context.Context) {
+	rp := w.rp
+	r := rp.Raft()
+	progress := rp.store.WatchProgress()
+	ticker := time.NewTicker(w.StallLimit() / stallChecks)
 	defer ticker.Stop()
 
 	answered := w.pingMainLoop(r)
 	stalls := 0 // consecutive checks with neither an answer nor progress
 	for {
 		select {
-		case <-n.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
@@ -66,9 +73,9 @@ func (w *watchdog) run() {
 		wasStuck := w.stuck.Swap(stuck)
 		switch {
 		case stuck && !wasStuck:
-			n.log.Error("raft's main loop is stuck; the node reports that it is not live", "stalled_for", w.stallLimit())
+			rp.log.Error("raft's main loop is stuck; the node reports that it is not live", "stalled_for", w.StallLimit())
 		case !stuck && wasStuck:
-			n.log.Info("raft's main loop is running again")
+			rp.log.Info("raft's main loop is running again")
 		}
 	}
 }
@@ -76,11 +83,11 @@ func (w *watchdog) run() {
 // pingMainLoop returns a channel that is closed when raft's main loop has answered, or raft has
 // shut down. The loop rejects a bootstrap with an empty configuration in every state, before it
 // touches storage, timers or the network.
-func (w *watchdog) pingMainLoop(r *raft.Raft) <-chan struct{} {
+func (w *Watchdog) pingMainLoop(r *raft.Raft) <-chan struct{} {
 	answered := make(chan struct{})
 	go func() {
 		defer close(answered)
-		_ = w.n.replica.Resolve(r.BootstrapCluster(raft.Configuration{}))
+		_ = w.rp.resolve(r.BootstrapCluster(raft.Configuration{}))
 	}()
 	return answered
 }
