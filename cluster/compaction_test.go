@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
@@ -48,11 +49,12 @@ func steppedNode(t *testing.T, store string) (*testCluster, *testNode) {
 func (c *testCluster) churnChecked(entries, ops int) (taken []*raft.SnapshotMeta) {
 	c.t.Helper()
 	tn := c.nodes[0]
-	steps := compactor{n: tn.n}
+	steps := replica.NewCompactor(&tn.n.replica)
 	for range entries {
 		c.churn(ops)
-		before := steps.counted
-		if steps.check(); steps.counted != before {
+		before := tn.n.store.SnapshotIndex()
+		steps.Check(tn.n.ctx)
+		if tn.n.store.SnapshotIndex() != before {
 			taken = append(taken, tn.snapshotList()[0])
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/seam"
@@ -142,6 +143,34 @@ func (c *Config) fillDerived() {
 // AppendEntries RPC carries, a follower whose last response was lost is offered a snapshot older than
 // its log, and raft then looks for the preceding entry in a log that no longer has it.
 func (c *Config) minTrailingLogs() uint64 { return uint64(max(c.MaxAppendEntries, 64)) }
+
+// trimsByBytes reports whether compaction may keep fewer than TrailingLogs entries.
+func (c *Config) trimsByBytes() bool { return c.SnapshotBytes > 0 && !c.StrictTrailingLogs }
+
+// retention returns the limits that the store enforces when raft compacts the log.
+func (c *Config) retention() storage.Retention {
+	return storage.Retention{
+		SnapshotBytes: c.SnapshotBytes, TrimByBytes: c.trimsByBytes(),
+		MinTrailingLogs: c.minTrailingLogs(), TrailingLogs: c.TrailingLogs,
+	}
+}
+
+// raftTrailingLogs returns how many entries raft itself keeps when it compacts: the configured minimum, plus the
+// entry before those, whose term an AppendEntries RPC must state. The store may keep more.
+func (c *Config) raftTrailingLogs() uint64 {
+	if c.trimsByBytes() {
+		return c.minTrailingLogs() + 1
+	}
+	return c.TrailingLogs + 1
+}
+
+// compactionInterval returns the time between two checks of SnapshotBytes, or 0 if it is checked as the log grows.
+func (c *Config) compactionInterval() time.Duration {
+	if c.StrictSnapshotInterval {
+		return c.SnapshotInterval
+	}
+	return 0
+}
 
 // maxBatchEntries is the most entries in one AppendEntries. By default the transport's limit in bytes comes first.
 func (c *Config) maxBatchEntries() uint64 {

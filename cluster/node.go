@@ -301,7 +301,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.spawn(func() { n.origin.run(n.ctx, n.probes.leader) })
 	n.spawn(func() { n.watchdog.Run(n.ctx) })
 	n.spawn(n.replica.Files().Run)
-	n.spawn((&compactor{n: n}).run)
+	n.spawn(func() { replica.NewCompactor(&n.replica).Run(n.ctx, n.cfg.compactionInterval()) })
 	n.spawn(func() { n.elections.Run(n.ctx) })
 	n.spawn(func() { n.crashes.Run(n.ctx) })
 	n.spawn(n.monitor.run)
