@@ -59,7 +59,7 @@ type Node struct {
 	outbound  raft.Transport // transport, or a test's wrapper around it
 
 	// Each part has its own state, and a file with its methods.
-	identity  *identityWriter
+	identity  *replica.IdentityWriter
 	origin    *originRecord
 	joiner    *joiner
 	readiness *readiness
@@ -134,7 +134,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, table: seeded.NewTable(),
 		opt: opt, notify: make(chan bool, 64),
 	}
-	n.identity = &identityWriter{n: n, changed: make(chan struct{}, 1)}
+	n.identity = replica.NewIdentityWriter(&n.replica)
 	n.probes = &prober{n: n, runID: rand.Uint64() | 1} // the low bit keeps it from being noRunID
 	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
 	n.health = &healthMeter{n: n}
@@ -187,7 +187,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 
 // noteApplied runs on raft's FSM goroutine after each batch of entries, and must be cheap.
 func (n *Node) noteApplied() {
-	n.identity.signal()
+	n.identity.Signal()
 	n.origin.noteEpoch(n.table.Epoch())
 	n.replay.check()
 }
@@ -297,7 +297,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.stream.Start()
 
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
-	n.spawn(n.identity.run)
+	n.spawn(func() { n.identity.Run(n.ctx) })
 	n.spawn(func() { n.origin.run(n.ctx, n.probes.leader) })
 	n.spawn(func() { n.watchdog.Run(n.ctx) })
 	n.spawn(n.replica.Files().Run)

@@ -162,6 +162,3 @@ func (a *Applier) Term() uint64 { return a.term.Load() }
 
 // Snapshotting reports whether a snapshot is being taken or installed. Tests time their faults by it.
 func (a *Applier) Snapshotting() bool { return len(a.snapshotting) > 0 }
-
-// WasMember reports whether this server has been in a committed configuration.
-func (a *Applier) WasMember() bool { return a.member.Load() }

@@ -43,7 +43,7 @@ func (d DivergenceCheck) checkOwnConfiguration() {
 		return // this node was elected and has changed it meanwhile
 	}
 
-	d.rp.Fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
+	d.rp.fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
 		describeServers(ServerInfos(active)), describeServers(ServerInfos(want))))
 }
 
@@ -118,7 +118,7 @@ func (d DivergenceCheck) stopPermanently(diagnosis string) {
 	rp := d.rp
 	rp.stream.Fence()
 	err := rp.store.WriteFile(datadir.Diverged, []byte(diagnosis+"\n"))
-	rp.Fail(errors.Join(divergedError(rp.cfg.Storage.Dir, diagnosis), err))
+	rp.fail(errors.Join(divergedError(rp.cfg.Storage.Dir, diagnosis), err))
 }
 
 // checkNotDiverged refuses a data directory that stopPermanently has marked.

@@ -20,8 +20,8 @@ type latch struct {
 	stopped     chan struct{}         // closed by ReleaseWaiters
 }
 
-// Fail stops the node permanently. It does not block.
-func (l *latch) Fail(err error) {
+// fail stops the node permanently. It does not block.
+func (l *latch) fail(err error) {
 	l.failOnce.Do(func() {
 		l.lastFailure.Store(&err)
 		close(l.failing)

@@ -33,7 +33,7 @@ func (rp *Replica) Open(ctx context.Context, cfg Config) (err error) {
 	rp.files = &FileWatch{rp: rp, ctx: ctx}
 
 	options := cfg.Storage
-	options.OnFail = rp.Fail
+	options.OnFail = rp.fail
 	options.NeedsFollowers = rp.NeedsFollowers
 	options.IsCandidate = rp.IsCandidate
 	options.Logger = rp.log
@@ -136,9 +136,9 @@ func (rp *Replica) fatalEntry(err error) {
 		// A restart could replay the log that has replaced the applied entries, and so hide that locks were lost.
 		rp.Divergence().stopPermanently(err.Error())
 	case errors.Is(err, fsm.ErrVersion): // the data is intact, so storage.Remedy does not apply
-		rp.Fail(err)
+		rp.fail(err)
 	default:
-		rp.Fail(fmt.Errorf("%w; %s", err, storage.Remedy))
+		rp.fail(fmt.Errorf("%w; %s", err, storage.Remedy))
 	}
 	runtime.Goexit()
 }
