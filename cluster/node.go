@@ -63,7 +63,7 @@ type Node struct {
 	origin    *originRecord
 	joiner    *joiner
 	readiness *readiness
-	replay    *replay
+	replay    *replica.Replay
 	shutdown  *gracefulShutdown
 	probes    *prober
 	protocols *peerProtocols
@@ -142,7 +142,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.joiner = &joiner{n: n}
 	n.readiness = &readiness{n: n}
 	n.shutdown = &gracefulShutdown{n: n}
-	n.replay = &replay{n: n}
+	n.replay = replica.NewReplay(&n.replica)
 	n.others = &otherClusters{n: n, foreign: map[Peer]foreignPeer{}}
 	n.monitor = &peerMonitor{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -189,7 +189,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 func (n *Node) noteApplied() {
 	n.identity.Signal()
 	n.origin.noteEpoch(n.table.Epoch())
-	n.replay.check()
+	n.replay.Check()
 }
 
 // dnsFallbackDelay is how long a dial waits for DNS before it also tries the peer's last known address.

@@ -87,7 +87,7 @@ func (o *otherClusters) isServing() bool {
 	// Contact alone may be with a leader that still probes for other clusters and does not serve. The replay ends only
 	// after a Takeover.
 	longestElection := max(leaderlessAfter, maxSilentTimeouts*n.cfg.ElectionTimeout)
-	return n.replay.check() && time.Since(n.replica.LastContact(n.replica.Raft())) < longestElection
+	return n.replay.Check() && time.Since(n.replica.LastContact(n.replica.Raft())) < longestElection
 }
 
 // isOther reports whether an answer comes from another cluster. A node without a cluster ID, whether this one or the

@@ -79,7 +79,7 @@ const neverContacted = -1
 func (n *Node) Status() Status {
 	// Check the replay before reading the table. In the other order the replay could end in between, and the values
 	// of an incomplete table would be reported as complete.
-	replaying := !n.replay.check()
+	replaying := !n.replay.Check()
 	s := Status{
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
 		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(),

@@ -48,7 +48,7 @@ var storageMutants = []mutant{
 		"verifyBolt(meta, forReading,", "verifyBolt(meta, forWriting,",
 		"./cluster/internal/storage", "TestRecoverToleratesDamageThatAffectsOnlyWrites"},
 	// An empty backup replaces the last good one.
-	{"a node that has not replayed its log serves a backup", "cluster/replay.go",
+	{"a node that has not replayed its log serves a backup", "cluster/internal/replica/replay.go",
 		"if reached && current {", "if reached && current || target == 0 {",
 		"./cmd/holdfast/internal/operatorcmd", "TestBackupNeedsAReplayedLog"},
 }
