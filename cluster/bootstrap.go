@@ -267,7 +267,7 @@ func (j *joiner) bootstrap(probes []probeResult) string {
 	n.log.Info("all initial members are fresh; bootstrapping the cluster", "servers", len(servers))
 	r := n.replica.Raft()
 	if err := n.replica.Wait(n.ctx, r.BootstrapCluster(raft.Configuration{Servers: servers})); err == nil {
-		n.origin.merge(origin.Empty())
+		n.origin.Merge(origin.Empty())
 		n.elections.CheckHeartbeatNow() // there is no leader yet, and only this node can be elected
 	} else if !errors.Is(err, context.Canceled) {
 		return fmt.Sprintf("another attempt to bootstrap the cluster (%v)", err)

@@ -41,7 +41,7 @@
 //
 // A recovery makes a second cluster on the machines of the first, and old nodes can return. Package internal/giveway
 // decides whether a node gives way to another cluster or only reports it, from their states and their origins (see
-// originRecord). So that two cannot begin together, a leader that ends an outage or a start probes all peers before its
+// peers.OriginRecord). So that two cannot begin together, a leader that ends an outage or a start probes all peers before its
 // Takeover. A cluster of one replays its log first, because the decision depends on whether it holds a grant.
 //
 // A superseded node takes no part in Raft, and presents no cluster ID to clients, which then accept the other cluster.

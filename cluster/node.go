@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -60,7 +61,7 @@ type Node struct {
 
 	// Each part has its own state, and a file with its methods.
 	identity  *replica.IdentityWriter
-	origin    *originRecord
+	origin    *peers.OriginRecord
 	joiner    *joiner
 	readiness *readiness
 	replay    *replica.Replay
@@ -166,7 +167,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		}
 	}()
 
-	n.origin, err = loadOriginRecord(n.store, n.log)
+	n.origin, err = peers.LoadOriginRecord(n.store, n.log)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +189,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 // noteApplied runs on raft's FSM goroutine after each batch of entries, and must be cheap.
 func (n *Node) noteApplied() {
 	n.identity.Signal()
-	n.origin.noteEpoch(n.table.Epoch())
+	n.origin.NoteEpoch(n.table.Epoch())
 	n.replay.Check()
 }
 
@@ -298,7 +299,7 @@ func (n *Node) Start(f FrontEnd) error {
 
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(func() { n.identity.Run(n.ctx) })
-	n.spawn(func() { n.origin.run(n.ctx, n.probes.leader) })
+	n.spawn(func() { n.origin.Run(n.ctx, n.probes.leader) })
 	n.spawn(func() { n.watchdog.Run(n.ctx) })
 	n.spawn(n.replica.Files().Run)
 	n.spawn(func() { replica.NewCompactor(&n.replica).Run(n.ctx, n.cfg.compactionInterval()) })

@@ -144,7 +144,7 @@ func (o *otherClusters) isRehearsal(ctx context.Context) bool {
 // self describes this node to package giveway.
 func (o *otherClusters) self() giveway.Node {
 	return giveway.Node{
-		Cluster:  origin.NewCluster(o.n.replica.ClusterID(), o.n.origin.get()),
+		Cluster:  origin.NewCluster(o.n.replica.ClusterID(), o.n.origin.Get()),
 		Serving:  o.isServing(),
 		Members:  len(o.n.replica.Servers()),
 		NoGrants: o.noGrants.Load(),

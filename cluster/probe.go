@@ -63,7 +63,7 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	// could report neither, and peers would take it for a node that is joining them.
 	resp.Recovered = n.others.isRecovered()
 	resp.Cluster = n.replica.ClusterID()
-	resp.Origin = n.origin.get()
+	resp.Origin = n.origin.Get()
 
 	// A superseded node reports no leader, although raft still makes a recovered node the leader of its cluster of one.
 	if addr, id := n.replica.Leader(); !n.others.isSuperseded() {
@@ -171,7 +171,7 @@ func (pr *prober) one(ctx context.Context, p Peer) probeResult {
 	n.monitor.record(resp.Server.ID(), resp.State)
 	sameCluster := resp.Cluster.Known() && resp.Cluster == n.replica.ClusterID()
 	if sameCluster {
-		n.origin.merge(resp.Origin)
+		n.origin.Merge(resp.Origin)
 	}
 	return probeResult{peer: p, resp: resp}
 }

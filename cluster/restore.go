@@ -131,7 +131,7 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	isAncestor := m.ClusterID != n.replica.ClusterID().String()
 	if isAncestor {
 		source := origin.Cluster{ID: m.ClusterID, Origin: m.Origin}
-		n.origin.merge(source.Inheritance())
+		n.origin.Merge(source.Inheritance())
 	}
 
 	// The leadership loop commits the Takeover that installs the staged grants.
@@ -161,7 +161,7 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	res.Tokens = neverGranted && slices.ContainsFunc(grants, n.holds)
 	n.log.Warn("a backup was restored", "taken", m.Taken, "cluster_id", m.ClusterID, "index", m.Index, "locks", res.Locks, "restored", res.Restored, "present", res.Present, "old_tokens", res.Tokens)
 	if isAncestor {
-		n.origin.awaitSpread(ctx, n.probes.origins)
+		n.origin.AwaitSpread(ctx, n.probes.origins)
 	}
 	return res, nil
 }

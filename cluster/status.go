@@ -84,7 +84,7 @@ func (n *Node) Status() Status {
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
 		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(),
 		LastContact: neverContacted, HTTPAddr: n.cfg.AdvertiseHTTPAddr,
-		Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(), Origin: n.origin.get(),
+		Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(), Origin: n.origin.Get(),
 	}
 	if replaying {
 		s.Replaying = true

@@ -1,4 +1,4 @@
-package cluster
+package peers
 
 import (
 	"context"
@@ -21,15 +21,15 @@ const (
 	originPollInterval  = 20 * time.Millisecond
 )
 
-// originRecord keeps what this node knows of its cluster's origin, in memory and in the data directory.
+// OriginRecord keeps what this node knows of its cluster's origin, in memory and in the data directory.
 //
 // The origin changes at a bootstrap or a restore, on one node, and a Takeover follows both. The other nodes therefore
 // ask the leader after each Takeover. One that gets no answer learns the origin from its regular probes.
-type originRecord struct {
+type OriginRecord struct {
 	store *storage.Store
 	log   *slog.Logger
 
-	epoch    atomic.Uint64 // the latest that noteEpoch has seen
+	epoch    atomic.Uint64 // the latest that NoteEpoch has seen
 	newEpoch chan struct{}
 	unsaved  chan struct{}
 
@@ -38,7 +38,8 @@ type originRecord struct {
 	saved origin.Origin // guarded by mu
 }
 
-func loadOriginRecord(store *storage.Store, log *slog.Logger) (*originRecord, error) {
+// LoadOriginRecord reads the record from the data directory.
+func LoadOriginRecord(store *storage.Store, log *slog.Logger) (*OriginRecord, error) {
 	saved, err := store.LoadOrigin()
 	if errors.Is(err, fs.ErrPermission) { // the file is intact, and may be the only record
 		return nil, err
@@ -46,20 +47,21 @@ func loadOriginRecord(store *storage.Store, log *slog.Logger) (*originRecord, er
 	if err != nil {
 		log.Warn("the cluster's origin is unknown until a peer reports it", "error", err)
 	}
-	return &originRecord{
+	return &OriginRecord{
 		store: store, log: log, known: saved, saved: saved,
 		newEpoch: make(chan struct{}, 1), unsaved: make(chan struct{}, 1),
 	}, nil
 }
 
-func (r *originRecord) get() origin.Origin {
+// Get returns what is known, which may not be saved yet.
+func (r *OriginRecord) Get() origin.Origin {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.known
 }
 
-// merge adds to the record. It does not wait for the disk, because probes call it during a failover.
-func (r *originRecord) merge(more origin.Origin) {
+// Merge adds to the record. It does not wait for the disk, because probes call it during a failover.
+func (r *OriginRecord) Merge(more origin.Origin) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.known = r.known.Merge(more)
@@ -68,15 +70,15 @@ func (r *originRecord) merge(more origin.Origin) {
 	}
 }
 
-// noteEpoch runs after every applied batch and must be cheap.
-func (r *originRecord) noteEpoch(epoch uint64) {
+// NoteEpoch runs after every applied batch and must be cheap.
+func (r *OriginRecord) NoteEpoch(epoch uint64) {
 	if r.epoch.Swap(epoch) != epoch {
 		wake(r.newEpoch)
 	}
 }
 
-// run saves each change, and calls askLeader after each Takeover, until ctx ends.
-func (r *originRecord) run(ctx context.Context, askLeader func(context.Context)) {
+// Run saves each change, and calls askLeader after each Takeover, until ctx ends.
+func (r *OriginRecord) Run(ctx context.Context, askLeader func(context.Context)) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -91,8 +93,8 @@ func (r *originRecord) run(ctx context.Context, askLeader func(context.Context))
 	}
 }
 
-func (r *originRecord) save() error {
-	known := r.get()
+func (r *OriginRecord) save() error {
+	known := r.Get()
 	if err := r.store.SaveOrigin(known); err != nil {
 		return err
 	}
@@ -103,17 +105,17 @@ func (r *originRecord) save() error {
 	return nil
 }
 
-func (r *originRecord) isSaved() bool {
+func (r *OriginRecord) isSaved() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.known == r.saved
 }
 
-// awaitSpread waits until the record is saved, and every peer that answers has it too, so that it survives the loss of
+// AwaitSpread waits until the record is saved, and every peer that answers has it too, so that it survives the loss of
 // this node. It gives up with a warning, because a peer of release 0.8 or earlier never learns it.
-func (r *originRecord) awaitSpread(ctx context.Context, askPeers func(context.Context) []origin.Origin) {
+func (r *OriginRecord) AwaitSpread(ctx context.Context, askPeers func(context.Context) []origin.Origin) {
 	deadline := time.Now().Add(originSpreadTimeout)
-	differs := func(o origin.Origin) bool { return o != r.get() }
+	differs := func(o origin.Origin) bool { return o != r.Get() }
 	for slices.ContainsFunc(askPeers(ctx), differs) || !r.isSaved() {
 		if time.Now().After(deadline) || !sleep.For(ctx, originPollInterval) {
 			r.log.Warn("not every node has recorded where the restored locks are from; keep the nodes of that cluster off")

@@ -1,0 +1,2 @@
+// Package peers asks other nodes, and remembers their answers.
+package peers
