@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
@@ -17,7 +18,7 @@ import (
 // A detected clone stays rejected while this node leads. Otherwise it would retry until the original is slow to answer
 // once, and would then replace the original without the entries that the original has acknowledged since.
 func (m *membership) checkMoved(ctx context.Context, server serverid.Name, configured raft.Server, newAddr string, runID uint64) error {
-	_, peer, err := serverPeer(configured)
+	_, peer, err := peers.FromServer(configured)
 	if err != nil {
 		return err
 	}
@@ -25,7 +26,7 @@ func (m *membership) checkMoved(ctx context.Context, server serverid.Name, confi
 	if atOldAddr, err := m.probeAs(ctx, server, peer.Addr); err == nil && atOldAddr.Run != runID {
 		// The leader has every committed entry even if it is a clone, so it is never recorded.
 		isLeader := server == m.n.id.Self
-		if !isLeader && runID != noRunID && !slices.Contains(m.clones, runID) {
+		if !isLeader && runID != peers.NoRunID && !slices.Contains(m.clones, runID) {
 			excess := max(len(m.clones)+1-maxPendingJoiners, 0) // the oldest are dropped, to bound the list
 			m.clones = append(m.clones[excess:], runID)
 		}

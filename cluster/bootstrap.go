@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +15,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -219,15 +218,15 @@ func (j *joiner) canBootstrap(probes []probeResult) (bool, string) {
 	initial := j.n.cfg.initialMembers()
 	for _, p := range probes {
 		switch {
-		case p.err != nil && !slices.Contains(initial, p.peer.ID): // not an initial member, so it need not exist
-		case p.err != nil:
-			missing = append(missing, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
-		case !slices.Equal(p.resp.Founders, initial):
-			missing = append(missing, fmt.Sprintf("%s to have the same peer list (its initial members are %s, this node's are %s)", p.peer.ID, strings.Join(p.resp.Founders, ","), strings.Join(initial, ",")))
-		case !p.resp.Fresh:
-			missing = append(missing, p.peer.ID+" (it has state from an earlier cluster)")
-		case p.resp.Claimed != "":
-			missing = append(missing, p.peer.ID+" (it is waiting for "+p.resp.Claimed+")")
+		case p.Err != nil && !slices.Contains(initial, p.Peer.ID): // not an initial member, so it need not exist
+		case p.Err != nil:
+			missing = append(missing, fmt.Sprintf("%s at %s (%v)", p.Peer.ID, p.Peer.Addr, peers.ShortErr(p.Err)))
+		case !slices.Equal(p.Resp.Founders, initial):
+			missing = append(missing, fmt.Sprintf("%s to have the same peer list (its initial members are %s, this node's are %s)", p.Peer.ID, strings.Join(p.Resp.Founders, ","), strings.Join(initial, ",")))
+		case !p.Resp.Fresh:
+			missing = append(missing, p.Peer.ID+" (it has state from an earlier cluster)")
+		case p.Resp.Claimed != "":
+			missing = append(missing, p.Peer.ID+" (it is waiting for "+p.Resp.Claimed+")")
 		}
 	}
 	return len(missing) == 0, strings.Join(missing, "; ")
@@ -235,23 +234,7 @@ func (j *joiner) canBootstrap(probes []probeResult) (bool, string) {
 
 // anyPeerHasState reports whether a peer has answered that it is, or has been, part of a cluster.
 func anyPeerHasState(probes []probeResult) bool {
-	return slices.ContainsFunc(probes, func(p probeResult) bool { return p.err == nil && !p.resp.Fresh })
-}
-
-// shortErr describes a failed call to a peer, for a message that already names the peer and its address.
-func shortErr(err error) string {
-	if errors.Is(err, context.DeadlineExceeded) {
-		return "no answer"
-	}
-
-	var op *net.OpError
-	if errors.As(err, &op) && op.Op == "dial" {
-		var sys *os.SyscallError
-		if errors.As(op.Err, &sys) {
-			return sys.Err.Error()
-		}
-	}
-	return err.Error()
+	return slices.ContainsFunc(probes, func(p probeResult) bool { return p.Err == nil && !p.Resp.Fresh })
 }
 
 // bootstrap creates the cluster from exactly the incarnations that answered.
@@ -259,8 +242,8 @@ func (j *joiner) bootstrap(probes []probeResult) string {
 	n := j.n
 	servers := []raft.Server{{Suffrage: raft.Voter, ID: n.id.Self.ID(), Address: n.id.Self.At(n.addr)}}
 	for _, p := range probes {
-		if slices.Contains(n.cfg.initialMembers(), p.peer.ID) {
-			servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: p.resp.Server.ID(), Address: p.resp.Server.At(p.peer.Addr)})
+		if slices.Contains(n.cfg.initialMembers(), p.Peer.ID) {
+			servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: p.Resp.Server.ID(), Address: p.Resp.Server.At(p.Peer.Addr)})
 		}
 	}
 
@@ -285,13 +268,13 @@ func (j *joiner) rejoinIfExcluded(ctx context.Context, probes []probeResult, tru
 	}
 
 	for _, p := range probes {
-		knowsLeader := p.err == nil && p.resp.LeaderID != ""
+		knowsLeader := p.Err == nil && p.Resp.LeaderID != ""
 		trusted := p.isFromLeader() || trustFollowers
 		if !knowsLeader || !trusted {
 			continue
 		}
 
-		addr, successor := findServer(p.resp.Servers, n.id.Self)
+		addr, successor := findServer(p.Resp.Servers, n.id.Self)
 		switch {
 		case addr == "" && successor != "":
 			return fmt.Sprintf("an operator: the cluster has replaced this server, %s, by %s, so %s is outdated: %s",
@@ -307,7 +290,7 @@ func (j *joiner) rejoinIfExcluded(ctx context.Context, probes []probeResult, tru
 
 // diagnoseNoLeader explains why a member has no leader.
 func (j *joiner) diagnoseNoLeader(probes []probeResult) string {
-	why := explainNoLeader(j.n.id.Self, j.n.probes.Answer().Servers, probes)
+	why := explainNoLeader(j.n.id.Self, peerHandler{j.n}.Probe().Servers, probes)
 	for _, dir := range datadir.Nested(j.n.cfg.DataDir) {
 		why += fmt.Sprintf("; if %s is from a recovery that is still in use, set --data-dir to it", dir)
 	}

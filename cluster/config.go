@@ -7,10 +7,9 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
@@ -203,7 +202,7 @@ func (c Config) Validate() error {
 	}
 
 	if c.PeerListener == nil {
-		if err := checkAddr(c.PeerAddr, false); err != nil {
+		if err := peers.CheckAddr(c.PeerAddr, false); err != nil {
 			bad("--peer-addr %q: %v", c.PeerAddr, err)
 		}
 	}
@@ -214,7 +213,7 @@ func (c Config) Validate() error {
 		if a.addr == "" {
 			continue
 		}
-		if err := checkAddr(a.addr, true); err != nil {
+		if err := peers.CheckAddr(a.addr, true); err != nil {
 			bad("%s %q: %v", a.flag, a.addr, err)
 		}
 	}
@@ -253,7 +252,7 @@ func (c Config) validatePeers() (errs []error) {
 		}
 		ids[p.ID] = true
 
-		if err := checkAddr(p.Addr, true); err != nil {
+		if err := peers.CheckAddr(p.Addr, true); err != nil {
 			bad("--peers: address %q of %s: %v", p.Addr, p.ID, err)
 		}
 		if other, ok := addrs[p.Addr]; ok {
@@ -303,41 +302,6 @@ func (c Config) validateTimings() (errs []error) {
 	}
 	count("--max-peer-conns", uint64(max(c.MaxPeerConns, 0)), 16, 4096)
 	return errs
-}
-
-// checkAddr validates host:port. dialled means that others connect to the address, which then also needs a specific
-// host and port.
-func checkAddr(addr string, dialled bool) error {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return errors.New("use host:port")
-	}
-
-	number, err := strconv.Atoi(port)
-	if err != nil || number < 0 || number > 65535 {
-		return errors.New("the port must be a number from 1 to 65535")
-	}
-	if dialled && number == 0 {
-		return errors.New("port 0 cannot be dialled: name the port")
-	}
-
-	if len(addr) > 255 {
-		return errors.New("longer than 255 bytes")
-	}
-	if strings.ContainsFunc(addr, func(r rune) bool { return r <= ' ' || r > '~' }) { // it is shown to operators
-		return errors.New("use printable ASCII without spaces")
-	}
-
-	if !dialled {
-		return nil
-	}
-	if host == "" {
-		return errors.New("the host is missing: name one that the other nodes can reach")
-	}
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		return errors.New("no node can dial this address: name one that the other nodes can reach")
-	}
-	return nil
 }
 
 func (c Config) peer(id string) (Peer, bool) {

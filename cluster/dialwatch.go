@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/problem"
@@ -18,7 +19,7 @@ import (
 // dialWatch makes the dials of a quorum.DialCheck to one voter. Its result is only reported: readiness, elections and
 // planned stops ignore it.
 type dialWatch struct {
-	peer Peer
+	peer peers.Peer
 
 	mu    sync.Mutex
 	check quorum.DialCheck // guarded by mu
@@ -37,7 +38,7 @@ func (w *dialWatch) run(ctx context.Context, stream *transport.Stream, log *slog
 		switch {
 		case !warned && w.failure() != nil:
 			warned = true
-			log.Warn("cannot dial a running peer, so the next leader change may fail", "reason", shortErr(err))
+			log.Warn("cannot dial a running peer, so the next leader change may fail", "reason", peers.ShortErr(err))
 		case warned && err == nil:
 			warned = false
 			log.Info("can dial the peer again")
@@ -76,18 +77,18 @@ func (w *dialWatch) failure() error { return w.current().Failure(time.Now()) }
 
 // dialProblems returns one problem that names all the voters that a node cannot dial, or none.
 func dialProblems(node string, watches []*dialWatch) []problem.Problem {
-	var peers []string
+	var undialable []string
 	for _, w := range watches {
 		if err := w.failure(); err != nil {
-			peers = append(peers, fmt.Sprintf("%s at %s (%s)", w.peer.ID, w.peer.Addr, shortErr(err)))
+			undialable = append(undialable, fmt.Sprintf("%s at %s (%s)", w.peer.ID, w.peer.Addr, peers.ShortErr(err)))
 		}
 	}
-	if len(peers) == 0 {
+	if len(undialable) == 0 {
 		return nil
 	}
 
-	slices.Sort(peers)
+	slices.Sort(undialable)
 	text := fmt.Sprintf("node %s cannot dial %s, so the next leader change may fail: "+
-		"check firewalls, DNS and peer certificates before you restart any node", node, strings.Join(peers, " or "))
+		"check firewalls, DNS and peer certificates before you restart any node", node, strings.Join(undialable, " or "))
 	return []problem.Problem{{Kind: problem.Undialable, Text: text}}
 }

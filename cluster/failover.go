@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // newFailoverEnv gives the rules for leader changes what they need of a node.
@@ -25,7 +27,7 @@ func newFailoverEnv(n *Node) *failover.Env {
 		Transport:    n.transport,
 		Stream:       n.stream,
 		Peers:        n.monitor,
-		Prober:       n.probes,
+		Prober:       failoverProber{n.prober, peerHandler{n}},
 		Appends:      n.replica.Appends(),
 		LatestFsync:  n.store.LatestFsync,
 		LastTakeover: func() string { return n.table.Leader().NodeID },
@@ -45,3 +47,11 @@ func (r failoverRaft) Instance() failover.Instance {
 	}
 	return nil // a nil pointer would not be a nil interface
 }
+
+// failoverProber implements failover.Prober.
+type failoverProber struct {
+	*peers.Prober
+	handler peerHandler
+}
+
+func (p failoverProber) Answer() transport.ProbeResponse { return p.handler.Probe() }

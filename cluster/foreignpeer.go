@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/giveway"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/problem"
@@ -15,13 +16,13 @@ const seeTwoClusters = `see "Two clusters" in the manual`
 
 // foreignPeer is a peer that belongs to another cluster, with its answer to a probe.
 type foreignPeer struct {
-	peer   Peer
+	peer   peers.Peer
 	answer transport.ProbeResponse
 	facts  giveway.Peer
 }
 
 // problem tells the operator of the node self what to do about the peer.
-func (p foreignPeer) problem(self Peer, unrelated bool) problem.Problem {
+func (p foreignPeer) problem(self peers.Peer, unrelated bool) problem.Problem {
 	found := fmt.Sprintf("node %s at %s belongs to %s", p.peer.ID, p.peer.Addr, describeCluster(&p.answer))
 	if unrelated {
 		found += " of unrelated origin"

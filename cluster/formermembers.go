@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -39,14 +40,14 @@ func AskFormerMembers(ctx context.Context, dataDir string, peerTLS *secure.Port)
 	if err != nil {
 		return nil, err
 	}
-	var peers []Peer
+	var members []peers.Peer
 	for _, addr := range addrs {
-		_, peer, err := serverPeer(raft.Server{Address: addr})
+		_, peer, err := peers.FromServer(raft.Server{Address: addr})
 		if err != nil {
 			return nil, fmt.Errorf("read the members in %s: %w", dataDir, err)
 		}
 		if peer.ID != dir.NodeID {
-			peers = append(peers, peer)
+			members = append(members, peer)
 		}
 	}
 
@@ -54,17 +55,17 @@ func AskFormerMembers(ctx context.Context, dataDir string, peerTLS *secure.Port)
 	defer dialer.CancelLookups()
 	stream := transport.NewStream(transport.Config{
 		ClusterName: dir.ClusterName, ClusterID: func() serverid.ClusterID { return serverid.ClusterID{} },
-		Dialer: dialer, TLS: peerTLS, MaxConns: len(peers), Logger: slog.New(slog.DiscardHandler),
+		Dialer: dialer, TLS: peerTLS, MaxConns: len(members), Logger: slog.New(slog.DiscardHandler),
 	})
 
-	return concurrently(ctx, formerMemberTimeout, peers, func(ctx context.Context, peer Peer) FormerMember {
+	return peers.Concurrently(ctx, formerMemberTimeout, members, func(ctx context.Context, peer peers.Peer) FormerMember {
 		answer, err := stream.Inquire(ctx, peer.ID, peer.Addr)
 		switch {
 		case err != nil:
-			return FormerMember{Peer: peer, Problem: shortErr(err)}
+			return FormerMember{Peer: Peer(peer), Problem: peers.ShortErr(err)}
 		case !answer.Cluster.Known() && !answer.Recovered: // it has no data
-			return FormerMember{Peer: peer}
+			return FormerMember{Peer: Peer(peer)}
 		}
-		return FormerMember{Peer: peer, Cluster: describeCluster(&answer), Leader: serverid.NodeOf(raft.ServerID(answer.LeaderID))}
+		return FormerMember{Peer: Peer(peer), Cluster: describeCluster(&answer), Leader: serverid.NodeOf(raft.ServerID(answer.LeaderID))}
 	}), nil
 }

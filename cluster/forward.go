@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
@@ -31,9 +32,9 @@ func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMess
 	resp, sent, err := n.stream.Forward(ctx, name, hostport, request)
 	switch {
 	case err != nil && !sent:
-		return nil, fmt.Errorf("%w: forward request to leader %s: %s", ErrNotLeader, name.Node, shortErr(err))
+		return nil, fmt.Errorf("%w: forward request to leader %s: %s", ErrNotLeader, name.Node, peers.ShortErr(err))
 	case err != nil:
-		return nil, fmt.Errorf("leader %s did not answer the forwarded request: %s", name.Node, shortErr(err))
+		return nil, fmt.Errorf("leader %s did not answer the forwarded request: %s", name.Node, peers.ShortErr(err))
 	case resp.Refused != "":
 		return nil, fmt.Errorf("%w: leader %s rejected the forwarded request: %s", ErrNotLeader, name.Node, resp.Refused)
 	}
@@ -44,7 +45,7 @@ func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMess
 func (n *Node) RelayTo(ctx context.Context, node string, request json.RawMessage) (json.RawMessage, error) {
 	failure := fmt.Errorf("%w: %s is not a member", ErrRefused, node)
 	for _, s := range n.replica.Servers() { // a node that is being replaced is listed twice
-		name, peer, err := serverPeer(s)
+		name, peer, err := peers.FromServer(s)
 		if err != nil || name.Node != node {
 			continue
 		}
@@ -52,7 +53,7 @@ func (n *Node) RelayTo(ctx context.Context, node string, request json.RawMessage
 		resp, _, err := n.stream.Forward(ctx, name, peer.Addr, request)
 		switch {
 		case err != nil:
-			failure = fmt.Errorf("%s does not reach %s at %s: %s", n.cfg.NodeID, node, peer.Addr, shortErr(err))
+			failure = fmt.Errorf("%s does not reach %s at %s: %s", n.cfg.NodeID, node, peer.Addr, peers.ShortErr(err))
 		case resp.Refused != "":
 			failure = fmt.Errorf("%s rejected the relayed request: %s", node, resp.Refused)
 		default:

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/safestop"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -102,11 +103,11 @@ func (g *gracefulShutdown) survey(ctx context.Context) *safestop.Survey {
 	n := g.n
 	s := &safestop.Survey{View: n.monitor.View()}
 	links := n.monitor.Links()
-	voters := make([]Peer, len(links))
+	voters := make([]peers.Peer, len(links))
 	for i, link := range links {
-		_, voters[i], _ = serverPeer(link.Server) // the peer monitor has only valid addresses
+		_, voters[i], _ = peers.FromServer(link.Server) // the peer monitor has only valid addresses
 	}
-	probes := n.probes.each(ctx, voters)
+	probes := n.prober.Each(ctx, voters)
 
 	_, leader := n.replica.Leader()
 	for i, probe := range probes {
@@ -124,7 +125,7 @@ func (g *gracefulShutdown) survey(ctx context.Context) *safestop.Survey {
 }
 
 // observe combines what the probe, the pings and Raft say about one voter.
-func (g *gracefulShutdown) observe(link failover.Link, probe probeResult, leader raft.ServerID) safestop.Peer {
+func (g *gracefulShutdown) observe(link failover.Link, probe peers.Result, leader raft.ServerID) safestop.Peer {
 	leads := leader == link.ID
 	follows := leader == g.n.replica.Self() && !g.n.transport.Unreachable(link.ID)
 	peer := safestop.Peer{
@@ -135,10 +136,10 @@ func (g *gracefulShutdown) observe(link failover.Link, probe probeResult, leader
 	}
 
 	switch {
-	case probe.err != nil: // only a refused connection shows that the process is gone
-		peer.Silent = !errors.Is(probe.err, syscall.ECONNREFUSED)
-	case probe.resp.Server.ID() == link.ID: // a node with a new disk answers at the same address, but has no vote
-		peer.Answer = &probe.resp
+	case probe.Err != nil: // only a refused connection shows that the process is gone
+		peer.Silent = !errors.Is(probe.Err, syscall.ECONNREFUSED)
+	case probe.Resp.Server.ID() == link.ID: // a node with a new disk answers at the same address, but has no vote
+		peer.Answer = &probe.Resp
 	}
 	return peer
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/internal/health"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
@@ -117,7 +118,7 @@ func (h *healthMeter) start(ctx context.Context, req pingRequest) *measurement {
 
 	pings := map[string]func() error{}
 	for _, s := range n.replica.Servers() {
-		name, peer, err := serverPeer(s)
+		name, peer, err := peers.FromServer(s)
 		if err != nil || s.Suffrage != raft.Voter || name == n.id.Self {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
@@ -19,9 +20,9 @@ func (j *joiner) joinOnce(ctx context.Context, probes []probeResult) string {
 	var leader raft.ServerAddress
 	var newestTerm uint64
 	for _, p := range probes {
-		if p.err == nil && p.resp.LeaderAddr != "" && p.resp.Term >= newestTerm {
-			leader = raft.ServerAddress(p.resp.LeaderAddr)
-			newestTerm = p.resp.Term
+		if p.Err == nil && p.Resp.LeaderAddr != "" && p.Resp.Term >= newestTerm {
+			leader = raft.ServerAddress(p.Resp.LeaderAddr)
+			newestTerm = p.Resp.Term
 		}
 	}
 	if leader == "" {
@@ -44,7 +45,7 @@ func (j *joiner) joinOnce(ctx context.Context, probes []probeResult) string {
 	req := transport.JoinRequest{Addr: n.addr, Applied: n.replica.Raft().AppliedIndex(), Member: n.id.WasMember()}
 	resp, err := n.stream.Join(ctx, name, hostport, req)
 	if err != nil {
-		return fmt.Sprintf("the leader %s to answer (%v)", name.Node, shortErr(err))
+		return fmt.Sprintf("the leader %s to answer (%v)", name.Node, peers.ShortErr(err))
 	}
 
 	j.removed.Store(resp.State == transport.JoinRemoved)
@@ -85,7 +86,7 @@ func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) string 
 		if err != nil {
 			return err
 		}
-		if err := m.checkMoved(ctx, n.id.Self, own, n.addr, n.probes.runID); err != nil {
+		if err := m.checkMoved(ctx, n.id.Self, own, n.addr, n.runID); err != nil {
 			return err
 		}
 		n.log.Info("updating the leader's own address", "addr", n.addr)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
@@ -47,10 +48,10 @@ func (n *Node) Roster(ctx context.Context) Roster {
 	roster.CommitIndex = r.CommitIndex() // read before probing, or every member would appear to lag
 	_, leader := n.replica.Leader()
 
-	var ask []Peer
+	var ask []peers.Peer
 	var memberIndex []int // index in Members of each probed peer
 	for _, s := range n.replica.Servers() {
-		name, peer, err := serverPeer(s)
+		name, peer, err := peers.FromServer(s)
 		if err != nil {
 			continue
 		}
@@ -59,7 +60,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 			Leader: s.ID == leader,
 		}
 		if name == n.id.Self {
-			m.setFromProbe(n.probes.Answer())
+			m.setFromProbe(peerHandler{n}.Probe())
 		} else {
 			ask = append(ask, peer)
 			memberIndex = append(memberIndex, len(roster.Members))
@@ -67,15 +68,15 @@ func (n *Node) Roster(ctx context.Context) Roster {
 		roster.Members = append(roster.Members, m)
 	}
 
-	for i, p := range n.probes.each(ctx, ask) {
+	for i, p := range n.prober.Each(ctx, ask) {
 		m := &roster.Members[memberIndex[i]]
-		switch incarnation := fmt.Sprintf("%016x", p.resp.Server.Incarnation); {
-		case p.err != nil:
-			m.Problem = shortErr(p.err)
+		switch incarnation := fmt.Sprintf("%016x", p.Resp.Server.Incarnation); {
+		case p.Err != nil:
+			m.Problem = peers.ShortErr(p.Err)
 		case incarnation != m.Incarnation:
 			m.Problem = "has lost its data directory; it has a new one, " + incarnation
 		default:
-			m.setFromProbe(p.resp)
+			m.setFromProbe(p.Resp)
 		}
 	}
 

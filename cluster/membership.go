@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -241,7 +242,7 @@ func (m *membership) add(ctx context.Context, server serverid.Name, addr string,
 // can rejoin a full cluster.
 func countOtherMembers(conf raft.Configuration, node string) (n int) {
 	for _, s := range conf.Servers {
-		if name, _, err := serverPeer(s); err != nil || name.Node != node {
+		if name, _, err := peers.FromServer(s); err != nil || name.Node != node {
 			n++
 		}
 	}
@@ -286,7 +287,7 @@ const catchUpTime = time.Second
 // checkCaughtUp verifies that a non-voter reaches the present commit index soon (Raft thesis, 4.2.1). Under load, a
 // distant node never reaches the index that is current when its answer arrives.
 func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
-	name, peer, err := serverPeer(s)
+	name, peer, err := peers.FromServer(s)
 	if err != nil {
 		return err
 	}
@@ -298,7 +299,7 @@ func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
 	// The match index shows only what the server has stored. The probe shows what it has applied.
 	resp, err := m.n.stream.Probe(ctx, name.Node, peer.Addr)
 	if err != nil {
-		return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, name.Node, peer.Addr, shortErr(err))
+		return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, name.Node, peer.Addr, peers.ShortErr(err))
 	}
 	if resp.Server != name || resp.Applied+InFlight < commit {
 		return fmt.Errorf("%w: %s is at entry %d of %d: it is promoted when it has caught up", ErrRefused, name.Node, resp.Applied, commit)
@@ -343,7 +344,7 @@ func (m *membership) remove(ctx context.Context, s raft.Server, index uint64) er
 // checkReplaced verifies that an old incarnation is gone: its configured address must answer as its
 // successor. That shows that the old disk is no longer in use, so no running member is removed.
 func (m *membership) checkReplaced(ctx context.Context, old raft.Server, successor serverid.Name) error {
-	name, peer, err := serverPeer(old)
+	name, peer, err := peers.FromServer(old)
 	if err != nil {
 		return err
 	}
@@ -355,12 +356,12 @@ func (m *membership) checkReplaced(ctx context.Context, old raft.Server, success
 
 // probeAs probes hostport and verifies that the expected server answers.
 func (m *membership) probeAs(ctx context.Context, want serverid.Name, hostport string) (transport.ProbeResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peers.ProbeTimeout)
 	defer cancel()
 
 	resp, err := m.n.stream.Probe(ctx, want.Node, hostport)
 	if err != nil {
-		return resp, fmt.Errorf("%s does not answer as %s: %s", hostport, want, shortErr(err))
+		return resp, fmt.Errorf("%s does not answer as %s: %s", hostport, want, peers.ShortErr(err))
 	}
 	if resp.Server != want {
 		return resp, fmt.Errorf("%s answers as %s, not as %s", hostport, resp.Server, want)
@@ -379,7 +380,7 @@ func (m *membership) checkQuorumWithout(ctx context.Context, leaving raft.Server
 	remaining := 0
 	caughtUp := 0
 	commit := m.n.replica.Raft().CommitIndex() // read before probing, or the voters would appear to lag
-	var ask []Peer
+	var ask []peers.Peer
 	expected := map[string]serverid.Name{}
 	for _, s := range conf.Servers {
 		if s.Suffrage != raft.Voter || s.ID == leaving.ID {
@@ -390,7 +391,7 @@ func (m *membership) checkQuorumWithout(ctx context.Context, leaving raft.Server
 			caughtUp++
 			continue
 		}
-		name, peer, err := serverPeer(s)
+		name, peer, err := peers.FromServer(s)
 		if err != nil {
 			return err
 		}
@@ -398,9 +399,9 @@ func (m *membership) checkQuorumWithout(ctx context.Context, leaving raft.Server
 		expected[peer.ID] = name
 	}
 
-	for _, p := range m.n.probes.each(ctx, ask) {
-		answered := p.err == nil && p.resp.Server == expected[p.peer.ID] // another incarnation does not have its vote
-		if answered && p.resp.LastIndex+InFlight >= commit {
+	for _, p := range m.n.prober.Each(ctx, ask) {
+		answered := p.Err == nil && p.Resp.Server == expected[p.Peer.ID] // another incarnation does not have its vote
+		if answered && p.Resp.LastIndex+InFlight >= commit {
 			caughtUp++
 		}
 	}

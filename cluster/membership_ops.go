@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -84,18 +85,18 @@ func (m *membership) locate(ctx context.Context, node, addr string) (serverid.Na
 		return serverid.Name{}, "", fmt.Errorf("%w: node %s has not asked to join: start it with the members and itself in --peers, or give its peer address", ErrRefused, node)
 	}
 
-	if err := checkAddr(addr, true); err != nil {
+	if err := peers.CheckAddr(addr, true); err != nil {
 		return serverid.Name{}, "", fmt.Errorf("%w: peer address %q: %w", ErrRefused, addr, err)
 	}
 
 	// Resolve the name first, because a slow DNS lookup would use up the probe's timeout. The probe reports any error.
 	_, _ = m.n.dialer.Addrs(ctx, addr)
 
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peers.ProbeTimeout)
 	defer cancel()
 	resp, err := m.n.stream.Probe(ctx, node, addr)
 	if err != nil {
-		return serverid.Name{}, "", fmt.Errorf("%w: node %s does not answer at %s: %s", ErrRefused, node, addr, shortErr(err))
+		return serverid.Name{}, "", fmt.Errorf("%w: node %s does not answer at %s: %s", ErrRefused, node, addr, peers.ShortErr(err))
 	}
 	return resp.Server, addr, nil
 }
@@ -115,7 +116,7 @@ func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 		}
 
 		for i, old := range slices.Backward(members) { // the latest successor first
-			name, peer, err := serverPeer(old)
+			name, peer, err := peers.FromServer(old)
 			if err != nil {
 				return err
 			}
@@ -143,7 +144,7 @@ func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 // reachesProcess reports whether addr leads to the process that has given the answer. A comparison of addresses would miss
 // another name for the same host, and one of identities would accept a copy of the data directory.
 func (m *membership) reachesProcess(ctx context.Context, addr string, answer transport.ProbeResponse) bool {
-	if checkAddr(addr, true) != nil {
+	if peers.CheckAddr(addr, true) != nil {
 		return false
 	}
 	found, err := m.probeAs(ctx, answer.Server, addr)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
@@ -372,7 +373,7 @@ func TestRelayToAnUnresponsiveLeader(t *testing.T) {
 		if _, err := other.n.Relay(t.Context(), json.RawMessage(`{}`)); !errors.Is(err, ErrNotLeader) {
 			t.Error(err)
 		}
-		if took := time.Since(begin); took > probeTimeout {
+		if took := time.Since(begin); took > peers.ProbeTimeout {
 			t.Errorf("it took %v", took)
 		}
 	})

@@ -47,6 +47,7 @@ type Node struct {
 	log   *slog.Logger
 	id    *storage.Identity
 	addr  string // the peer address that other nodes dial
+	runID uint64 // random; distinguishes this process from one on a copy of its data directory
 	table *fsm.Table
 
 	replica replica.Replica
@@ -67,6 +68,7 @@ type Node struct {
 	replay    *replica.Replay
 	shutdown  *gracefulShutdown
 	probes    *prober
+	prober    *peers.Prober
 	protocols *peerProtocols
 	monitor   *peerMonitor
 	health    *healthMeter
@@ -136,7 +138,8 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		opt: opt, notify: make(chan bool, 64),
 	}
 	n.identity = replica.NewIdentityWriter(&n.replica)
-	n.probes = &prober{n: n, runID: rand.Uint64() | 1} // the low bit keeps it from being noRunID
+	n.probes = &prober{n: n}
+	n.runID = rand.Uint64() | 1 // the low bit keeps it from being peers.NoRunID
 	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
 	n.health = &healthMeter{n: n}
 	n.watchdog = replica.NewWatchdog(&n.replica)
@@ -144,7 +147,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.readiness = &readiness{n: n}
 	n.shutdown = &gracefulShutdown{n: n}
 	n.replay = replica.NewReplay(&n.replica)
-	n.others = &otherClusters{n: n, foreign: map[Peer]foreignPeer{}}
+	n.others = &otherClusters{n: n, foreign: map[peers.Peer]foreignPeer{}}
 	n.monitor = &peerMonitor{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 
@@ -179,6 +182,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		}
 	}
 	n.openTransport(ln)
+	n.prober = peers.NewProber(&n.replica, n.stream, n.origin, n.monitor.record)
 	n.others.loadMarker()
 
 	n.assembleLeadership()
@@ -299,7 +303,7 @@ func (n *Node) Start(f FrontEnd) error {
 
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(func() { n.identity.Run(n.ctx) })
-	n.spawn(func() { n.origin.Run(n.ctx, n.probes.leader) })
+	n.spawn(func() { n.origin.Run(n.ctx, n.prober.Leader) })
 	n.spawn(func() { n.watchdog.Run(n.ctx) })
 	n.spawn(n.replica.Files().Run)
 	n.spawn(func() { replica.NewCompactor(&n.replica).Run(n.ctx, n.cfg.compactionInterval()) })

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
@@ -15,14 +16,14 @@ func explainNoLeader(self serverid.Name, members []transport.ServerInfo, probes 
 	running := []serverid.Name{self}
 	var unreachable []string
 	for _, p := range probes {
-		if p.err == nil {
-			running = append(running, p.resp.Server)
+		if p.Err == nil {
+			running = append(running, p.Resp.Server)
 			continue
 		}
 		// The peer list can name nodes that do not exist yet, so other peers are reported only if no member is known.
-		_, memberID := findServer(members, serverid.Name{Node: p.peer.ID}) // any incarnation of the node
+		_, memberID := findServer(members, serverid.Name{Node: p.Peer.ID}) // any incarnation of the node
 		if memberID != "" || len(members) == 0 {
-			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
+			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.Peer.ID, p.Peer.Addr, peers.ShortErr(p.Err)))
 		}
 	}
 
@@ -54,8 +55,8 @@ func runningWithoutData(voters []transport.ServerInfo, running []serverid.Name) 
 func reportedMembers(probes []probeResult) []transport.ServerInfo {
 	var longest transport.ProbeResponse
 	for _, p := range probes {
-		if p.err == nil && p.resp.LastIndex > longest.LastIndex {
-			longest = p.resp
+		if p.Err == nil && p.Resp.LastIndex > longest.LastIndex {
+			longest = p.Resp
 		}
 	}
 	return longest.Servers

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/giveway"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/problem"
@@ -45,7 +46,7 @@ type otherClusters struct {
 	noGrants   atomic.Bool                  // see giveway.Node; true only during probeAsElected, while the lock table cannot change
 
 	mu      sync.Mutex
-	foreign map[Peer]foreignPeer // guarded by mu; from each peer's latest probe
+	foreign map[peers.Peer]foreignPeer // guarded by mu; from each peer's latest probe
 }
 
 func (o *otherClusters) markerPath() string {
@@ -104,12 +105,12 @@ func (o *otherClusters) isOther(answer *transport.ProbeResponse) bool {
 }
 
 // detect records whether a probe has reached another cluster, and if so turns its result into an error.
-func (o *otherClusters) detect(ctx context.Context, res probeResult) probeResult {
+func (o *otherClusters) detect(ctx context.Context, res peers.Result) probeResult {
 	n := o.n
-	answer := res.resp
-	err := res.err
+	answer := res.Resp
+	err := res.Err
 	if transport.IsOtherCluster(err) { // the handshake has failed, but a node of any cluster answers an inquiry
-		answer, err = n.stream.Inquire(ctx, res.peer.ID, res.peer.Addr)
+		answer, err = n.stream.Inquire(ctx, res.Peer.ID, res.Peer.Addr)
 	}
 	isOther := err == nil && o.isOther(&answer)
 	listsThisNode := isOther && answer.Lists(n.cfg.NodeID, n.addr) && !o.isRehearsal(ctx)
@@ -117,17 +118,18 @@ func (o *otherClusters) detect(ctx context.Context, res probeResult) probeResult
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !isOther {
-		delete(o.foreign, res.peer)
-		return res
+		delete(o.foreign, res.Peer)
+		return probeResult{Result: res}
 	}
-	found := foreignPeer{peer: res.peer, answer: answer, facts: giveway.Peer{
+	found := foreignPeer{peer: res.Peer, answer: answer, facts: giveway.Peer{
 		Cluster:   origin.NewCluster(answer.Cluster, answer.Origin),
 		HasLeader: answer.LeaderID != "",
 		Members:   len(answer.Servers),
 		ListsNode: listsThisNode,
 	}}
-	o.foreign[res.peer] = found
-	return probeResult{peer: res.peer, other: &found, err: fmt.Errorf("it belongs to %s", describeCluster(&answer))}
+	o.foreign[res.Peer] = found
+	err = fmt.Errorf("it belongs to %s", describeCluster(&answer))
+	return probeResult{Result: peers.Result{Peer: res.Peer, Err: err}, other: &found}
 }
 
 // isRehearsal reports whether this node is a trial recovery from a copy of a data directory. The original then still
@@ -162,8 +164,8 @@ func (o *otherClusters) foreignPeers() []foreignPeer {
 func (o *otherClusters) decide(round []probeResult) {
 	// Forget the peers that are no longer probed.
 	o.mu.Lock()
-	maps.DeleteFunc(o.foreign, func(p Peer, _ foreignPeer) bool {
-		return !slices.ContainsFunc(round, func(res probeResult) bool { return res.peer == p })
+	maps.DeleteFunc(o.foreign, func(p peers.Peer, _ foreignPeer) bool {
+		return !slices.ContainsFunc(round, func(res probeResult) bool { return res.Peer == p })
 	})
 	o.mu.Unlock()
 
@@ -206,7 +208,7 @@ func (o *otherClusters) wasStaleDNS(marker *supersession, round []probeResult) b
 	own := o.n.replica.ClusterID()
 	isRecent := time.Since(marker.Found).Abs() < staleDNSTime
 	return own.Known() && isRecent && slices.ContainsFunc(round, func(res probeResult) bool {
-		return res.err == nil && res.peer.ID == marker.Node && res.resp.Cluster == own
+		return res.Err == nil && res.Peer.ID == marker.Node && res.Resp.Cluster == own
 	})
 }
 
@@ -272,7 +274,7 @@ func (o *otherClusters) probeAsElected() {
 
 	// During an outage holders are waiting to renew, so a dead peer must not delay the Takeover for long. A blank node has
 	// no holders, and a recovered one, which has no cluster ID yet, has no clients. Both can give slow peers more time.
-	timeout := min(n.cfg.HeartbeatTimeout, probeTimeout)
+	timeout := min(n.cfg.HeartbeatTimeout, peers.ProbeTimeout)
 	if !n.replica.ClusterID().Known() || o.self().IsBlank() {
 		timeout = n.cfg.PeerTimeout
 	}
@@ -301,7 +303,7 @@ func (o *otherClusters) problems() (list []problem.Problem) {
 	}
 	for _, other := range o.foreignPeers() {
 		unrelated := o.self().IsUnrelatedTo(other.facts)
-		list = append(list, other.problem(Peer{ID: o.n.cfg.NodeID, Addr: o.n.addr}, unrelated))
+		list = append(list, other.problem(peers.Peer{ID: o.n.cfg.NodeID, Addr: o.n.addr}, unrelated))
 	}
 	return list
 }

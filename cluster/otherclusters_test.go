@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -56,11 +57,11 @@ func TestFailedProbeHidesNoCompetitor(t *testing.T) {
 		if err := n.store.Adopt(serverid.NewClusterID(), true); err != nil {
 			t.Fatal(err)
 		}
-		peer := n.cfg.Peers[1]
+		peer := peers.Peer(n.cfg.Peers[1])
 		answer := transport.ProbeResponse{Cluster: serverid.NewClusterID(), LeaderID: "n2.1", Peers: n.cfg.peerAddrs()}
 
-		found := n.others.detect(t.Context(), probeResult{peer: peer, resp: answer})
-		n.others.detect(t.Context(), probeResult{peer: peer, err: context.DeadlineExceeded})
+		found := n.others.detect(t.Context(), peers.Result{Peer: peer, Resp: answer})
+		n.others.detect(t.Context(), peers.Result{Peer: peer, Err: context.DeadlineExceeded})
 		n.others.decide([]probeResult{found})
 		if !n.others.isSuperseded() {
 			t.Error("the node has not given way")

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
@@ -97,7 +98,7 @@ func (m *peerMonitor) connect() {
 		if m.links[s.ID] != nil || s.Suffrage != raft.Voter {
 			continue
 		}
-		if name, peer, err := serverPeer(s); err == nil && name != n.id.Self {
+		if name, peer, err := peers.FromServer(s); err == nil && name != n.id.Self {
 			ctx, stop := context.WithCancel(n.ctx)
 			l := &link{
 				Link:    failover.Link{Server: s, Node: name.Node, Answered: time.Now()},
@@ -107,7 +108,7 @@ func (m *peerMonitor) connect() {
 				recheck: true,
 			}
 			m.links[s.ID] = l
-			n.spawn(func() { m.maintain(ctx, l, n.stream.NewSteadyPinger(ctx, name, peer.Addr, probeTimeout)) })
+			n.spawn(func() { m.maintain(ctx, l, n.stream.NewSteadyPinger(ctx, name, peer.Addr, peers.ProbeTimeout)) })
 			n.spawn(func() { l.dials.run(ctx, n.stream, n.log) })
 		}
 	}
@@ -120,7 +121,7 @@ func (m *peerMonitor) connect() {
 func (m *peerMonitor) publishClientAddrs() {
 	var addrs []string
 	for _, l := range m.links {
-		if checkAddr(l.clientAddr, true) == nil {
+		if peers.CheckAddr(l.clientAddr, true) == nil {
 			addrs = append(addrs, l.clientAddr)
 		}
 	}
@@ -323,11 +324,11 @@ const announceAttempts = 3
 // Announce tells the other voters of a handover, so that the event is shown whichever node an operator asks.
 func (m *peerMonitor) Announce(text string) {
 	for _, l := range m.Links() {
-		name, peer, _ := serverPeer(l.Server) // the peer monitor has only valid addresses
+		name, peer, _ := peers.FromServer(l.Server) // the peer monitor has only valid addresses
 		m.n.spawn(func() {
 			ctx, cancel := context.WithCancel(m.n.ctx)
 			defer cancel()
-			pinger := m.n.stream.NewSteadyPinger(ctx, name, peer.Addr, probeTimeout)
+			pinger := m.n.stream.NewSteadyPinger(ctx, name, peer.Addr, peers.ProbeTimeout)
 			for range announceAttempts {
 				if pinger.Ping(pingRequest{Handover: text}, &pingResponse{}) == nil {
 					return

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
@@ -16,7 +18,54 @@ import (
 // peerHandler implements transport.Handler.
 type peerHandler struct{ n *Node }
 
-func (h peerHandler) Probe() transport.ProbeResponse { return h.n.probes.Answer() }
+// Probe returns this node's answer to a probe.
+func (h peerHandler) Probe() transport.ProbeResponse {
+	n := h.n
+	resp := transport.ProbeResponse{
+		Run: n.runID, Founders: n.cfg.initialMembers(), Role: string(RoleStopped),
+		ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr, Version: n.cfg.Version,
+		HTTPAddr: n.cfg.AdvertiseHTTPAddr, TakesWaited: true,
+	}
+	resp.State = n.monitor.ownState()
+	resp.Slow = n.handovers.IsLastChoice(resp.State.Fsync)
+	n.shutdown.describe(&resp)
+
+	r := n.replica.Raft()
+	if r == nil {
+		return resp
+	}
+	if n.clients.Sessions != nil {
+		resp.Sessions = n.clients.Sessions()
+	}
+	resp.Fresh = n.joiner.isFresh()
+	if resp.Fresh {
+		resp.Claimed = n.joiner.bootstrapBlocker()
+	}
+
+	// Read Crashed before LastIndex. Once the leader has crashed the log no longer grows, so peers that compare logs to
+	// choose a candidate get the final index.
+	resp.Crashed = string(n.crashes.CrashedLeader())
+	resp.Term = r.CurrentTerm()
+	resp.LastIndex = r.LastIndex()
+	resp.Applied = r.AppliedIndex()
+	resp.Role = string(n.role())
+
+	// Read Recovered before the cluster ID. A node stops being recovered when it gets an ID, so in the other order it
+	// could report neither, and peers would take it for a node that is joining them.
+	resp.Recovered = n.others.isRecovered()
+	resp.Cluster = n.replica.ClusterID()
+	resp.Origin = n.origin.Get()
+
+	// A superseded node reports no leader, although raft still makes a recovered node the leader of its cluster of one.
+	if addr, id := n.replica.Leader(); !n.others.isSuperseded() {
+		resp.LeaderID = string(id)
+		resp.LeaderAddr = string(addr)
+	}
+
+	resp.Servers = replica.ServerInfos(r.GetConfiguration().Configuration())
+	resp.Configuration = n.replica.Divergence().AppliedConfiguration()
+	return resp
+}
 
 // Ping answers a peer's ping. See pingRequest for what a ping can ask.
 func (h peerHandler) Ping(raw json.RawMessage) any {
@@ -44,7 +93,7 @@ func (h peerHandler) Join(ctx context.Context, from serverid.Name, req transport
 	if m == nil {
 		return transport.JoinResponse{State: transport.JoinMoved}
 	}
-	if err := checkAddr(req.Addr, true); err != nil {
+	if err := peers.CheckAddr(req.Addr, true); err != nil {
 		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("invalid peer address %q: %v", req.Addr, err)}
 	}
 
@@ -97,7 +146,7 @@ func (h peerHandler) Advertised(peer serverid.Name, addr string, takesWaited boo
 // membership change would reject the new leader, and with it the log that introduces that leader.
 func (h peerHandler) Hosts(node string) (listed, reported []string) {
 	n := h.n
-	hostOf := func(p Peer) []string {
+	hostOf := func(p peers.Peer) []string {
 		if host, _, err := net.SplitHostPort(p.Addr); err == nil && p.ID == node {
 			return []string{host}
 		}
@@ -105,17 +154,17 @@ func (h peerHandler) Hosts(node string) (listed, reported []string) {
 	}
 
 	for _, p := range n.cfg.Peers {
-		listed = append(listed, hostOf(p)...)
+		listed = append(listed, hostOf(peers.Peer(p))...)
 	}
 	for _, s := range n.replica.Servers() {
-		if _, p, err := serverPeer(s); err == nil {
+		if _, p, err := peers.FromServer(s); err == nil {
 			listed = append(listed, hostOf(p)...)
 		}
 	}
 
 	n.joiner.reportedServers.Range(func(_, servers any) bool {
 		for _, s := range servers.([]transport.ServerInfo) {
-			if _, p, err := serverPeer(raft.Server{Address: raft.ServerAddress(s.Addr)}); err == nil {
+			if _, p, err := peers.FromServer(raft.Server{Address: raft.ServerAddress(s.Addr)}); err == nil {
 				reported = append(reported, hostOf(p)...)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -59,7 +60,7 @@ func (p *peerProtocols) record(peer raft.ServerID, version uint8) {
 // recordHTTPAPI adds the address of a peer's HTTP API to its report. It ignores a peer that has not reported its
 // version. An invalid address counts as none.
 func (p *peerProtocols) recordHTTPAPI(peer raft.ServerID, addr string, takesWaited bool) {
-	if checkAddr(addr, true) != nil {
+	if peers.CheckAddr(addr, true) != nil {
 		addr = ""
 		takesWaited = false
 	}

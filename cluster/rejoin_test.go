@@ -208,7 +208,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		left := func(m *membership, run uint64) error {
 			return m.checkMoved(t.Context(), clone.n.id.Self, raft.Server{Address: clone.n.id.Self.At(victim.cfg.PeerAddr)}, clone.cfg.PeerAddr, run)
 		}
-		if err := left(own, clone.n.probes.runID); !errors.Is(err, ErrRefused) {
+		if err := left(own, clone.n.runID); !errors.Is(err, ErrRefused) {
 			t.Fatalf("the copy does not see the original: %v", err)
 		}
 		// Raft does not dial the copy, even if a peer list has its address.
@@ -245,7 +245,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 				t.Errorf("copy %d was accepted once the original stopped answering: %v", run, err)
 			}
 		}
-		if err := errors.Join(left(other, 3), left(own, clone.n.probes.runID)); err != nil {
+		if err := errors.Join(left(other, 3), left(own, clone.n.runID)); err != nil {
 			t.Errorf("a leader, or a process that was never seen beside another, cannot move: %v", err)
 		}
 	})

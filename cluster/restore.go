@@ -161,7 +161,7 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	res.Tokens = neverGranted && slices.ContainsFunc(grants, n.holds)
 	n.log.Warn("a backup was restored", "taken", m.Taken, "cluster_id", m.ClusterID, "index", m.Index, "locks", res.Locks, "restored", res.Restored, "present", res.Present, "old_tokens", res.Tokens)
 	if isAncestor {
-		n.origin.AwaitSpread(ctx, n.probes.origins)
+		n.origin.AwaitSpread(ctx, n.prober.Origins)
 	}
 	return res, nil
 }

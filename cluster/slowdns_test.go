@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -18,7 +19,7 @@ func TestAddMemberWithSlowDNS(t *testing.T) {
 		leader, added := c.nodes[0].n, c.join("n2")
 		leader.dialer.Resolve = func(ctx context.Context, _ string) ([]net.IPAddr, error) { // unused so far
 			select {
-			case <-time.After(probeTimeout * 3 / 2):
+			case <-time.After(peers.ProbeTimeout * 3 / 2):
 				return []net.IPAddr{{IP: net.ParseIP(added.host())}}, nil
 			case <-ctx.Done():
 				return nil, ctx.Err()

@@ -12,7 +12,7 @@ var identityMutants = []mutant{
 		"./cluster/systemtest", "TestMovesWithOutdatedPeerLists"},
 	// A healthy node stops for good.
 	{"any peer can prove a configuration wrong", "cluster/probe.go",
-		"n.joiner.reportedServers.Store(p.peer.ID, p.resp.Servers)", "n.replica.Divergence().ComparePeerConfiguration(p.resp, p.isFromLeader())",
+		"n.joiner.reportedServers.Store(p.Peer.ID, p.Resp.Servers)", "n.replica.Divergence().ComparePeerConfiguration(p.Resp, p.isFromLeader())",
 		"./cluster/systemtest", "TestListedCloneStopsNoNode"},
 
 	// Two clusters grant the same key.
@@ -31,7 +31,7 @@ var identityMutants = []mutant{
 	{"recovered survivors ignore each other", "cluster/otherclusters.go",
 		"case answer.Recovered:", "case false:",
 		"./cluster/systemtest", "TestTwoRecoveredSurvivors"},
-	{"a probe lacks a cluster ID that is not saved yet", "cluster/probe.go",
+	{"a probe lacks a cluster ID that is not saved yet", "cluster/peers.go",
 		"resp.Cluster = n.replica.ClusterID()", "_ = n.replica.ClusterID()",
 		"./cluster", "TestSurvivorIsSeenBeforeItHasSavedItsID"},
 	{"a superseded node resumes beside the new cluster", "cluster/otherclusters.go",
@@ -86,7 +86,7 @@ var identityMutants = []mutant{
 		"askLeader(ctx)", "",
 		"./cluster/systemtest", "TestOldNodeGivesWayToARestoredCluster"},
 	{"a restore is acknowledged before the followers know its origin", "cluster/restore.go",
-		"n.origin.AwaitSpread(ctx, n.probes.origins)", "",
+		"n.origin.AwaitSpread(ctx, n.prober.Origins)", "",
 		"./cluster/systemtest", "TestOldNodeGivesWayToARestoredCluster"},
 	{"an unknown origin counts as unrelated", "cluster/internal/origin/origin.go",
 		"c.Origin.Complete() && !related", "!related",

@@ -18,7 +18,7 @@ var nodeMutants = []mutant{
 
 	// A node goes on with other voters than its peers.
 	{"a diverged configuration is not noticed", "cluster/probe.go",
-		"n.replica.Divergence().ComparePeerConfiguration(p.resp, p.isFromLeader())", "_ = p.resp",
+		"n.replica.Divergence().ComparePeerConfiguration(p.Resp, p.isFromLeader())", "_ = p.Resp",
 		"./cluster", "TestDivergedSnapshotStopsTheNode"},
 
 	// A failover takes up to three heartbeat timeouts.
