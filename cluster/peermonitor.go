@@ -39,7 +39,7 @@ type peerMonitor struct {
 // link is a failover.Link with the state of the goroutine that pings it.
 type link struct {
 	failover.Link
-	dials   *dialWatch
+	dials   *peers.DialWatch
 	stop    context.CancelFunc
 	wake    chan struct{} // requests a ping before the next interval
 	recheck bool          // the next ping sets pingRequest.Recheck
@@ -102,14 +102,14 @@ func (m *peerMonitor) connect() {
 			ctx, stop := context.WithCancel(n.ctx)
 			l := &link{
 				Link:    failover.Link{Server: s, Node: name.Node, Answered: time.Now()},
-				dials:   &dialWatch{peer: peer},
+				dials:   peers.NewDialWatch(peer),
 				stop:    stop,
 				wake:    make(chan struct{}, 1),
 				recheck: true,
 			}
 			m.links[s.ID] = l
 			n.spawn(func() { m.maintain(ctx, l, n.stream.NewSteadyPinger(ctx, name, peer.Addr, peers.ProbeTimeout)) })
-			n.spawn(func() { l.dials.run(ctx, n.stream, n.log) })
+			n.spawn(func() { l.dials.Run(ctx, n.stream, n.log) })
 		}
 	}
 
@@ -171,7 +171,7 @@ func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 		return
 	}
 
-	l.dials.heard()
+	l.dials.Heard()
 	m.record(l.ID, resp.State)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -268,11 +268,11 @@ func (m *peerMonitor) pingedBy(voter raft.ServerID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l := m.links[voter]; l != nil {
-		l.dials.heard()
+		l.dials.Heard()
 	}
 }
 
-func (m *peerMonitor) dialWatches() (watches []*dialWatch) {
+func (m *peerMonitor) dialWatches() (watches []*peers.DialWatch) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.links {
@@ -313,7 +313,7 @@ func (m *peerMonitor) ownState() *quorum.State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.links {
-		s.Links[l.Node] = quorum.Link{Silence: time.Since(l.Answered), Fsync: l.State.Fsync, Undialable: l.dials.failure() != nil}
+		s.Links[l.Node] = quorum.Link{Silence: time.Since(l.Answered), Fsync: l.State.Fsync, Undialable: l.dials.Failure() != nil}
 	}
 	return s
 }

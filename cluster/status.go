@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -101,7 +102,7 @@ func (n *Node) Status() Status {
 		s.Problems = append(s.Problems, *missing)
 	}
 	s.Problems = append(s.Problems, n.others.problems()...)
-	s.Problems = append(s.Problems, dialProblems(n.cfg.NodeID, n.monitor.dialWatches())...)
+	s.Problems = append(s.Problems, peers.DialProblems(n.cfg.NodeID, n.monitor.dialWatches())...)
 
 	r := n.replica.Raft()
 	if r == nil {

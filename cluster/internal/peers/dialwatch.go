@@ -1,4 +1,4 @@
-package cluster
+package peers
 
 import (
 	"context"
@@ -9,24 +9,26 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/problem"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
-// dialWatch makes the dials of a quorum.DialCheck to one voter. Its result is only reported: readiness, elections and
+// DialWatch makes the dials of a quorum.DialCheck to one voter. Its result is only reported: readiness, elections and
 // planned stops ignore it.
-type dialWatch struct {
-	peer peers.Peer
+type DialWatch struct {
+	peer Peer
 
 	mu    sync.Mutex
 	check quorum.DialCheck // guarded by mu
 }
 
-// run dials the voter until ctx ends, and logs when it becomes undialable and when that ends.
-func (w *dialWatch) run(ctx context.Context, stream *transport.Stream, log *slog.Logger) {
+// NewDialWatch returns the watch for one voter.
+func NewDialWatch(peer Peer) *DialWatch { return &DialWatch{peer: peer} }
+
+// Run dials the voter until ctx ends, and logs when it becomes undialable and when that ends.
+func (w *DialWatch) Run(ctx context.Context, stream *transport.Stream, log *slog.Logger) {
 	log = log.With("peer", w.peer.ID, "addr", w.peer.Addr)
 	warned := false
 	for sleep.For(ctx, w.current().Pause()) {
@@ -36,9 +38,9 @@ func (w *dialWatch) run(ctx context.Context, stream *transport.Stream, log *slog
 
 		err := w.dial(ctx, stream)
 		switch {
-		case !warned && w.failure() != nil:
+		case !warned && w.Failure() != nil:
 			warned = true
-			log.Warn("cannot dial a running peer, so the next leader change may fail", "reason", peers.ShortErr(err))
+			log.Warn("cannot dial a running peer, so the next leader change may fail", "reason", ShortErr(err))
 		case warned && err == nil:
 			warned = false
 			log.Info("can dial the peer again")
@@ -47,7 +49,7 @@ func (w *dialWatch) run(ctx context.Context, stream *transport.Stream, log *slog
 }
 
 // dial sends a probe, which takes a new connection through DNS, TCP, TLS and the peer handshake.
-func (w *dialWatch) dial(ctx context.Context, stream *transport.Stream) error {
+func (w *DialWatch) dial(ctx context.Context, stream *transport.Stream) error {
 	ctx, cancel := context.WithTimeout(ctx, quorum.DialTimeout)
 	defer cancel()
 	_, err := stream.Probe(ctx, w.peer.ID, w.peer.Addr)
@@ -58,29 +60,29 @@ func (w *dialWatch) dial(ctx context.Context, stream *transport.Stream) error {
 	return err
 }
 
-// heard records that the voter has sent or answered a ping.
-func (w *dialWatch) heard() {
+// Heard records that the voter has sent or answered a ping.
+func (w *DialWatch) Heard() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.check.Heard(time.Now())
 }
 
 // current returns a copy of the check's state.
-func (w *dialWatch) current() *quorum.DialCheck {
+func (w *DialWatch) current() *quorum.DialCheck {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return new(w.check)
 }
 
-// failure returns why the voter is undialable, or nil.
-func (w *dialWatch) failure() error { return w.current().Failure(time.Now()) }
+// Failure returns why the voter is undialable, or nil.
+func (w *DialWatch) Failure() error { return w.current().Failure(time.Now()) }
 
-// dialProblems returns one problem that names all the voters that a node cannot dial, or none.
-func dialProblems(node string, watches []*dialWatch) []problem.Problem {
+// DialProblems returns one problem that names all the voters that a node cannot dial, or none.
+func DialProblems(node string, watches []*DialWatch) []problem.Problem {
 	var undialable []string
 	for _, w := range watches {
-		if err := w.failure(); err != nil {
-			undialable = append(undialable, fmt.Sprintf("%s at %s (%s)", w.peer.ID, w.peer.Addr, peers.ShortErr(err)))
+		if err := w.Failure(); err != nil {
+			undialable = append(undialable, fmt.Sprintf("%s at %s (%s)", w.peer.ID, w.peer.Addr, ShortErr(err)))
 		}
 	}
 	if len(undialable) == 0 {
