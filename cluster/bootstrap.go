@@ -114,7 +114,7 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 func (j *joiner) needsFrequentProbes() bool {
 	n := j.n
 	voterIsSilent := slices.ContainsFunc(n.monitor.Links(), func(l failover.Link) bool { return !l.Works() })
-	return n.protocols.awaitsReport() || voterIsSilent || len(n.others.foreignPeers()) > 0
+	return n.protocols.AwaitsReport() || voterIsSilent || len(n.others.foreignPeers()) > 0
 }
 
 func (j *joiner) setWaiting(why string) {

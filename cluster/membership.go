@@ -223,7 +223,7 @@ func (m *membership) add(ctx context.Context, server serverid.Name, addr string,
 		return err
 	}
 	// The probe has carried the server's protocol version.
-	if err := m.n.protocols.checkAdmissible(server.ID()); err != nil {
+	if err := m.checkAdmissible(server.ID()); err != nil {
 		return err
 	}
 
@@ -235,6 +235,16 @@ func (m *membership) add(ctx context.Context, server serverid.Name, addr string,
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.pending, server.Node)
+	return nil
+}
+
+// checkAdmissible refuses a server that could not apply the log. The server must have reported.
+func (m *membership) checkAdmissible(server raft.ServerID) error {
+	if m.n.table.Extended() && m.n.protocols.Of(server).Version < peers.ProtocolExtended {
+		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data, "+
+			"because features of protocol version 2 have been used: upgrade that node",
+			ErrRefused, serverid.NodeOf(server))
+	}
 	return nil
 }
 
@@ -310,7 +320,7 @@ func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
 // promote makes a non-voter a voter. The caller has checked that it has caught up.
 func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) error {
 	// The first extended operation may have been in flight when the server was added.
-	if err := m.n.protocols.checkAdmissible(s.ID); err != nil {
+	if err := m.checkAdmissible(s.ID); err != nil {
 		return err
 	}
 

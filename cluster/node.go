@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -69,7 +70,7 @@ type Node struct {
 	shutdown  *gracefulShutdown
 	probes    *prober
 	prober    *peers.Prober
-	protocols *peerProtocols
+	protocols *peers.Protocols
 	monitor   *peerMonitor
 	health    *healthMeter
 	lead      *leadership
@@ -140,7 +141,6 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.identity = replica.NewIdentityWriter(&n.replica)
 	n.probes = &prober{n: n}
 	n.runID = rand.Uint64() | 1 // the low bit keeps it from being peers.NoRunID
-	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
 	n.health = &healthMeter{n: n}
 	n.watchdog = replica.NewWatchdog(&n.replica)
 	n.joiner = &joiner{n: n}
@@ -174,6 +174,8 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	report := peers.Report{Version: cmp.Or(opt.protocol, peers.ProtocolExtended), HTTPAddr: cfg.AdvertiseHTTPAddr, TakesWaited: true}
+	n.protocols = peers.NewProtocols(n.replica.Self(), report, n.table, n.replica.Servers)
 
 	if ln == nil {
 		ln, err = net.Listen("tcp", cfg.PeerAddr)
@@ -219,7 +221,7 @@ func (n *Node) openTransport(ln net.Listener) {
 
 	n.stream = transport.NewStream(transport.Config{
 		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr, Namespace: n.cfg.PeerNamespace,
-		Protocol: n.protocols.of(n.id.Self.ID()).version, HTTPAddr: n.cfg.AdvertiseHTTPAddr, Peers: n.cfg.peerAddrs(),
+		Protocol: n.protocols.Of(n.id.Self.ID()).Version, HTTPAddr: n.cfg.AdvertiseHTTPAddr, Peers: n.cfg.peerAddrs(),
 		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
 		Handler: handler, Ping: ping, Logger: n.log,
 	})

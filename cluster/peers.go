@@ -134,11 +134,11 @@ func (h peerHandler) Forward(ctx context.Context, from serverid.Name, request js
 }
 
 func (h peerHandler) Reported(peer serverid.Name, protocol uint8) {
-	h.n.protocols.record(peer.ID(), protocol)
+	h.n.protocols.Record(peer.ID(), protocol)
 }
 
 func (h peerHandler) Advertised(peer serverid.Name, addr string, takesWaited bool) {
-	h.n.protocols.recordHTTPAPI(peer.ID(), addr, takesWaited)
+	h.n.protocols.RecordHTTPAPI(peer.ID(), addr, takesWaited)
 }
 
 // Hosts returns a node's hosts in the peer list and the latest configuration, and those in the configurations

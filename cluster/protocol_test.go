@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
@@ -57,8 +58,8 @@ func TestExtendedOpsNeedEveryMember(t *testing.T) {
 		c.voters(c.nodes...)
 
 		follower := c.follower()
-		follower.restartAs(protocolBasic)
-		c.awaitGate(protocolBasic, "member "+follower.cfg.NodeID+" runs an older release")
+		follower.restartAs(peers.ProtocolBasic)
+		c.awaitGate(peers.ProtocolBasic, "member "+follower.cfg.NodeID+" runs an older release")
 		c.expectRefusal("member "+follower.cfg.NodeID, func(ctx context.Context, n *Node) error {
 			_, err := n.Restore(ctx, backup.Manifest{Cluster: "test"}, savedWith(t, extendedOps...))
 			return err
@@ -66,8 +67,8 @@ func TestExtendedOpsNeedEveryMember(t *testing.T) {
 		if c.leader().n.table.Extended() {
 			t.Error("a mixed cluster restored part of an extended backup")
 		}
-		follower.restartAs(protocolExtended)
-		c.awaitGate(protocolExtended, "")
+		follower.restartAs(peers.ProtocolExtended)
+		c.awaitGate(peers.ProtocolExtended, "")
 
 		first := c.leader()
 		follower = c.other(first)
@@ -76,14 +77,14 @@ func TestExtendedOpsNeedEveryMember(t *testing.T) {
 			t.Errorf("after the leader died: %v", err)
 		}
 
-		follower.restartAs(protocolExtended)
+		follower.restartAs(peers.ProtocolExtended)
 		want := "member " + first.cfg.NodeID + " is unreachable"
 		eventually(t, want, func() bool { return strings.Contains(fmt.Sprint(follower.n.CheckExtendedOps()), want) })
-		if got := follower.n.OldestProtocol(); got != protocolExtended {
+		if got := follower.n.OldestProtocol(); got != peers.ProtocolExtended {
 			t.Errorf("oldest protocol %d, although no member is known to be older", got)
 		}
 		first.start()
-		c.awaitGate(protocolExtended, "")
+		c.awaitGate(peers.ProtocolExtended, "")
 	})
 }
 
@@ -97,7 +98,7 @@ func TestExtendedClusterRefusesOlderRelease(t *testing.T) {
 		before := lost.n.id.Self
 		lost.kill()
 		lost.wipe()
-		lost.restartAs(protocolBasic)
+		lost.restartAs(peers.ProtocolBasic)
 
 		want := "node " + lost.cfg.NodeID + " runs an older release"
 		eventually(t, "both sides to log the refusal", func() bool {
@@ -110,27 +111,13 @@ func TestExtendedClusterRefusesOlderRelease(t *testing.T) {
 			t.Errorf("the configuration changed: %v", servers)
 		}
 
-		lost.restartAs(protocolExtended)
+		lost.restartAs(peers.ProtocolExtended)
 		c.voters(c.nodes...)
-		c.awaitGate(protocolExtended, "")
+		c.awaitGate(peers.ProtocolExtended, "")
 
 		c.other(lost).kill()
-		lost.restartAs(protocolExtended)
+		lost.restartAs(peers.ProtocolExtended)
 		eventually(t, "no report to be needed", func() bool { return lost.n.CheckExtendedOps() == nil && lost.n.table.Extended() })
-	})
-}
-
-func TestProtocolReportsAreBounded(t *testing.T) {
-	t.Parallel()
-	simulate(t, func(t *testing.T) {
-		n := newCluster(t, 1).start().leader().n
-		peerHandler{n}.Reported(n.id.Self, protocolExtended)
-		for i := range 3 * maxProtocolReports {
-			peerHandler{n}.Reported(serverid.Name{Node: "other", Incarnation: uint64(i + 1)}, 0)
-		}
-		if got := n.protocols.reported; len(got) > maxProtocolReports || got[n.id.Self.ID()].version != protocolExtended {
-			t.Errorf("%d reports, and %d for the member", len(got), got[n.id.Self.ID()].version)
-		}
 	})
 }
 
@@ -146,7 +133,7 @@ func TestNonvoterHoldsUpExtendedOps(t *testing.T) {
 		if err := n.replica.Raft().AddNonvoter(joiner.ID(), joiner.At(newAddr(t)), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.CheckExtendedOps(); !strings.Contains(fmt.Sprint(err), "member n2 runs an older release") || n.OldestProtocol() != protocolBasic {
+		if err := n.CheckExtendedOps(); !strings.Contains(fmt.Sprint(err), "member n2 runs an older release") || n.OldestProtocol() != peers.ProtocolBasic {
 			t.Errorf("with an older non-voter: %v, oldest protocol %d", err, n.OldestProtocol())
 		}
 	})

@@ -50,14 +50,14 @@ var nodeMutants = []mutant{
 		"./cluster/frontend", "TestGrantOfAnEarlierTermUsesNoQuota"},
 
 	// A node of an older release stops on an entry that it cannot read.
-	{"a member's protocol version is not checked", "cluster/protocol.go",
-		"report.version = max(version, protocolBasic)", "report.version = max(version, protocolExtended)",
+	{"a member's protocol version is not checked", "cluster/internal/peers/protocols.go",
+		"report.Version = max(version, ProtocolBasic)", "report.Version = max(version, ProtocolExtended)",
 		"./cluster", "TestExtendedOpsNeedEveryMember"},
 	{"a restore ignores older members", "cluster/restore.go",
 		"if slices.ContainsFunc(grants, needsExtendedOp) {", "if false {",
 		"./cluster", "TestExtendedOpsNeedEveryMember"},
-	{"an extended cluster admits an older release", "cluster/protocol.go",
-		"if p.n.table.Extended() && p.of(server).version < protocolExtended {", "if false {",
+	{"an extended cluster admits an older release", "cluster/membership.go",
+		"if m.n.table.Extended() && m.n.protocols.Of(server).Version < peers.ProtocolExtended {", "if false {",
 		"./cluster", "TestExtendedClusterRefusesOlderRelease"},
 
 	// After a restore, a job that has already run can free its key and run again.
