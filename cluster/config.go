@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/membership"
 	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
@@ -100,8 +101,8 @@ type Config struct {
 	machine seam.Machine // zero outside tests
 }
 
-// maxPeers bounds the peer list: more voters only make each commit slower.
-const maxPeers = 9
+// maxPeers bounds the peer list.
+const maxPeers = membership.MaxMembers
 
 // DefaultConfig returns the recommended timeouts and limits. With them, failover after a leader is killed
 // takes well under a second on a LAN.

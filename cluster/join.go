@@ -68,8 +68,7 @@ func (j *joiner) joinOnce(ctx context.Context, probes []probeResult) string {
 func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) string {
 	n := j.n
 	m := n.membership.Load()
-	addr := n.id.Self.At(n.addr)
-	if own.Address == addr {
+	if own.Address == n.id.Self.At(n.addr) {
 		return ""
 	}
 
@@ -81,17 +80,7 @@ func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) string 
 	}
 
 	// This node leads, so it makes the change itself.
-	err := m.do(ctx, func(ctx context.Context) error {
-		_, index, err := m.conf()
-		if err != nil {
-			return err
-		}
-		if err := m.checkMoved(ctx, n.id.Self, own, n.addr, n.runID); err != nil {
-			return err
-		}
-		n.log.Info("updating the leader's own address", "addr", n.addr)
-		return m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: own.ID, Address: addr}, index)
-	})
+	err := m.MoveSelf(ctx, own, n.addr, n.runID)
 	if err != nil {
 		return fmt.Sprintf("this node's new address to be committed (%v)", err)
 	}

@@ -82,8 +82,8 @@ func (n *Node) Roster(ctx context.Context) Roster {
 
 	if m := n.membership.Load(); m != nil {
 		roster.Leading = true
-		for _, p := range m.pendingJoiners() {
-			roster.Asking = append(roster.Asking, Asker{NodeID: p.server.Node, PeerAddr: p.addr, Removed: p.wasMember})
+		for _, p := range m.PendingJoiners() {
+			roster.Asking = append(roster.Asking, Asker{NodeID: p.Server.Node, PeerAddr: p.Addr, Removed: p.WasMember})
 		}
 	}
 	return roster

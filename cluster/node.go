@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/membership"
 	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
@@ -90,10 +91,10 @@ type Node struct {
 	ctx    context.Context // ends with Shutdown
 	cancel context.CancelFunc
 
-	leading        atomic.Bool                // between Lead and Follow
-	membership     atomic.Pointer[membership] // nil unless leading
-	forwardHandler atomic.Pointer[RelayFunc]  // nil = forwarded requests are rejected
-	restoring      atomic.Bool                // a call of Restore is in progress
+	leading        atomic.Bool                        // between Lead and Follow
+	membership     atomic.Pointer[membership.Changer] // nil unless leading
+	forwardHandler atomic.Pointer[RelayFunc]          // nil = forwarded requests are rejected
+	restoring      atomic.Bool                        // a call of Restore is in progress
 
 	mu       sync.Mutex
 	stopping bool           // guarded by mu: no new goroutines
@@ -265,15 +266,24 @@ func (n *Node) probeBeforeTakeover() <-chan struct{} { return n.others.probeBefo
 
 // beginServing implements termHost.
 func (n *Node) beginServing(ctx context.Context) {
-	m := newMembership(ctx, n)
+	m := n.newChanger(ctx)
 	term := n.replica.Term()
-	n.spawn(m.run)
+	n.spawn(m.Run)
 	if n.cfg.LeaderHandover {
 		n.spawn(func() { n.watch.watchSpeed(ctx, term) })
 	}
 
 	n.membership.Store(m)
 	n.leading.Store(true)
+}
+
+// newChanger returns the membership loop for the term that ends with ctx.
+func (n *Node) newChanger(ctx context.Context) *membership.Changer {
+	return membership.NewChanger(ctx, membership.Config{
+		Self: n.id.Self, Listed: n.cfg.peerAddrs(), JoinTimeout: n.cfg.JoinTimeout,
+		Replica: &n.replica, Prober: n.prober, Protocols: n.protocols, Stream: n.stream, Dialer: n.dialer,
+		Log: n.log, Warnings: &n.warnings,
+	})
 }
 
 // stopServing implements termHost.

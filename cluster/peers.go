@@ -3,12 +3,12 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/membership"
 	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
@@ -88,32 +88,11 @@ func (h peerHandler) Ping(raw json.RawMessage) any {
 
 // Join passes a join request to the leader's membership loop.
 func (h peerHandler) Join(ctx context.Context, from serverid.Name, req transport.JoinRequest) transport.JoinResponse {
-	n := h.n
-	m := n.membership.Load()
+	m := h.n.membership.Load()
 	if m == nil {
 		return transport.JoinResponse{State: transport.JoinMoved}
 	}
-	if err := peers.CheckAddr(req.Addr, true); err != nil {
-		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("invalid peer address %q: %v", req.Addr, err)}
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
-	defer cancel()
-	var resp transport.JoinResponse
-	err := m.do(ctx, func(ctx context.Context) (err error) {
-		resp, err = m.admit(ctx, from, req)
-		return err
-	})
-
-	switch {
-	case err == nil:
-		return resp
-	case errors.Is(err, ErrNotLeader):
-		return transport.JoinResponse{State: transport.JoinMoved}
-	}
-
-	n.warnings.Warn(n.log, "join "+from.String(), "cannot add the node yet", "server", from.String(), "reason", err)
-	return transport.JoinResponse{State: transport.JoinLater, Reason: err.Error()}
+	return m.Join(ctx, from, req)
 }
 
 // Forward passes a member's forwarded request to the handler that Node.OnRelay has set.
@@ -126,7 +105,7 @@ func (h peerHandler) Forward(ctx context.Context, from serverid.Name, request js
 
 	// Check the committed configuration: any node can claim to be a member.
 	conf, _ := n.replica.Applier().CommittedConf()
-	if own, _, err := findIncarnations(conf, from); err != nil || own == nil {
+	if !membership.Contains(conf, from) {
 		return transport.ForwardResponse{Refused: fmt.Sprintf("%s is not a member: send the request to a member", from.Node)}
 	}
 

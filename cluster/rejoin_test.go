@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/membership"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
@@ -204,9 +205,9 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 			}
 		}
 		// The copy would not take the address as leader either.
-		own := newMembership(t.Context(), clone.n)
-		left := func(m *membership, run uint64) error {
-			return m.checkMoved(t.Context(), clone.n.id.Self, raft.Server{Address: clone.n.id.Self.At(victim.cfg.PeerAddr)}, clone.cfg.PeerAddr, run)
+		own := clone.n.newChanger(t.Context())
+		left := func(m *membership.Changer, run uint64) error {
+			return m.CheckMoved(t.Context(), clone.n.id.Self, raft.Server{Address: clone.n.id.Self.At(victim.cfg.PeerAddr)}, clone.cfg.PeerAddr, run)
 		}
 		if err := left(own, clone.n.runID); !errors.Is(err, ErrRefused) {
 			t.Fatalf("the copy does not see the original: %v", err)
@@ -233,7 +234,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 			_ = conn.Close()
 		}
 		// A detected copy stays rejected when the original stops answering, unless the copy is the leader.
-		other, copies := newMembership(t.Context(), third.n), []uint64{1, 2}
+		other, copies := third.n.newChanger(t.Context()), []uint64{1, 2}
 		for _, run := range copies {
 			if err := left(other, run); !errors.Is(err, ErrRefused) {
 				t.Fatalf("copy %d was not detected: %v", run, err)

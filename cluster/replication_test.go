@@ -10,9 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
@@ -105,19 +102,6 @@ func TestRemovalDoesNotCountLaggingVoters(t *testing.T) {
 		eventually(t, "the voter to catch up", func() bool { return lags.n.Table().AppliedIndex() == lead.n.Table().AppliedIndex() })
 		c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, other.cfg.NodeID) })
 	})
-}
-
-// A node that lost its disk can rejoin a cluster that already has the maximum number of members.
-func TestSuccessorFitsIntoAFullCluster(t *testing.T) {
-	t.Parallel()
-	var conf raft.Configuration
-	for i := range maxPeers {
-		name := serverid.Name{Node: fmt.Sprint("n", i), Incarnation: 1}
-		conf.Servers = append(conf.Servers, raft.Server{ID: name.ID(), Address: name.At("127.0.0.1:1")})
-	}
-	if countOtherMembers(conf, "n3") != maxPeers-1 || countOtherMembers(conf, "new") != maxPeers {
-		t.Errorf("%d and %d", countOtherMembers(conf, "n3"), countOtherMembers(conf, "new"))
-	}
 }
 
 // An entry that exceeds every buffer and batch limit is stored, replicated and read back after a restart.

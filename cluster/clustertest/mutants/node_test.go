@@ -56,8 +56,8 @@ var nodeMutants = []mutant{
 	{"a restore ignores older members", "cluster/restore.go",
 		"if slices.ContainsFunc(grants, needsExtendedOp) {", "if false {",
 		"./cluster", "TestExtendedOpsNeedEveryMember"},
-	{"an extended cluster admits an older release", "cluster/membership.go",
-		"if m.n.table.Extended() && m.n.protocols.Of(server).Version < peers.ProtocolExtended {", "if false {",
+	{"an extended cluster admits an older release", "cluster/internal/membership/changer.go",
+		"if m.cfg.Replica.Table().Extended() && m.cfg.Protocols.Of(server).Version < peers.ProtocolExtended {", "if false {",
 		"./cluster", "TestExtendedClusterRefusesOlderRelease"},
 
 	// After a restore, a job that has already run can free its key and run again.

@@ -1,4 +1,4 @@
-package cluster
+package membership
 
 import (
 	"context"
@@ -11,13 +11,30 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
-// checkMoved verifies that a server no longer runs at its configured address, now that the process with the given
+// MoveSelf commits the leader's own new address. own is its entry in the configuration, and runID that of this process.
+func (m *Changer) MoveSelf(ctx context.Context, own raft.Server, addr string, runID uint64) error {
+	return m.do(ctx, func(ctx context.Context) error {
+		_, index, err := m.conf()
+		if err != nil {
+			return err
+		}
+		if err := m.CheckMoved(ctx, m.cfg.Self, own, addr, runID); err != nil {
+			return err
+		}
+		m.cfg.Log.Info("updating the leader's own address", "addr", addr)
+		return m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: own.ID, Address: m.cfg.Self.At(addr)}, index)
+	})
+}
+
+// CheckMoved verifies that a server no longer runs at its configured address, now that the process with the given
 // run ID runs it at newAddr. A copied data directory gives two processes one vote, and they would take the address
 // from each other forever.
 //
 // A detected clone stays rejected while this node leads. Otherwise it would retry until the original is slow to answer
 // once, and would then replace the original without the entries that the original has acknowledged since.
-func (m *membership) checkMoved(ctx context.Context, server serverid.Name, configured raft.Server, newAddr string, runID uint64) error {
+//
+// While Run is running, only its loop may call this method.
+func (m *Changer) CheckMoved(ctx context.Context, server serverid.Name, configured raft.Server, newAddr string, runID uint64) error {
 	_, peer, err := peers.FromServer(configured)
 	if err != nil {
 		return err
@@ -25,7 +42,7 @@ func (m *membership) checkMoved(ctx context.Context, server serverid.Name, confi
 
 	if atOldAddr, err := m.probeAs(ctx, server, peer.Addr); err == nil && atOldAddr.Run != runID {
 		// The leader has every committed entry even if it is a clone, so it is never recorded.
-		isLeader := server == m.n.id.Self
+		isLeader := server == m.cfg.Self
 		if !isLeader && runID != peers.NoRunID && !slices.Contains(m.clones, runID) {
 			excess := max(len(m.clones)+1-maxPendingJoiners, 0) // the oldest are dropped, to bound the list
 			m.clones = append(m.clones[excess:], runID)
