@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,9 +35,8 @@ const (
 type joiner struct {
 	n *Node
 
-	waiting         atomic.Pointer[string] // what the node is waiting for; nil if nothing
-	removed         atomic.Bool            // the leader reports that an operator removed this node
-	reportedServers sync.Map               // node ID -> []transport.ServerInfo: the configuration that each listed peer last reported
+	waiting atomic.Pointer[string] // what the node is waiting for; nil if nothing
+	removed atomic.Bool            // the leader reports that an operator removed this node
 }
 
 // maintainMembership runs until ctx ends. Until the node is a voter, it bootstraps the cluster with its
@@ -58,7 +56,7 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 			return
 		case n.others.isSuperseded():
 			pause = memberPollInterval
-			n.probes.all(ctx) // they may show that the node can resume
+			n.discovery.probeAll(ctx) // they may show that the node can resume
 		case !isMember || own.Suffrage != raft.Voter:
 			waitingFor = j.bootstrapOrJoin(ctx, isMember)
 		default:
@@ -74,14 +72,14 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 
 				// A follower talks only to the leader, but must find the others if it fails.
 				if time.Since(lastProbed) > probeInterval || j.needsFrequentProbes() {
-					n.probes.all(ctx)
+					n.discovery.probeAll(ctx)
 					lastProbed = time.Now()
 				}
 				if caughtUp {
-					j.reportedServers.Clear() // the log is now current, and authoritative for membership
+					n.discovery.reportedServers.Clear() // the log is now current, and authoritative for membership
 				}
 			} else {
-				probes := n.probes.all(ctx) // the leader may be a node that this one does not know yet
+				probes := n.discovery.probeAll(ctx) // the leader may be a node that this one does not know yet
 				leaderlessForLong := time.Since(leaderSeen) > leaderlessAfter
 				// Followers may be out of date, so their word counts only once the lack of a leader has persisted.
 				waitingFor = j.rejoinIfExcluded(ctx, probes, leaderlessForLong)
@@ -129,7 +127,7 @@ func (j *joiner) setWaiting(why string) {
 // true if this server is already in its own configuration, as a non-voter.
 func (j *joiner) bootstrapOrJoin(ctx context.Context, isMember bool) string {
 	n := j.n
-	probes := n.probes.all(ctx)
+	probes := n.discovery.probeAll(ctx)
 	if ctx.Err() != nil {
 		return ""
 	}

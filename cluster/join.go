@@ -76,7 +76,7 @@ func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) string 
 		// The current leader has found this node at its new address, but the next one may not. Ask the leader to
 		// commit that address.
 		const trustFollowers = true
-		return j.rejoinIfExcluded(ctx, n.probes.all(ctx), trustFollowers)
+		return j.rejoinIfExcluded(ctx, n.discovery.probeAll(ctx), trustFollowers)
 	}
 
 	// This node leads, so it makes the change itself.

@@ -69,7 +69,7 @@ type Node struct {
 	readiness *readiness
 	replay    *replica.Replay
 	shutdown  *gracefulShutdown
-	probes    *prober
+	discovery *discovery
 	prober    *peers.Prober
 	protocols *peers.Protocols
 	monitor   *peerMonitor
@@ -140,7 +140,6 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		opt: opt, notify: make(chan bool, 64),
 	}
 	n.identity = replica.NewIdentityWriter(&n.replica)
-	n.probes = &prober{n: n}
 	n.runID = rand.Uint64() | 1 // the low bit keeps it from being peers.NoRunID
 	n.health = &healthMeter{n: n}
 	n.watchdog = replica.NewWatchdog(&n.replica)
@@ -186,6 +185,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	}
 	n.openTransport(ln)
 	n.prober = peers.NewProber(&n.replica, n.stream, n.origin, n.monitor.record)
+	n.discovery = &discovery{cfg: &n.cfg, replica: &n.replica, stream: n.stream, prober: n.prober, others: n.others}
 	n.others.loadMarker()
 
 	n.assembleLeadership()

@@ -278,7 +278,7 @@ func (o *otherClusters) probeAsElected() {
 	if !n.replica.ClusterID().Known() || o.self().IsBlank() {
 		timeout = n.cfg.PeerTimeout
 	}
-	n.probes.allWithin(n.ctx, timeout)
+	n.discovery.probeAllWithin(n.ctx, timeout)
 
 	// A concurrent round must not give way for lack of grants once the Takeover may begin. A cluster of one commits
 	// without peers, so it would serve although it is superseded.

@@ -141,7 +141,7 @@ func (h peerHandler) Hosts(node string) (listed, reported []string) {
 		}
 	}
 
-	n.joiner.reportedServers.Range(func(_, servers any) bool {
+	n.discovery.reportedServers.Range(func(_, servers any) bool {
 		for _, s := range servers.([]transport.ServerInfo) {
 			if _, p, err := peers.FromServer(raft.Server{Address: raft.ServerAddress(s.Addr)}); err == nil {
 				reported = append(reported, hostOf(p)...)

@@ -223,7 +223,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		third.cfg.Peers = clone.cfg.Peers
 		third.start()
 		for range 20 {
-			third.n.probes.all(t.Context())
+			third.n.discovery.probeAll(t.Context())
 			conn, err := third.n.stream.Dial(victim.n.id.Self.At(victim.cfg.PeerAddr), time.Second)
 			if err != nil {
 				t.Fatal(err)

@@ -11,8 +11,8 @@ var identityMutants = []mutant{
 		"if answer.Lists(node, hostport) {", "if answer.Lists(node, hostport) && false {",
 		"./cluster/systemtest", "TestMovesWithOutdatedPeerLists"},
 	// A healthy node stops for good.
-	{"any peer can prove a configuration wrong", "cluster/probe.go",
-		"n.joiner.reportedServers.Store(p.Peer.ID, p.Resp.Servers)", "n.replica.Divergence().ComparePeerConfiguration(p.Resp, p.isFromLeader())",
+	{"any peer can prove a configuration wrong", "cluster/discovery.go",
+		"d.reportedServers.Store(p.Peer.ID, p.Resp.Servers)", "d.replica.Divergence().ComparePeerConfiguration(p.Resp, p.isFromLeader())",
 		"./cluster/systemtest", "TestListedCloneStopsNoNode"},
 
 	// Two clusters grant the same key.

@@ -17,8 +17,8 @@ var nodeMutants = []mutant{
 		"./cluster/internal/tokenfloor", "TestAfter"},
 
 	// A node goes on with other voters than its peers.
-	{"a diverged configuration is not noticed", "cluster/probe.go",
-		"n.replica.Divergence().ComparePeerConfiguration(p.Resp, p.isFromLeader())", "_ = p.Resp",
+	{"a diverged configuration is not noticed", "cluster/discovery.go",
+		"d.replica.Divergence().ComparePeerConfiguration(p.Resp, p.isFromLeader())", "_ = p.Resp",
 		"./cluster", "TestDivergedSnapshotStopsTheNode"},
 
 	// A failover takes up to three heartbeat timeouts.
