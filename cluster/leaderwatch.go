@@ -8,46 +8,50 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/health"
+	"github.com/holdfast-lock/holdfast/cluster/internal/replica"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // leaderWatch samples this node while it leads, for the rules in package failover that judge a leader.
 type leaderWatch struct {
-	n   *Node
-	env *failover.Env
+	ctx       context.Context // ends when the node stops
+	env       *failover.Env
+	replica   *replica.Replica
+	handovers *failover.Handovers
+	health    *healthMeter
+	cpu       health.CPU
 }
 
 // watchProgress applies failover's rules "stalled", "cut off" and "stranded". It runs from the election until the end
 // of Raft's term, because the Takeover can stall too.
-func (w *leaderWatch) watchProgress(term uint64) {
-	n := w.n
-	watch := failover.NewProgressWatch(w.env.Config, n.clients)
-	for sleep.For(n.ctx, health.StallStep) && !n.replica.Deposed(term) && !n.replica.HasFailed() {
+func (w *leaderWatch) watchProgress(term uint64, clients *audience.Tracker) {
+	watch := failover.NewProgressWatch(w.env.Config, clients)
+	for sleep.For(w.ctx, health.StallStep) && !w.replica.Deposed(term) && !w.replica.HasFailed() {
 		verdict := watch.Step(w.sample(term))
 		if verdict != nil {
-			n.handovers.ForProgress(n.ctx, term, verdict)
+			w.handovers.ForProgress(w.ctx, term, verdict)
 		}
 	}
 }
 
 func (w *leaderWatch) sample(term uint64) failover.Sample {
-	n := w.n
-	fsync, idle := n.store.LatestFsync()
+	fsync, idle := w.replica.Store().LatestFsync()
 	writing := idle == 0 && fsync > 0 // idle is 0 while a write is in progress
 	s := failover.Sample{
-		Commit:    n.replica.CommitIndex(),
-		LastIndex: n.replica.LastIndex(),
-		Appending: writing && !n.replica.Appends().Idle(),
+		Commit:    w.replica.CommitIndex(),
+		LastIndex: w.replica.LastIndex(),
+		Appending: writing && !w.replica.Appends().Idle(),
 		Fsync:     fsync,
-		Epoch:     n.table.Epoch(),
-		Locks:     n.table.Len(),
-		Paused:    n.handovers.Pause() > 0,
+		Epoch:     w.replica.Table().Epoch(),
+		Locks:     w.replica.Table().Len(),
+		Paused:    w.handovers.Pause() > 0,
 	}
 
-	for _, l := range n.monitor.Links() {
-		follower := failover.Follower{Link: l, Match: n.transport.MatchIndex(l.ID, term), Reachable: n.replica.Reachable(l.ID)}
+	for _, l := range w.env.Peers.Links() {
+		follower := failover.Follower{Link: l, Match: w.replica.Transport().MatchIndex(l.ID, term), Reachable: w.replica.Reachable(l.ID)}
 		s.Followers = append(s.Followers, follower)
 	}
 	return s
@@ -55,10 +59,9 @@ func (w *leaderWatch) sample(term uint64) failover.Sample {
 
 // watchSpeed applies failover's rule "slow". It runs while the node serves clients, which is until ctx ends.
 func (w *leaderWatch) watchSpeed(ctx context.Context, term uint64) {
-	n := w.n
-	measure := func() failover.Measurement { return n.health.start(ctx, pingRequest{Measure: true}) }
+	measure := func() failover.Measurement { return w.health.start(ctx, pingRequest{Measure: true}) }
 	watch := failover.NewSpeedWatch(w.env, measure)
-	usage := health.NewUsage(n.cpu())
+	usage := health.NewUsage(w.cpu)
 	longestWait := w.newWaitSampler()
 
 	for {
@@ -71,8 +74,8 @@ func (w *leaderWatch) watchSpeed(ctx context.Context, term uint64) {
 		wait := longestWait(now.Sub(due))
 		cpuShare := usage.Cores() / float64(runtime.NumCPU())
 		verdict := watch.Step(now, wait, cpuShare)
-		if verdict != nil && !n.replica.Deposed(term) {
-			n.handovers.ForSpeed(n.ctx, term, verdict) // not ctx: the wait for the successor outlasts the term
+		if verdict != nil && !w.replica.Deposed(term) {
+			w.handovers.ForSpeed(w.ctx, term, verdict) // not ctx: the wait for the successor outlasts the term
 		}
 	}
 }
@@ -80,23 +83,22 @@ func (w *leaderWatch) watchSpeed(ctx context.Context, term uint64) {
 // newWaitSampler returns a function to call once per window, with the time by which that call is late. The function
 // reports how long commits may have had to wait: for this process, its disk, or the quorum's followers.
 func (w *leaderWatch) newWaitSampler() func(late time.Duration) time.Duration {
-	n := w.n
-	before := n.FsyncLatency().Log
+	before, _ := w.replica.Store().FsyncLatency()
 	own := health.Delays{}
-	peers := map[raft.ServerID]health.Delays{}
+	followers := map[raft.ServerID]health.Delays{}
 
 	return func(late time.Duration) time.Duration {
-		after := n.FsyncLatency().Log
+		after, _ := w.replica.Store().FsyncLatency()
 		fsyncs := max(after.Count()-before.Count(), 1)
 		meanFsync := time.Duration((after.Sum() - before.Sum()) * float64(time.Second) / float64(fsyncs))
 		before = after
 
 		rpcs := []time.Duration{0} // one per voter; the leader's own copy needs no RPC
-		for _, s := range n.replica.Servers() {
-			if s.Suffrage == raft.Voter && s.ID != n.id.Self.ID() {
-				delays := peers[s.ID]
-				rpcs = append(rpcs, delays.Add(n.transport.TakeSlowestRPC(s.ID)))
-				peers[s.ID] = delays
+		for _, s := range w.replica.Servers() {
+			if s.Suffrage == raft.Voter && s.ID != w.replica.Self() {
+				delays := followers[s.ID]
+				rpcs = append(rpcs, delays.Add(w.replica.Transport().TakeSlowestRPC(s.ID)))
+				followers[s.ID] = delays
 			}
 		}
 

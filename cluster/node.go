@@ -245,7 +245,7 @@ func (n *Node) assembleLeadership() {
 	n.crashes = failover.NewCrashDetector(env)
 	n.transfers = failover.NewTransfers(env)
 	n.handovers = failover.NewHandovers(env, n.transfers)
-	n.watch = &leaderWatch{n: n, env: env}
+	n.watch = &leaderWatch{ctx: n.ctx, env: env, replica: &n.replica, handovers: n.handovers, health: n.health, cpu: n.cpu()}
 }
 
 // sendTimeoutNow tells a server to campaign at once. Raft's own leadership transfer is not used, because it can block
@@ -258,7 +258,7 @@ func (n *Node) sendTimeoutNow(to raft.Server) error {
 // elected implements termHost.
 func (n *Node) elected(term uint64) {
 	n.monitor.connect() // a new cluster has no links yet
-	n.spawn(func() { n.watch.watchProgress(term) })
+	n.spawn(func() { n.watch.watchProgress(term, n.clients) })
 }
 
 // probeBeforeTakeover implements termHost.
