@@ -292,3 +292,25 @@ func (l *leadership) newTakeover(now time.Time) *fsm.Takeover {
 		TokenFloor: tokenfloor.At(now), ClusterID: serverid.NewClusterID(),
 	}
 }
+
+// beginRestore starts a new term whose Takeover installs the grants staged for req.
+func (l *leadership) beginRestore(req *restoreRequest) {
+	if !l.leading || l.replica.HasFailed() {
+		req.done <- restoreResult{err: ErrNotLeader}
+		return
+	}
+
+	l.generation++
+	l.failedTries = 0
+	l.endTerm("a backup is being restored")
+	l.restore = req
+	l.takeover()
+}
+
+// finishRestore reports the outcome to the pending restore, if there is one.
+func (l *leadership) finishRestore(out fsm.Outcome, err error) {
+	if l.restore != nil {
+		l.restore.done <- restoreResult{out, err}
+		l.restore = nil
+	}
+}

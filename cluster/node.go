@@ -277,6 +277,11 @@ func (n *Node) beginServing(ctx context.Context) {
 	n.leading.Store(true)
 }
 
+// watchTokens implements termHost.
+func (n *Node) watchTokens(ctx context.Context) {
+	n.spawn(func() { warnWhileTokensAreAhead(ctx, n.log, n.table.LastToken) })
+}
+
 // newChanger returns the membership loop for the term that ends with ctx.
 func (n *Node) newChanger(ctx context.Context) *membership.Changer {
 	return membership.NewChanger(ctx, membership.Config{

@@ -18,11 +18,6 @@ const (
 	tokenWarningInterval = 10 * time.Minute
 )
 
-// watchTokens implements termHost.
-func (n *Node) watchTokens(ctx context.Context) {
-	n.spawn(func() { warnWhileTokensAreAhead(ctx, n.log, n.table.LastToken) })
-}
-
 // warnWhileTokensAreAhead compares the token counter with the wall clock until ctx ends. Once would not do, because the
 // clock may be corrected during a term.
 func warnWhileTokensAreAhead(ctx context.Context, log *slog.Logger, lastToken func() uint64) {

@@ -3,7 +3,7 @@ package mutants
 // Each comment states what a user would suffer.
 var nodeMutants = []mutant{
 	// After a leader's clock was ahead, a restored cluster issues tokens that a resource has seen.
-	{"a restore leaves no gap", "cluster/restore.go",
+	{"a restore leaves no gap", "cluster/node_restore.go",
 		"m.Taken, wallClock())", "m.Taken, wallClock())*0 + table.LastToken()",
 		"./cluster", "TestRebuildsFromOneBackupReuseNoToken"},
 	{"the token gap ignores the backup's age", "cluster/internal/tokenfloor/tokenfloor.go",
@@ -40,7 +40,7 @@ var nodeMutants = []mutant{
 	{"--keep-quorum ignores readiness", "cluster/gracefulshutdown.go",
 		"resp.Unready = resp.State.Unready || ", "resp.Unready = ",
 		"./cluster/systemtest", "TestStopWaitsForDegradedCluster"},
-	{"a lagging node is the target of a handover", "cluster/health.go",
+	{"a lagging node is the target of a handover", "cluster/healthmeter.go",
 		"n.Ready() == nil && n.replica.Raft().AppliedIndex()+InFlight >= n.transport.LeaderCommit()", "n.Ready() == nil",
 		"./cluster", "TestLaggingVoterIsNoHandoverTarget"},
 
@@ -53,7 +53,7 @@ var nodeMutants = []mutant{
 	{"a member's protocol version is not checked", "cluster/internal/peers/protocols.go",
 		"report.Version = max(version, ProtocolBasic)", "report.Version = max(version, ProtocolExtended)",
 		"./cluster", "TestExtendedOpsNeedEveryMember"},
-	{"a restore ignores older members", "cluster/restore.go",
+	{"a restore ignores older members", "cluster/node_restore.go",
 		"if slices.ContainsFunc(grants, needsExtendedOp) {", "if false {",
 		"./cluster", "TestExtendedOpsNeedEveryMember"},
 	{"an extended cluster admits an older release", "cluster/internal/membership/changer.go",
@@ -61,12 +61,12 @@ var nodeMutants = []mutant{
 		"./cluster", "TestExtendedClusterRefusesOlderRelease"},
 
 	// After a restore, a job that has already run can free its key and run again.
-	{"a restore forgets a delayed release", "cluster/restore.go",
+	{"a restore forgets a delayed release", "cluster/node_restore.go",
 		"Value: g.Value, Released: g.Released}", "Value: g.Value}",
 		"./cluster", "TestRestoreAndRecoverExtendedGrants"},
 
 	// A repeated restore fills a semaphore with copies of its holders.
-	{"a restore stages holders that are present", "cluster/restore.go",
+	{"a restore stages holders that are present", "cluster/node_restore.go",
 		"grants = missingGrants(n.table, grants)", "",
 		"./cluster", "TestRestoreAgainAtNextLeader"},
 }

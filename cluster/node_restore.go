@@ -56,28 +56,6 @@ func (req *restoreRequest) applyTo(t *fsm.Takeover) {
 	}
 }
 
-// beginRestore starts a new term whose Takeover installs the grants staged for req.
-func (l *leadership) beginRestore(req *restoreRequest) {
-	if !l.leading || l.replica.HasFailed() {
-		req.done <- restoreResult{err: ErrNotLeader}
-		return
-	}
-
-	l.generation++
-	l.failedTries = 0
-	l.endTerm("a backup is being restored")
-	l.restore = req
-	l.takeover()
-}
-
-// finishRestore reports the outcome to the pending restore, if there is one.
-func (l *leadership) finishRestore(out fsm.Outcome, err error) {
-	if l.restore != nil {
-		l.restore.done <- restoreResult{out, err}
-		l.restore = nil
-	}
-}
-
 // Restore restores the locks of a backup, each with its full lease or delay. Keys that are currently
 // held stay with their holders, and all later tokens exceed the backup's. The restore is atomic and
 // idempotent: after fsm.ErrUnknown, which means that it is not known whether it took effect, call it again.
