@@ -3,12 +3,64 @@
 // failures. It knows nothing of the client protocol, which a [FrontEnd] implements.
 //
 //	Node.Propose -> raft -> log (internal/storage) and peers (internal/transport)
-//	             -> commit -> applier -> fsm.Table -> done(Result)
+//	             -> commit -> replica.Applier -> fsm.Table -> done(Result)
 //	raft's leadership notifications -> leadership -> FrontEnd.Lead and Follow
 //
 // Durability is described in internal/storage and the peer port in internal/transport. Code that depends
 // on raft's internals is listed in docs/internals/raft-workarounds.md, and the rules for mixed versions are in
 // docs/internals/changing-formats.md.
+//
+// # Layers
+//
+// Each layer imports only those below it, and documents its own invariants.
+//
+//	cluster              the public API; assembles, starts and stops the parts; decides what needs the whole node
+//	internal/membership  the leader's changes to the configuration
+//	internal/peers       asks other nodes, and remembers their answers
+//	internal/replica     one Raft instance: proposals, snapshots, liveness and storage failures
+//
+// # Files
+//
+// The public API:
+//
+//	config.go            Config, its defaults and its validation
+//	node.go              Node: assembly, start and proposals
+//	node_membership.go   an operator's changes to the members and the leader
+//	node_relay.go        requests that one node forwards to another
+//	node_restore.go      the restore of a backup; missinggrants.go makes it idempotent
+//	node_shutdown.go     the order of the stop
+//	status.go            Status, and what else a node reports without asking a peer
+//	roster.go            Roster: the members, as they answer a probe
+//	formermember.go      FormerMember: the same for a stopped node
+//	offline.go           operations on a stopped node's data directory
+//
+// The parts that take only what they need, as a new part should:
+//
+//	leadership.go        turns raft's notifications into Lead and Follow
+//	leaderwatch.go       samples a leader for the rules in internal/failover
+//	discovery.go         probes all peers in rounds
+//	tokenwatch.go        warns while the token counter is ahead of the clock
+//
+// The parts that hold the Node. Each combines the state of several parts that also depend on it, so a list of its
+// needs would only mirror Node:
+//
+//	joiner.go            bootstraps or joins, and paces the probes by readiness, links and other clusters
+//	otherclusters.go     gives way unless the node serves, which depends on leadership, pings and the replay
+//	readiness.go         judges the node by its role, the joiner and other clusters
+//	gracefulshutdown.go  delays a stop, for which it checks liveness and transfers leadership
+//	peermonitor.go       exchanges pings, which carry the node's readiness, leadership and wish to stop
+//	healthmeter.go       measures the node, and reports that with its readiness and its past handovers
+//	peerhandler.go       passes each request of a peer to its part, and describes the whole node in a probe
+//	raftstate.go         lets the transport reach the election timer, which is itself built on the transport
+//
+// The rest supports them:
+//
+//	failoverenv.go       the node as internal/failover sees it
+//	ping.go              the messages of the peer monitor and the health meter
+//	foreignpeer.go       describes a peer of another cluster to the operator
+//	noleader.go          explains why there is no leader
+//	seam.go              virtual disks and CPUs for tests
+//	wallclock.go         the time of day, which tests can skew
 //
 // # Identity
 //
@@ -17,13 +69,8 @@
 // it reached the intended server. A node that loses its disk returns as a different server, and cannot
 // vote or acknowledge entries as the old one.
 //
-// A copy of a data directory is indistinguishable from the original, so each process also has a random
-// run ID. The leader rejects a server's new address while another process answers at the old one, and
-// keeps rejecting that process for the rest of its term. This catches mistakes but proves nothing: a copy
-// that first appears while the original is unreachable looks like a node that has moved.
-//
 // Every Takeover proposes a random cluster ID. The table adopts the first, and each node saves it in
-// node.json. A node whose log has a different cluster ID than its data directory fails.
+// node.json.
 //
 // # Discovery
 //
@@ -68,31 +115,15 @@
 //
 // # Membership
 //
-// A node that is in no configuration finds the leader by probing and repeats a join request. The leader:
-//
-//   - adds a fresh node that is in its own peer list;
-//   - adds a fresh node that has a member's node ID and answers at that member's address, and removes the
-//     old incarnation;
-//   - requires "member replace" if that node is at another address, as the old one may still exist;
-//   - requires "member add" for any other fresh node, and for a data directory that was removed from the
-//     cluster, even if it is listed.
-//
-// A join has three steps: add as non-voter, remove the old incarnation, and promote once the applied index
-// is within [InFlight] entries of what was committed up to a second earlier. A node ID thus never has two
-// votes. A removal is refused unless the reachable, caught-up voters are a majority of those that remain.
-// A leader transfers leadership before it is removed.
-//
-// One loop, which lives for the leader's term, makes one change at a time. Each change is conditional on
-// the index of the configuration that it was decided on. Raft's GetConfiguration always reports index 0,
-// so the applier takes the index from applied entries and snapshots. Membership operations are idempotent.
+// A node that is in no configuration finds the leader by probing and repeats a join request. Package
+// internal/membership has the leader's rules for joins, removals and new addresses.
 //
 // # Protocol versions
 //
 // Extended operations (see package fsm) stop a node of release 0.1, so a leader writes the first one
-// only when every member, voter or not, has reported protocol version 2: see [Node.CheckExtendedOps]. A probe
-// carries the version in both directions, and every release probes its peers when it starts. Each node
-// therefore learns of an upgrade or downgrade at once, and remembers the report of a peer that has died.
-// Reports are not saved: a restarted node probes once a second until it has heard from every member.
+// only when every member, voter or not, has reported protocol version 2: see [Node.CheckExtendedOps].
+// The reports are not saved (see internal/peers), so a restarted node probes once a second until it has heard from
+// every member.
 //
 // Once the table has applied an extended operation, reports no longer restrict the leader, and it neither
 // adds nor promotes a server of an older release.
@@ -106,8 +137,7 @@
 // outcome is unknown, the node resigns: see [Node.Resign].
 //
 // Package internal/failover decides when a leader steps down and when a follower campaigns. Safety depends on none of
-// its rules. Stepping down needs neither the leader's links nor its disk. While its disk hangs, raft still takes the
-// node for the leader, so read the role and the leader from replica, not from raft.
+// its rules. Stepping down needs neither the leader's links nor its disk.
 //
 // # Elections
 //
@@ -118,38 +148,14 @@
 // Every message wakes several threads on both sides, so an idle cluster's CPU use depends on the message
 // rate. The default CommitTimeout is therefore long; it delays only a follower's view of the commit index.
 //
-// # Proposals
-//
-// [Node.Propose] calls done exactly once, within Config.ProposeTimeout, whatever raft does. It reports
-// "not executed" only where raft's source shows that the entry never entered the log (see classify).
-// Every other failure has an unknown outcome.
-//
-// # Readiness and liveness
+// # Readiness
 //
 // A follower is ready once it has applied the log it started with and is within [InFlight] entries of the
 // leader's commit index, and for as long as it has every entry that was committed two seconds ago.
 // During a rolling restart, wait for readiness before stopping the next node.
 // [Node.AwaitSafeStop] does that for an orchestrator that does not.
 //
-// Liveness never depends on peers. The node periodically sends raft's main loop a request without side
-// effects, and reports the loop stuck after six consecutive checks with neither an answer nor progress.
-// Progress is a storage write, snapshot bytes received or restored, or an applied entry. Reads count only
-// on non-leaders, because a leader's replication repeats them independently of the loop.
-//
-// # Storage failures
-//
-// Raft continues after a failed write on a follower, panics if it cannot write a term, and remains leader
-// forever if a write hangs. Here the first storage error, panic or timeout is fatal: peer connections are
-// closed, Follow is called, [Node.Failed] delivers the error, and the process must exit. Raft futures may
-// then never resolve, and the few goroutines that wait for them remain until the process exits.
-// If files of the data directory are missing, the error is withheld until they are back: see fileWatch.
-// The timeout is long, because storage that all nodes share can pause. A leader does not wait for it to step down.
-//
-// # Snapshots, backups and recovery
-//
-// A snapshot is requested after Config.SnapshotBytes of log, or twice the size of the last snapshot if
-// that is more. Log retention is fixed, so no follower can pin the log. Snapshot writes are throttled
-// unless the node is stopping, because on one core they would otherwise starve commits.
+// # Backups and recovery
 //
 // [Node.Restore] restores a backup through the log, with a Takeover that installs staged grants. Raft's
 // own Restore would give the leader a snapshot that no majority has. [Recover] forces a new cluster from

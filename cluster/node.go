@@ -53,7 +53,7 @@ type Node struct {
 	table *fsm.Table
 
 	replica replica.Replica
-	store   *storage.Store
+	store   *storage.Store // the replica's
 	started time.Time
 
 	dialer    *tcp.Dialer
@@ -62,7 +62,7 @@ type Node struct {
 	warnings  logging.Limiter
 	outbound  raft.Transport // transport, or a test's wrapper around it
 
-	// Each part has its own state, and a file with its methods.
+	// Each part has its own state. See "Files" in doc.go.
 	identity  *replica.IdentityWriter
 	origin    *peers.OriginRecord
 	joiner    *joiner

@@ -1,2 +1,18 @@
-// Package peers asks other nodes, and remembers their answers.
+// Package peers asks other nodes, and remembers their answers. It only observes: what an answer means for this node or
+// for the configuration is decided by packages cluster and membership.
+//
+// [Prober] sends single probes. A node with a new data directory answers under its old node ID, so a caller that counts
+// votes must compare the server in the answer. [DialWatch] reports a voter that runs but cannot be dialed.
+//
+// # Protocol versions
+//
+// A probe carries the version in both directions, and every release probes its peers when it starts. Each node
+// therefore learns of an upgrade or downgrade at once, and [Protocols] remembers the report of a peer that has died.
+// Reports are kept in memory only.
+//
+// # Origin
+//
+// The origin changes at a bootstrap or a restore, on one node, and a Takeover follows both. The other nodes therefore
+// ask the leader after each Takeover. One that gets no answer learns the origin from its regular probes.
+// [OriginRecord] saves it in the data directory.
 package peers

@@ -22,9 +22,6 @@ const (
 )
 
 // OriginRecord keeps what this node knows of its cluster's origin, in memory and in the data directory.
-//
-// The origin changes at a bootstrap or a restore, on one node, and a Takeover follows both. The other nodes therefore
-// ask the leader after each Takeover. One that gets no answer learns the origin from its regular probes.
 type OriginRecord struct {
 	store *storage.Store
 	log   *slog.Logger
