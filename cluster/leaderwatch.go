@@ -51,7 +51,8 @@ func (w *leaderWatch) sample(term uint64) failover.Sample {
 	}
 
 	for _, l := range w.env.Peers.Links() {
-		follower := failover.Follower{Link: l, Match: w.replica.Transport().MatchIndex(l.ID, term), Reachable: w.replica.Reachable(l.ID)}
+		match := w.replica.Transport().MatchIndex(l.ID, term)
+		follower := failover.Follower{Link: l, Match: match, Reachable: w.replica.Reachable(l.ID)}
 		s.Followers = append(s.Followers, follower)
 	}
 	return s

@@ -300,7 +300,8 @@ func (n *Node) stopServing() {
 // Start runs the node. It bootstraps, joins or rejoins its cluster in the background, and calls f when
 // leadership changes. Call it once. If it fails, the node has been shut down.
 func (n *Node) Start(f FrontEnd) error {
-	n.log.Info("starting", "server", n.id.Self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.ClusterID().String(), "peer_addr", n.addr, "had_state", n.replica.HadState())
+	n.log.Info("starting", "server", n.id.Self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.ClusterID().String(),
+		"peer_addr", n.addr, "had_state", n.replica.HadState())
 	r, err := n.replica.StartRaft(n.raftConfig(), n.outbound)
 	if err != nil {
 		_ = n.Kill() // releases the files and the port; err is the error to report

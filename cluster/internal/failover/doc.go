@@ -7,7 +7,7 @@
 //	no heartbeat        -> ElectionTimer -+-> an election
 //
 // Everything here is advisory: a wrong decision causes or delays an election, and Raft decides who wins it. What safety
-// depends on, such as the Takeover and the outcome of a proposal, belongs in package cluster.
+// depends on, such as the Takeover and the outcome of a proposal, belongs in packages cluster and replica.
 //
 // # Rules
 //

@@ -218,7 +218,9 @@ func (m *Changer) retire(ctx context.Context, old raft.Server, successor serveri
 // remove takes a server out of the configuration. The caller has checked that a quorum remains.
 func (m *Changer) remove(ctx context.Context, s raft.Server, index uint64) error {
 	m.removed[s.ID] = true
-	err := m.cfg.Replica.ChangeConfiguration(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(s.ID, index, m.cfg.JoinTimeout) })
+	err := m.cfg.Replica.ChangeConfiguration(ctx, func(r *raft.Raft) raft.Future {
+		return r.RemoveServer(s.ID, index, m.cfg.JoinTimeout)
+	})
 	if err != nil {
 		return fmt.Errorf("remove %s: %w", s.ID, err)
 	}

@@ -117,7 +117,7 @@
 // # Compaction
 //
 // Raft counts entries; [Retention] adds limits in bytes. The threshold is SnapshotBytes, or twice the size of
-// the last snapshot if that is more. Package cluster requests a snapshot whenever the log has grown by that
+// the last snapshot if that is more. Package replica requests a snapshot whenever the log has grown by that
 // much. When raft then compacts, the log keeps three thresholds or TrailingLogs entries, whichever is less,
 // but always the entries since the previous snapshot and MinTrailingLogs entries. The amount does not depend
 // on followers, so none of them can pin the log.
