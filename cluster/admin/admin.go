@@ -156,6 +156,7 @@ func New(cfg Config) (*Server, error) {
 	h := &handler{
 		cfg:        cfg,
 		has:        featuresOf(cfg),
+		cache:      viewCache{turn: make(chan struct{}, 1)},
 		relays:     make(chan struct{}, maxRelays),
 		scan:       make(chan struct{}, 1),
 		large:      make(chan struct{}, maxLargeLists),

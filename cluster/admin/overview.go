@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -64,7 +63,7 @@ type Asker struct {
 // viewCache caches the data that needs a call to the other nodes or to the sequencer. All requests
 // within viewTTL share one lookup.
 type viewCache struct {
-	mu     sync.Mutex // held during a lookup
+	turn   chan struct{} // full during a lookup; a mutex would stop virtual time while that waits for the network
 	at     time.Time
 	roster cluster.Roster
 	view   frontend.View
@@ -79,8 +78,8 @@ const (
 
 func (h *handler) cachedView(ctx context.Context) (cluster.Roster, frontend.View) {
 	cache := &h.cache
-	cache.mu.Lock()
-	defer cache.mu.Unlock()
+	cache.turn <- struct{}{}
+	defer releaseSlot(cache.turn)
 
 	// Clear the flag before the lookup, so that a failure during it causes another one.
 	outdated := cache.outdated.Swap(false)
