@@ -65,3 +65,23 @@ func runLockCommands(t *testing.T, r release) {
 		}
 	}
 }
+
+func TestEachVoterOfReleasedCluster(t *testing.T) {
+	t.Parallel()
+	forEachRelease(t, func(t *testing.T, r release) {
+		c := New(t, 3)
+		var admins []string
+		for _, n := range c.Nodes {
+			n.Program = r.binary(t)
+			admins = append(admins, n.Admin)
+		}
+		c.Start()
+		c.WaitReady()
+
+		p := StartProcess(t, nil, Binary(t), "leader", "transfer", "--each", "-o", "json", "--admin-endpoints", strings.Join(admins, ","))
+		code := p.Wait(3 * Patience)
+		if out := p.Out.String(); code != 0 || !strings.HasPrefix(out, "{") || strings.Count(out, `"outcome": "passed"`) != 3 {
+			t.Errorf("exit code %d:\n%s%s", code, p.Out, p.Err)
+		}
+	})
+}

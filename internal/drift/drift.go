@@ -95,7 +95,7 @@ func (m *Monitor) Run(ctx context.Context) {
 			return
 		case <-tick.C:
 			known = m.poll(ctx, known)
-			m.record(compare(known))
+			m.record(Compare(known))
 		}
 	}
 }
@@ -124,8 +124,8 @@ func (m *Monitor) poll(ctx context.Context, last map[string]Settings) map[string
 	return all
 }
 
-// compare returns the differences, sorted by setting. A member's version may lack a setting, which is no difference.
-func compare(members map[string]Settings) (found []Difference) {
+// Compare returns the differences, sorted by setting. A member's version may lack a setting, which is no difference.
+func Compare(members map[string]Settings) (found []Difference) {
 	values := map[string]map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(members)) {
 		for setting, value := range members[node] {

@@ -127,6 +127,46 @@ func (c *Client) onLeader(ctx context.Context, change bool, f func(ctx context.C
 	}
 }
 
+// ForChanges returns a client of the same cluster that can make changes without delay, whichever node leads. It uses
+// only the endpoints that respond and accept changes from here, which by default is only that of this machine's node.
+func (c *Client) ForChanges(ctx context.Context) (*Client, error) {
+	var nodes []NodeStatus
+	err := c.onLeader(ctx, true, func(ctx context.Context, _ string) (retry bool, err error) {
+		nodes, err = c.UsableNodes(ctx)
+		return true, err
+	})
+
+	narrowed := &Client{
+		Timeout: max(c.Timeout, statusTimeout), Operator: c.Operator, OnlyEndpoints: true,
+		TLS: c.TLS, Secret: c.Secret, Dial: c.Dial, pinned: c.pinned,
+	}
+	for _, node := range nodes {
+		refusal := c.checkAcceptsChanges(ctx, node.Address)
+		if refusal == nil {
+			narrowed.Endpoints = append(narrowed.Endpoints, node.Address)
+		}
+		err = cmp.Or(err, refusal)
+	}
+
+	if len(narrowed.Endpoints) == 0 {
+		return nil, err
+	}
+	return narrowed, nil
+}
+
+// checkAcceptsChanges sends a change without a body, which a node finds invalid only after it has accepted the sender.
+func (c *Client) checkAcceptsChanges(ctx context.Context, addr string) error {
+	ctx, cancel := withResponseTimeout(ctx, statusTimeout)
+	defer cancel()
+	header := c.header()
+	header.Set("Content-Type", "application/json")
+	code, body, err := c.roundTrip(ctx, http.MethodPost, addr, "/v1/members/promote", nil, header)
+	if err != nil {
+		return nodeError(addr, err)
+	}
+	return refusalOf(code, body)
+}
+
 // change sends a change to the leader. Every change is idempotent, so it is safe to retry.
 func (c *Client) change(ctx context.Context, path string, change admin.Change) (done admin.Changed, err error) {
 	body, err := json.Marshal(change)

@@ -20,6 +20,9 @@ var (
 	ErrNotHeld       = errors.New("not held")      // the grant to end does not exist
 )
 
+// ErrForbidden is the kind of refusal that concerns the sender or its credentials, and not the request.
+var ErrForbidden = Errorf(ErrRefused, "forbidden")
+
 // Refusals that a wrong TLS setting causes.
 var (
 	ErrNodeRequiresTLS = Errorf(ErrRefused, "the node requires TLS: set --tls-ca")
@@ -38,7 +41,7 @@ func isTLSMismatch(err error) bool {
 
 // Error is a failed call.
 type Error struct {
-	Kind error // ErrUnavailable, ErrRefused, ErrIndeterminate or ErrNotHeld
+	Kind error // ErrUnavailable, ErrRefused, ErrForbidden, ErrIndeterminate or ErrNotHeld
 	Text string
 }
 
@@ -64,7 +67,9 @@ func nodeError(addr string, err error) error {
 // otherwise nil.
 func refusalOf(code int, body []byte) error {
 	switch {
-	case code == http.StatusUnauthorized, code == http.StatusForbidden, code == http.StatusPreconditionFailed:
+	case code == http.StatusUnauthorized, code == http.StatusForbidden:
+		return Errorf(ErrForbidden, "%s", errorText(body))
+	case code == http.StatusPreconditionFailed:
 		return Errorf(ErrRefused, "%s", errorText(body))
 	case code == http.StatusBadRequest && strings.Contains(string(body), "HTTP request to an HTTPS server"): // net/http's wording
 		return ErrNodeRequiresTLS

@@ -41,6 +41,28 @@ func (c *Client) MemberStatuses(ctx context.Context, peers []string, timeout tim
 	return append(statuses, c.relayedStatuses(ctx, local.Address, missing, timeout)...)
 }
 
+// VoterStatuses returns the status of each voter, through another node if it does not respond at Endpoints.
+func (c *Client) VoterStatuses(ctx context.Context, timeout time.Duration) (statuses []NodeStatus, err error) {
+	nodes, err := c.UsableNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	via := nodes[max(slices.IndexFunc(nodes, NodeStatus.HasLeader), 0)]
+	var missing []admin.Member
+	for _, m := range via.Members {
+		i := slices.IndexFunc(nodes, func(s NodeStatus) bool { return s.Incarnation == m.Incarnation })
+		switch {
+		case !m.Voter:
+		case i >= 0:
+			statuses = append(statuses, nodes[i])
+		default:
+			missing = append(missing, m)
+		}
+	}
+	return append(statuses, c.relayedStatuses(ctx, via.Address, missing, timeout)...), nil
+}
+
 // relayedStatuses fetches the status of members through the node at addr.
 func (c *Client) relayedStatuses(ctx context.Context, addr string, members []admin.Member, timeout time.Duration) []NodeStatus {
 	get := func(path string, into any) error {

@@ -24,6 +24,7 @@ type Query struct {
 	Key, Prefix string
 	Limit       int
 	By          string // what Clients adds up: label, identity or address
+	After       string // the key after which Locks starts
 
 	// For History:
 	Since, Until time.Time
@@ -34,7 +35,10 @@ type Query struct {
 
 // encode returns the query of a URL for limit rows.
 func (q Query) encode(limit int) string {
-	v := url.Values{"limit": {fmt.Sprint(limit)}, "key": {q.Key}, "prefix": {q.Prefix}, "by": {q.By}, "ended": {q.Ended}, "before": {q.Before}}
+	v := url.Values{
+		"limit": {fmt.Sprint(limit)}, "key": {q.Key}, "prefix": {q.Prefix}, "by": {q.By}, "after": {q.After},
+		"ended": {q.Ended}, "before": {q.Before},
+	}
 	maps.DeleteFunc(v, func(_ string, values []string) bool { return values[0] == "" })
 	for name, t := range map[string]time.Time{"since": q.Since, "until": q.Until} {
 		if !t.IsZero() {

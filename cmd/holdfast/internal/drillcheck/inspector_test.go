@@ -35,6 +35,7 @@ func serve(t *testing.T, change func(*answers)) Inspector {
 		name := fmt.Sprint("n", i+1)
 		a.statuses[i] = admin.Status{Node: name, Cluster: "prod", ClusterID: "id", Role: role, Ready: true}
 		a.members.Members = append(a.members.Members, admin.MemberState{Member: admin.Member{Node: name, Voter: true}, Role: role})
+		a.statuses[0].Members = append(a.statuses[0].Members, admin.Member{Node: name, Voter: true})
 		routes := map[string]any{
 			"/v1/status": &a.statuses[i], "/v1/members": &a.members, "/v1/quorum": &a.quorum,
 			"/v1/history": &a.history, "/v1/identity": &a.scope,
@@ -62,7 +63,7 @@ func TestCheckFailover(t *testing.T) {
 		"n3 is not ready":    func(a *answers) { a.statuses[2].Ready = false },
 		"n3 cannot dial":     func(a *answers) { a.statuses[2].Problems = []problem.Problem{{Kind: "new", Text: "n3 cannot dial"}} },
 		"TLS files":          func(a *answers) { a.statuses[1].RejectedFiles = []secure.Rejection{{Node: "n2", What: "TLS files"}} },
-		"n2 has expired":     func(a *answers) { a.statuses[0].CertificatesDue = []secure.Expiry{{Kind: "node", Node: "n2"}} },
+		"n2 expired":         func(a *answers) { a.statuses[0].CertificatesDue = []secure.Expiry{{Kind: "node", Node: "n2"}} },
 		"voters is 2":        func(a *answers) { a.members.Members[2].Voter = false },
 		"n2 is catching up":  func(a *answers) { a.members.Members[1].Lag = 1e6 },
 		"all in --nodes":     func(a *answers) { a.Nodes = 2 },

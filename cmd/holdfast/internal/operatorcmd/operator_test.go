@@ -72,6 +72,7 @@ func TestLeaderTransferCommand(t *testing.T) {
 			}
 		}
 		all.exits(0, "leader transfer n3 -o json", `"done": "transferred leadership to n3"`)
+		all.exits(exit.Usage, "leader transfer --each n1", "leave out either")
 		all.exits(exit.Refused, "leader transfer n9", "n9 is not a member; the members are n1")
 	})
 }

@@ -1,0 +1,183 @@
+// Package renewals watches from the admin API whether the holders of locks renew them.
+//
+// A renewal shows as a later deadline in /v1/locks, in every release and whatever is between a client and the leader.
+// All times are on the cluster clock, which stands still without a leader.
+package renewals
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
+)
+
+// DrillPrefix starts the keys of a drill, which are never sampled.
+const DrillPrefix = "drill/"
+
+const (
+	pollInterval = 250 * time.Millisecond
+
+	// Each page costs the leader a scan of its lock table.
+	maxPages = 4
+	pageRows = 500
+)
+
+// Sample follows the grants of a cluster, or some of them if there are many. Set Admin before the first call.
+type Sample struct {
+	Admin *adminclient.Client
+
+	// As of the last read:
+	Leader  string
+	Partial bool // there are more grants
+
+	clock    time.Duration
+	grants   map[string]*Grant // by token
+	readTime time.Duration     // how long the last read took
+}
+
+// Read updates the sample from the leader. It retries until the limit, because an election may be in progress.
+func (s *Sample) Read(ctx context.Context, limit time.Duration) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no response within %v", limit))
+	defer cancel()
+	for {
+		began := time.Now()
+		pages, err := s.readPages(ctx)
+		if err == nil {
+			s.readTime = time.Since(began)
+			s.update(pages)
+			return nil
+		}
+		if errors.Is(err, adminclient.ErrRefused) || !sleep.For(ctx, pollInterval/2) {
+			return fmt.Errorf("read the leader's locks: %w", err)
+		}
+	}
+}
+
+// Next is Read after a pause, which is longer if a read keeps the leader busy.
+func (s *Sample) Next(ctx context.Context, limit time.Duration) error {
+	pause := min(max(pollInterval, s.readTime), 2*pollInterval)
+	if !sleep.For(ctx, pause) {
+		return ctx.Err()
+	}
+	return s.Read(ctx, limit)
+}
+
+func (s *Sample) readPages(ctx context.Context) (pages []admin.LockList, err error) {
+	query := adminclient.Query{Limit: pageRows}
+	for range maxPages {
+		page, err := s.Admin.Locks(ctx, query)
+		if err != nil {
+			return nil, err
+		}
+		pages = append(pages, page)
+		if page.Stale || page.Node != pages[0].Node {
+			return nil, adminclient.Errorf(adminclient.ErrUnavailable, "no leader answers")
+		}
+		if !page.Truncated {
+			break
+		}
+		query.After = endOfGroup(page.Locks)
+	}
+	return pages, nil
+}
+
+// endOfGroup returns the key after which the next page starts. If a page ends among keys like "billing/1", it skips the
+// rest of them, so that one application with many locks does not hide the others.
+func endOfGroup(page []admin.Lock) string {
+	last := page[len(page)-1].Key
+	end := strings.LastIndexAny(commonPrefix(page[len(page)/2].Key, last), "/:.-_") + 1
+	if end == 0 || end+utf8.UTFMax > fsm.MaxKeyLen {
+		return last
+	}
+	return last[:end] + string(utf8.MaxRune)
+}
+
+func commonPrefix(a, b string) string {
+	n := 0
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return a[:n]
+}
+
+func (s *Sample) update(pages []admin.LockList) {
+	listed := 0
+	current := map[string]*Grant{}
+	for _, page := range pages {
+		listed += len(page.Locks)
+		for _, lock := range page.Locks {
+			if lock.Released || strings.HasPrefix(lock.Key, DrillPrefix) {
+				continue
+			}
+			current[lock.Token] = s.grants[lock.Token].observe(lock, millis(page.ClusterClockMS))
+		}
+	}
+	s.Leader = pages[0].Node
+	s.Partial = listed < pages[0].Total
+	s.clock = millis(pages[0].ClusterClockMS) // the earliest, so that no grant looks later than it is
+
+	for token, g := range s.grants {
+		switch {
+		case current[token] != nil:
+		case s.clock >= g.deadline():
+			g.state = expired
+		case s.Partial:
+			g.state = unlisted
+		default:
+			g.state = released
+		}
+	}
+	s.grants = current
+}
+
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// Unknown returns a watch of the grants that have not been seen renewing, but still may be.
+func (s *Sample) Unknown() *Watch {
+	return s.watch(func(g *Grant) bool { return !g.Renews() && s.clock < g.abandonedAt() })
+}
+
+// Due returns a watch of the grants that should renew within the given time, or should have by now. It includes
+// new grants with the default lease, whose jobs must be protected before their first renewal too.
+func (s *Sample) Due(within time.Duration) *Watch {
+	return s.watch(func(g *Grant) bool {
+		expected := g.Renews() || g.hasDefaultLease()
+		return expected && g.renewedAt+g.usualInterval() <= s.clock+within
+	})
+}
+
+// Punctual returns the grants that are expected to renew, and are not overdue.
+func (s *Sample) Punctual() []*Grant {
+	return slices.DeleteFunc(s.Due(MaxInterval).Pending(), func(g *Grant) bool {
+		return g.interval > MaxInterval || s.clock >= g.due()+MaxDelay
+	})
+}
+
+func (s *Sample) watch(selects func(*Grant) bool) *Watch {
+	var selected []*Grant
+	for _, g := range s.grants {
+		if selects(g) {
+			selected = append(selected, g)
+		}
+	}
+	return s.Watch(selected)
+}
+
+// Watch returns a watch for the next renewal of each of these grants.
+func (s *Sample) Watch(grants []*Grant) *Watch {
+	w := &Watch{sample: s, since: s.clock, before: map[*Grant]time.Duration{}}
+	for _, g := range grants {
+		if g.state == held {
+			w.before[g] = g.renewedAt
+		}
+	}
+	return w
+}
