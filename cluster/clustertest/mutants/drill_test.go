@@ -26,4 +26,36 @@ var drillMutants = []mutant{
 	{"a drill goes on after a failed round", "cmd/holdfast/drill/runner.go",
 		"sr.cfg.Production && sr.hasFailed()", "false",
 		"./cmd/holdfast/drill", "TestProductionStopsAtFirstFailedRound"},
+	// A drill kills the leader although jobs cannot reach its successor.
+	{"a drill goes on after a failed voter", "cmd/holdfast/drill/drill.go",
+		"if rep.OK {", "if true {",
+		"./cmd/holdfast/drill", "TestProductionStopsAtVoterThatJobsCannotReach"},
+	// The outages of several faults add up for a job.
+	{"a drill does not wait for renewals", "cmd/holdfast/drill/bystanders.go",
+		"Await(ctx, renewals.MaxInterval)", "Await(ctx, 0)",
+		"./cmd/holdfast/drill", "TestProductionAwaitsRenewalsBeforeEachFault"},
+	// Two drills take the quorum.
+	{"each drill has a lock of its own", "cmd/holdfast/drill/drilllock.go",
+		"client.WithWait(time.Second)", "client.WithWait(time.Second), client.WithLimit(2)",
+		"./cmd/holdfast/drill", "TestOnlyOneOfTwoSimultaneousDrillsRuns"},
+	// The test of a voter stops the jobs that cannot reach it.
+	{"an overdue renewal is noticed late", "cmd/holdfast/internal/renewals/grant.go",
+		"MaxDelay = 2 * time.Second", "MaxDelay = 7 * time.Second",
+		"./cmd/holdfast/internal/rotation", "TestVoterThatOneClientCannotReachFails"},
+	// The same happens to a job that has just started.
+	{"a new grant is not watched", "cmd/holdfast/internal/renewals/sample.go",
+		"g.Renews() || g.hasDefaultLease()", "g.Renews()",
+		"./cmd/holdfast/internal/rotation", "TestJobIsProtectedBeforeItsFirstRenewal"},
+	// A healthy voter fails because a job has crashed.
+	{"every overdue grant counts against the voter", "cmd/holdfast/internal/rotation/turn.go",
+		"resumed := known.Renewed()", "resumed := append(known.Renewed(), t.overdue...)",
+		"./cmd/holdfast/internal/rotation", "TestCrashedJobIsNotBlamedOnTheVoter"},
+	// The leadership cannot be taken back from a faulty voter.
+	{"transfers go to nodes that refuse them", "cmd/holdfast/internal/adminclient/client.go",
+		"if refusal == nil {", "if true {",
+		"./cmd/holdfast/internal/rotation", "TestEveryTransferCanBeUndone"},
+	// A failover in the middle of a change of the access rules stops jobs.
+	{"only lasting differences prevent a failover", "cmd/holdfast/internal/warnings/failover.go",
+		"drift.Compare(byNode)", "drift.Compare(nil)",
+		"./cmd/holdfast/internal/rotation", "TestRefusals"},
 }

@@ -116,9 +116,9 @@ var exitCodes = []struct {
 	meaning string
 }{
 	{exit.OK, "success"},
-	{exit.NotHeld, "not held: the token is not the key's active grant;\nquery: the key is free; healthcheck: the node is unhealthy;\nbench: a request failed; drill: the verdict is not passed"},
+	{exit.NotHeld, "not held: the token is not the key's active grant;\nquery: the key is free; healthcheck: the node is unhealthy;\nbench: a request failed; drill: the verdict is not passed;\nleader transfer --each: a voter failed"},
 	{exit.Usage, "usage: invalid command line"},
-	{exit.Unavailable, "unavailable: no leader could be reached; nothing was changed"},
+	{exit.Unavailable, "unavailable: no leader could be reached, and the request had no effect;\na command with several steps, such as drill, may have taken earlier ones"},
 	{exit.Failed, "failure: the node stopped after a storage failure or another fatal error;\nother commands: a file or the output could not be read or written"},
 	{exit.Busy, "busy: rejected because a capacity limit was reached or grants are paused"},
 	{exit.Lost, "the lock was lost while the command ran, regardless of its exit code,\nor the command was terminated by --at-most"},

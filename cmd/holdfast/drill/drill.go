@@ -19,6 +19,7 @@
 //  2. A fault is recorded before its command runs. However a round ends, the drill tries to revert it.
 //  3. In production, one node at a time has a fault, and only after [Inspector.CheckFailover] has passed.
 //  4. A report contains neither a command nor its output.
+//  5. In production, the drill has no client while it tests the voters, and holds a lock of its own during its faults.
 package drill
 
 import (
@@ -58,6 +59,10 @@ type Config struct {
 	// Production keeps the quorum, uses a light load, and stops at the first failed round. It needs an Inspector.
 	Production bool
 	Inspector  Inspector
+	// SkipTransfers leaves out the first step of the command's production drill, in which each voter leads.
+	SkipTransfers bool
+	// MaxExpired, if not nil, fails a production drill in which more grants of other clients expire.
+	MaxExpired *int
 	// OnPending, if not nil, is called with the commands that would revert the current faults, whenever those change.
 	OnPending func(commands []string)
 
@@ -80,42 +85,80 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 
 	r := newRunner(&cfg)
 	defer r.holders.close()
+	defer r.lock.release()
 	if err := r.checkTarget(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.holders.refill(ctx); err != nil {
-		return nil, fmt.Errorf("the drill must be able to acquire keys under %s: %w", keyPrefix, err)
-	}
 
 	rep := &Report{
-		Subject: cfg.Subject, Started: time.Now(), Nodes: cfg.Nodes, OK: true,
+		Subject: cfg.Subject, Started: time.Now(), Nodes: cfg.Nodes, Scenarios: []*Result{}, OK: true,
 		allow: cfg.Allow, options: cfg.options(),
 	}
 	cfg.printf("%s", rep.Tested())
 	r.warnOfLongFailover()
 
-	held := r.otherGrants(ctx)
+	r.others = &bystanders{cfg: &cfg, clusterID: r.clusterID, since: rep.Started}
+	held := r.others.held(ctx)
 	if held > 0 && !cfg.Production {
 		cfg.printf("warning: other clients hold %s, and this drill may stop their jobs; for a cluster in use, press Ctrl-C and add --production",
 			plural(held, "grant"))
 	}
 
-	err = r.runAll(ctx, list, rep)
+	if err := r.prepareFaults(ctx, rep); err != nil {
+		return nil, err
+	}
+	err = ctx.Err()
+	if rep.OK {
+		err = r.runAll(ctx, list, rep)
+	}
+	r.lock.release()
+
+	r.finish(ctx, rep, held)
+	return rep, err
+}
+
+// prepareFaults tests the voters and, unless that fails the report, starts the clients that last for the whole drill.
+func (r *runner) prepareFaults(ctx context.Context, rep *Report) error {
+	if r.voters != nil {
+		err := r.voters.transferToEach(ctx, rep)
+		if err != nil || !rep.OK {
+			return err
+		}
+	}
+
+	if err := r.lock.acquire(ctx); err != nil {
+		return err
+	}
+	if err := r.holders.refill(ctx); err != nil {
+		return errCannotAcquire(err)
+	}
+	return nil
+}
+
+// finish completes the report, and prints what concerns the whole drill.
+func (r *runner) finish(ctx context.Context, rep *Report, heldBefore int) {
+	cfg := r.cfg
 	if rest := cfg.Scenarios[len(rep.Scenarios):]; len(rest) > 0 {
 		cfg.printf("the drill stopped early, and did not run %s", strings.Join(rest, ", "))
 	}
-
 	rep.skipped = cfg.skipped(rep.Scenarios)
+
+	if r.voters != nil {
+		r.voters.finish(ctx, rep, r.neverLed())
+	}
 	if cfg.Production {
-		rep.others = r.countExpiries(ctx, held, rep.Started)
-		cfg.printf("%v", rep.others)
+		rep.others = r.others.countExpiries(ctx, heldBefore)
+		rep.addViolations(rep.others.check(cfg.MaxExpired)...)
 	}
 
 	cfg.printf("%s", rep.Checked())
 	for _, warning := range rep.warnings() {
 		cfg.printf("warning: %s", warning)
 	}
-	return rep, err
+	if cfg.Production {
+		cfg.printf("%v", rep.others)
+		cfg.printf("verdict: %s", rep.headline())
+	}
 }
 
 // runAll adds each scenario's result to the report, until one ends the drill.

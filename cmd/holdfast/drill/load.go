@@ -9,10 +9,11 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/renewals"
 )
 
 // keyPrefix starts every key that a drill uses.
-const keyPrefix = "drill/"
+const keyPrefix = renewals.DrillPrefix
 
 // uniquePrefix returns a prefix that no other client or earlier drill has used.
 func uniquePrefix() string { return fmt.Sprintf("%s%08x/", keyPrefix, rand.Uint32()) }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -34,16 +35,19 @@ type observer struct {
 	secret   string
 	timeout  time.Duration // Config.Patience
 	interval time.Duration // between polls
+	hasLed   []atomic.Bool // by node, in any poll
 }
 
 // open opens a client with the given label.
 func (o *observer) open(ctx context.Context, label string, opts ...client.Option) (*client.Client, error) {
+	return o.connect(ctx, append(opts, client.WithLabel(label))...)
+}
+
+func (o *observer) connect(ctx context.Context, opts ...client.Option) (*client.Client, error) {
 	var endpoints []string
 	for _, n := range o.nodes {
 		endpoints = append(endpoints, n.Addr)
 	}
-
-	opts = append(opts, client.WithLabel(label))
 	return client.Open(ctx, endpoints, slices.Concat(o.machine.options, opts)...)
 }
 
@@ -52,10 +56,25 @@ func (o *observer) poll(ctx context.Context) []observation {
 	seen := make([]observation, len(o.nodes))
 	var wg sync.WaitGroup
 	for i, n := range o.nodes {
-		wg.Go(func() { seen[i] = o.probe(ctx, n.Addr) })
+		wg.Go(func() {
+			seen[i] = o.probe(ctx, n.Addr)
+			if seen[i].leads() {
+				o.hasLed[i].Store(true)
+			}
+		})
 	}
 	wg.Wait()
 	return seen
+}
+
+// neverLed names the nodes that no poll has seen leading.
+func (o *observer) neverLed() (names []string) {
+	for i, n := range o.nodes {
+		if !o.hasLed[i].Load() {
+			names = append(names, n.Name)
+		}
+	}
+	return names
 }
 
 // until polls until done returns true, and returns the last poll. what names the awaited condition in the

@@ -14,14 +14,15 @@ import (
 var pageText string
 
 var page = template.Must(template.New("report").Funcs(template.FuncMap{
-	"warnings": (*Report).warnings,
-	"options":  func(r *Report) *options { return r.options },
-	"skipped":  func(r *Report) []skipped { return r.skipped },
-	"others":   func(r *Report) *otherClients { return r.others },
-	"evidence": func(r *Result) []*evidence { return r.evidence },
-	"untested": (*Result).passedUntested,
-	"outcome":  (*Result).outcome,
-	"classify": classify, "color": color, "markFlags": markFlags,
+	"warnings":  (*Report).warnings,
+	"options":   func(r *Report) *options { return r.options },
+	"skipped":   func(r *Report) []skipped { return r.skipped },
+	"others":    func(r *Report) *otherClients { return r.others },
+	"transfers": func(r *Report) *transfers { return r.transfers },
+	"evidence":  func(r *Result) []*evidence { return r.evidence },
+	"untested":  (*Result).passedUntested,
+	"outcome":   (*Result).outcome,
+	"classify":  classify, "color": color, "markFlags": markFlags,
 }).Parse(pageText))
 
 var flagPattern = regexp.MustCompile(`--[a-z][a-z-]*( [0-9][0-9a-z.]*)?`)

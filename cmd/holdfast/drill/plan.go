@@ -40,6 +40,9 @@ func (c *Config) chosen() (list []scenario, err error) {
 	if c.Production && c.Inspector == nil {
 		return nil, errors.New("a production drill needs an Inspector")
 	}
+	if c.MaxExpired != nil && (!c.Production || *c.MaxExpired < 0) {
+		return nil, errors.New("--max-expired needs --production, and a number from 0 up")
+	}
 
 	for _, name := range c.Scenarios {
 		i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
@@ -115,12 +118,13 @@ type options struct {
 	Allow         Millis   `json:"allow_ms"`
 	Patience      Millis   `json:"patience_ms"`
 	TLS           bool     `json:"tls"`
+	MaxExpired    *int     `json:"max_expired,omitempty"`
 }
 
 func (c *Config) options() *options {
 	return &options{
 		Production: c.Production, ExclusiveOnly: c.load().sharers == 0, Scenarios: c.Scenarios, Rounds: c.Rounds,
-		Allow: Millis(c.Allow), Patience: Millis(c.Patience), TLS: c.Credentials.TLS != nil,
+		Allow: Millis(c.Allow), Patience: Millis(c.Patience), TLS: c.Credentials.TLS != nil, MaxExpired: c.MaxExpired,
 	}
 }
 
@@ -131,6 +135,9 @@ func (o *options) String() string {
 		text = "--production " + text
 	case o.ExclusiveOnly:
 		text += " --exclusive-only"
+	}
+	if o.MaxExpired != nil {
+		text += fmt.Sprint(" --max-expired ", *o.MaxExpired)
 	}
 	if o.TLS {
 		text += ", with TLS"

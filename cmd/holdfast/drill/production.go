@@ -2,10 +2,9 @@ package drill
 
 import (
 	"context"
-	"fmt"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -18,6 +17,15 @@ type Inspector interface {
 	OtherGrants(ctx context.Context, clusterID, own string) (int, error)
 	// OtherExpiries counts other clients' grants that have expired. With an error, the count is a lower bound.
 	OtherExpiries(ctx context.Context, own string, since time.Time) (int, error)
+}
+
+// productionAdmin returns the client of the admin API, or nil outside production. Only the command's Inspector has one.
+func (c *Config) productionAdmin() *adminclient.Client {
+	inspector, ok := c.Inspector.(interface{ AdminClient() *adminclient.Client })
+	if !ok || !c.Production {
+		return nil
+	}
+	return inspector.AdminClient()
 }
 
 // productionFailover is how long a production drill waits for a leader before it reverts the fault. A job with the
@@ -60,56 +68,4 @@ func (r *runner) awaitSafeFailover(ctx context.Context) error {
 		}
 		sleep.For(ctx, settleTime)
 	}
-}
-
-// otherGrants returns the number of grants that other clients are known to hold.
-func (r *runner) otherGrants(ctx context.Context) int {
-	if r.cfg.Inspector == nil {
-		return 0
-	}
-	count, _ := r.cfg.Inspector.OtherGrants(ctx, r.clusterID, keyPrefix) // an ordinary drill needs no admin port
-	return count
-}
-
-// otherClients says how the cluster's other clients fared in a production drill.
-type otherClients struct {
-	Held       int    `json:"held_before"`
-	Expired    *int   `json:"expired"`              // nil if unknown
-	Incomplete string `json:"incomplete,omitempty"` // why more may have expired
-}
-
-// countExpiries reads the cluster's history at the end of a drill.
-func (r *runner) countExpiries(ctx context.Context, held int, since time.Time) *otherClients {
-	if r.otherGrants(ctx) > 0 {
-		r.cfg.printf("waiting %v, in which a grant with the default lease expires if its holder has lost the cluster", client.DefaultLease)
-		sleep.For(ctx, client.DefaultLease)
-	}
-
-	others := &otherClients{Held: held}
-	expired, err := r.cfg.Inspector.OtherExpiries(context.WithoutCancel(ctx), keyPrefix, since)
-	switch {
-	case err != nil:
-		others.Incomplete = err.Error()
-	case ctx.Err() != nil:
-		others.Incomplete = "the drill was interrupted, and more may expire within a lease"
-	}
-
-	// With an error the count is a lower bound, and a lower bound of 0 says nothing.
-	if err == nil || expired > 0 {
-		others.Expired = &expired
-	}
-	return others
-}
-
-func (o *otherClients) String() string {
-	held := "other clients held " + plural(o.Held, "grant") + " before the drill"
-	switch {
-	case o.Expired == nil:
-		return fmt.Sprintf("%s; how many expired during it is unknown: %s", held, o.Incomplete)
-	case o.Incomplete != "":
-		return fmt.Sprintf("%s; at least %d expired during it: %s", held, *o.Expired, o.Incomplete)
-	case *o.Expired > 0:
-		return fmt.Sprintf("%s; %d expired during it: see holdfast history --ended expired", held, *o.Expired)
-	}
-	return held + "; 0 expired during it"
 }

@@ -23,7 +23,17 @@ type Report struct {
 	allow   time.Duration // Config.Allow, which the scenarios' limits include
 	options *options
 	skipped []skipped
-	others  *otherClients // only in production
+
+	// Only in production:
+	others         *otherClients
+	transfers      *transfers
+	versionChanges []versionChange
+	violations     []verify.Violation // that belong to no scenario
+}
+
+func (r *Report) addViolations(found ...verify.Violation) {
+	r.violations = append(r.violations, found...)
+	r.OK = r.OK && len(found) == 0
 }
 
 // Result is the outcome of one scenario.

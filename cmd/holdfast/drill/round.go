@@ -49,7 +49,13 @@ func (r *round) during(kind, node string, stalls bool) (over func()) {
 
 // prepare waits until the cluster can take a fault, and returns the index of its leader.
 func (r *round) prepare(ctx context.Context) (leader int, err error) {
+	if err := r.others.awaitRecovery(ctx); err != nil {
+		return 0, err
+	}
 	if err := r.awaitSafeFailover(ctx); err != nil {
+		return 0, err
+	}
+	if err := r.lock.checkHeld(ctx); err != nil {
 		return 0, err
 	}
 

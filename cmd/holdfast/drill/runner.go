@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/verify"
@@ -18,10 +19,15 @@ const settleTime = time.Second
 // runner runs the scenarios of one drill.
 type runner struct {
 	*observer
-	cfg       *Config
-	injector  *injector
-	holders   *holders
-	clusterID string // from checkTarget
+	cfg      *Config
+	injector *injector
+	holders  *holders
+	lock     *drillLock
+	others   *bystanders
+
+	// From checkTarget:
+	clusterID string
+	voters    *voterCheck // only in production
 }
 
 func newRunner(cfg *Config) *runner {
@@ -31,18 +37,23 @@ func newRunner(cfg *Config) *runner {
 
 	o := &observer{
 		nodes: cfg.Nodes, machine: cfg.machine, secret: cfg.Credentials.Secret,
-		timeout: cfg.Patience, interval: cfg.load().pollInterval,
+		timeout: cfg.Patience, interval: cfg.load().pollInterval, hasLed: make([]atomic.Bool, len(cfg.Nodes)),
 	}
 	return &runner{
 		observer: o,
 		cfg:      cfg,
 		injector: &injector{cfg: cfg, observer: o},
 		holders:  &holders{observer: o, prefix: uniquePrefix()},
+		lock:     &drillLock{cfg: cfg, observer: o},
 	}
 }
 
 // checkTarget returns nil if the nodes are the wanted cluster, and fit for a drill.
 func (r *runner) checkTarget(ctx context.Context) error {
+	if err := r.lock.checkFree(ctx); err != nil { // first, because the other drill's faults make the cluster unhealthy
+		return err
+	}
+
 	var wrongCluster error
 	seen, err := r.until(ctx, r.timeout, "all of --nodes to follow one leader", func(seen []observation) bool {
 		wrongCluster = r.checkCluster(seen, r.cfg.ClusterName)
@@ -58,6 +69,7 @@ func (r *runner) checkTarget(ctx context.Context) error {
 	for _, one := range seen {
 		r.clusterID = cmp.Or(r.clusterID, one.clusterID)
 	}
+	r.voters = newVoterCheck(ctx, r.cfg)
 	return r.awaitSafeFailover(ctx)
 }
 
@@ -206,6 +218,9 @@ func (r *Result) abort(ctx context.Context, err error) error {
 		err = nil
 	case errors.As(err, new(*unobservedError)):
 		v.Check = checkFault
+		err = nil
+	case errors.As(err, new(*expiredError)):
+		v.Check = checkExpired
 		err = nil
 	case ctx.Err() != nil:
 		v.Text = "the drill was interrupted"

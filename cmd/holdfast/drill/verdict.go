@@ -44,6 +44,8 @@ const (
 	checkHandover = "handover"
 	checkFault    = "fault"    // it was observed on the intended node
 	checkFinished = "finished" // neither an interrupt nor a failed command ended the scenario
+	checkVoters   = "voters"   // other clients follow the leadership to each
+	checkExpired  = "expired"  // see Config.MaxExpired
 )
 
 // classify returns the verdict that a violation leads to. A check that is not listed is a safety
@@ -52,7 +54,7 @@ func classify(v verify.Violation) Verdict {
 	switch v.Check {
 	case checkGap, checkHandover, "late":
 		return Slow
-	case checkFailures, checkHolders, "answered", "recovered":
+	case checkFailures, checkHolders, checkVoters, checkExpired, "answered", "recovered":
 		return Unavailable
 	case checkFault, checkFinished:
 		return Inconclusive
@@ -71,19 +73,30 @@ func (r *Result) Verdict() (worst Verdict) {
 	return worst
 }
 
-// Verdict returns the most severe verdict of any scenario.
+// Verdict returns the most severe verdict of any scenario, and of a production drill's other checks.
 func (r *Report) Verdict() (worst Verdict) {
+	for _, v := range r.violations {
+		worst = max(worst, classify(v))
+	}
 	for _, s := range r.Scenarios {
 		worst = max(worst, s.Verdict())
 	}
 	return worst
 }
 
+// headline returns a production drill's verdict, with any expiries.
+func (r *Report) headline() string {
+	if expiries := r.others.Headline(); expiries != "" {
+		return fmt.Sprintf("%v; %s", r.Verdict(), strings.ToUpper(expiries))
+	}
+	return r.Verdict().String()
+}
+
 // Summary explains the verdict, names the scenarios that led to it, and says what to do.
 func (r *Report) Summary() string {
 	text := r.explain()
 	if tally := r.holders(); tally.Total > 0 {
-		text += "; " + tally.String()
+		text += "; of the drill's own clients, " + tally.String()
 	}
 	return text + r.jobs().clause()
 }
@@ -109,6 +122,13 @@ func (r *Report) explain() string {
 			names = append(names, s.Name)
 		}
 	}
+	for _, v := range r.violations {
+		// An interrupt also leaves the expiries unchecked, but the scenario says more about it.
+		if classify(v) == worst && (len(names) == 0 || v.Check == checkExpired) {
+			return verdicts[worst].name + ": " + v.Text
+		}
+	}
+
 	where := strings.Join(names, ", ")
 	if worst != Slow {
 		return fmt.Sprintf("%s in %s: %s", verdicts[worst].name, where, r.meaning())
@@ -178,12 +198,22 @@ func (r *Report) warnings() (all []string) {
 	if text := r.jobs().warning(); text != "" {
 		all = append(all, text)
 	}
+	if t := r.transfers; t != nil && len(t.NeverLed) > 0 {
+		all = append(all, strings.Join(t.NeverLed, ", ")+` never led: run "holdfast leader transfer --each" on a node`)
+	}
+	for _, c := range r.versionChanges {
+		all = append(all, fmt.Sprintf("a restart has changed the version of %s from %s to %s", c.Node, c.Before, c.After))
+	}
 	return all
 }
 
 // passingAllow returns a round value of Config.Allow with which the run would have passed, or 0 if
 // it did pass or no value would have helped. It adds a margin of 50%, because gaps vary between runs.
 func (r *Report) passingAllow() Millis {
+	if len(r.violations) > 0 {
+		return 0
+	}
+
 	var need Millis
 	for _, s := range r.Scenarios {
 		for _, v := range s.Violations {
@@ -273,5 +303,11 @@ func (r Report) MarshalJSON() ([]byte, error) {
 		Others    *otherClients `json:"other_clients,omitempty"`
 		Down      []string      `json:"still_down,omitempty"`
 		fields
-	}{r.Verdict(), r.passingAllow(), r.LockKinds(), r.holders(), r.jobs(), r.options, r.skipped, r.others, r.down(), fields(r)})
+		Transfers  *transfers         `json:"transfers,omitempty"`
+		Versions   []versionChange    `json:"version_changes,omitempty"`
+		Violations []verify.Violation `json:"violations,omitempty"`
+	}{
+		r.Verdict(), r.passingAllow(), r.LockKinds(), r.holders(), r.jobs(), r.options, r.skipped, r.others, r.down(), fields(r),
+		r.transfers, r.versionChanges, r.violations,
+	})
 }

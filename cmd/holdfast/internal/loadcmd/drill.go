@@ -52,21 +52,25 @@ func newDrill(env *cli.Env) *cobra.Command {
 		Long: `Kill, stop, pause and isolate nodes while clients use the cluster, check every
 reply, and write a report as a self-contained HTML page and as JSON.
 
-On a cluster that is in use, pass --production. The drill then faults one node
-at a time, and only while all voters are ready. It pauses no node, uses a light
-load, and stops at the first failed round. It needs every voter's admin port.
+On a cluster that is in use, pass --production. The drill then begins with
+"holdfast leader transfer --each", and faults one node at a time, only while all
+voters are ready and other clients have renewed their locks. It pauses no node,
+uses a light load, and stops at the first failed round. It needs every voter's
+admin port. Add --max-expired, so that other clients' losses fail it too.
 
 After an error or Ctrl-C, the drill reverts its faults and writes the report so
 far. A second Ctrl-C exits at once, and prints the commands that are left to run.
 
 The exit code is 0 if the verdict is "passed", and 1 after any other verdict or
-an interrupt. A drill that cannot start or write its report exits with one of
-the general codes, such as 69. The other verdicts are:
+an interrupt. A drill that cannot start, go on or write its report exits with one
+of the general codes. 69 can thus follow a fault, as when --start-cmd fails, so
+check "holdfast status". The other verdicts are:
   slow             no guarantee was broken, but a time budget was exceeded;
                    --allow extends the budget
   unavailable      requests failed, a long-running holder lost its lock
                    despite a quorum, the cluster did not recover, or an outage
-                   let jobs overlap or left a finished job's key taken
+                   let jobs overlap or left a finished job's key taken; in
+                   production, also a voter that fails, and --max-expired
   inconclusive     a command did not cause its fault on the intended node, the
                    drill ended early, or a safety check ran out of time
   unsafe           a guarantee was broken
@@ -89,6 +93,9 @@ only while automatic restarts are off (systemd: Restart=no).`,
 	}
 	t := env.Flags(cmd)
 	t.Bool(&cfg.Production, "production", "Never take the quorum away, use a light load, and stop at the first failed round")
+	var maxExpired string // a number would show a default of 0
+	t.String(&maxExpired, "max-expired", "int", "With --production, stop and fail if more of other clients' grants expire; if not set, they are only reported")
+	t.Bool(&cfg.SkipTransfers, "skip-transfers", "With --production, do not make each voter the leader before the first fault")
 	t.List(&cfg.Scenarios, "scenarios", "name,...", "Scenarios to run, in order; if not set, all that the commands and --production allow")
 	t.Int(&cfg.Rounds, "rounds", "Number of times to run each scenario")
 	t.List(&cfg.nodes, "nodes", "name=host:port,...", "Name (substituted for {node}) and client address of every node; defaults to n1 to n3 on this machine")
@@ -116,6 +123,13 @@ only while automatic restarts are off (systemd: Restart=no).`,
 		}
 		if cfg.user.PlaintextSecret() && len(cfg.nodes) == 0 {
 			return connect.SecretNeedsEndpoints("nodes")
+		}
+		if cmd.Flags().Changed("max-expired") {
+			limit, err := strconv.Atoi(strings.TrimSpace(maxExpired))
+			if err != nil {
+				return exit.Usagef("--max-expired: %q is not a number of grants, such as 0", maxExpired)
+			}
+			cfg.MaxExpired = &limit
 		}
 		cfg.nameIsFlag = shared.FromFlag("cluster-name")
 		cfg.defaultNodes = len(cfg.nodes) == 0

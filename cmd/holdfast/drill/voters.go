@@ -1,0 +1,117 @@
+package drill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rotation"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
+)
+
+// transfers is the outcome of the step in which each voter leads.
+type transfers struct {
+	Voters   []*rotation.Voter `json:"voters,omitempty"`
+	Skipped  string            `json:"skipped,omitempty"`   // the reason
+	NeverLed []string          `json:"never_led,omitempty"` // in the whole drill, if the step was skipped
+}
+
+// versionChange is a node that a restart has upgraded or downgraded.
+type versionChange struct {
+	Node   string `json:"node"`
+	Before string `json:"before"`
+	After  string `json:"after"`
+}
+
+// voterCheck examines the voters of a production drill through the admin API.
+type voterCheck struct {
+	cfg      *Config
+	admin    *adminclient.Client
+	versions map[string]string // by node, before the drill
+	printed  map[warnings.Warning]bool
+}
+
+// newVoterCheck prints the warnings of "holdfast status". It returns nil outside production.
+func newVoterCheck(ctx context.Context, cfg *Config) *voterCheck {
+	admin := cfg.productionAdmin()
+	if admin == nil {
+		return nil
+	}
+
+	statuses := admin.Statuses(ctx, warnings.Timeout)
+	v := &voterCheck{cfg: cfg, admin: admin, versions: versionsOf(statuses), printed: map[warnings.Warning]bool{}}
+	found, _ := warnings.CheckFailover(ctx, admin, statuses) // awaitSafeFailover acts on the error
+	for _, w := range found {
+		v.warn(w)
+	}
+	return v
+}
+
+func versionsOf(statuses []adminclient.NodeStatus) map[string]string {
+	versions := map[string]string{}
+	for _, s := range statuses {
+		if s.Responded() {
+			versions[s.Node] = s.Version
+		}
+	}
+	return versions
+}
+
+func (v *voterCheck) warn(w warnings.Warning) {
+	if !v.printed[w] {
+		v.printed[w] = true
+		v.cfg.printf("%v", w)
+	}
+}
+
+// transferToEach adds its outcome to the report. The drill must have no client yet: see package rotation. After an error
+// the leadership has not moved.
+func (v *voterCheck) transferToEach(ctx context.Context, rep *Report) error {
+	if v.cfg.SkipTransfers {
+		rep.transfers = &transfers{Skipped: "--skip-transfers is set"}
+		return nil
+	}
+
+	v.cfg.printf("transfers: each voter leads in turn, and other clients' jobs must follow")
+	progress := func(line string) { v.cfg.printf("  %s", line) }
+	res, err := rotation.Run(ctx, rotation.Config{Admin: v.admin, Patience: v.cfg.Patience, Progress: progress, Warn: v.warn})
+	switch {
+	case res == nil && errors.Is(err, adminclient.ErrForbidden):
+		rep.transfers = &transfers{Skipped: err.Error()}
+		progress("skipped: " + err.Error())
+		return nil
+	case res == nil:
+		return fmt.Errorf("test the voters (--skip-transfers leaves that out): %w", err)
+	}
+
+	rep.transfers = &transfers{Voters: res.Voters}
+	if failed := res.Failure(); failed != nil {
+		rep.addViolations(verify.Violation{Check: checkVoters, Text: failed.String()})
+	}
+	if ctx.Err() != nil && res.Leader != "" {
+		err = errors.New("the drill was interrupted")
+	}
+	if err != nil {
+		rep.addViolations(verify.Violation{Check: checkFinished, Text: err.Error()})
+	}
+	progress(res.String())
+	return nil
+}
+
+// finish adds what is known only after the faults. neverLed are the nodes that no probe has seen leading.
+func (v *voterCheck) finish(ctx context.Context, rep *Report, neverLed []string) {
+	if rep.transfers.Skipped != "" {
+		rep.transfers.NeverLed = neverLed
+	}
+
+	after := versionsOf(v.admin.Statuses(context.WithoutCancel(ctx), warnings.Timeout))
+	for _, node := range slices.Sorted(maps.Keys(after)) {
+		if before, known := v.versions[node]; known && before != after[node] {
+			rep.versionChanges = append(rep.versionChanges, versionChange{node, before, after[node]})
+		}
+	}
+}
