@@ -13,6 +13,11 @@ sources='@SOURCES@'
 connect_seconds=10 # for ssh to reach a host
 warning_seconds=10 # for the operator to press Ctrl-C
 
+# Sets $program on a host. sudo's secure_path may lack /usr/local/bin. Any other copy in the user's PATH need not be the
+# one that root uses.
+# shellcheck disable=SC2016 # the host expands it
+locate='program=$(command -v holdfast); case $program in */usr/local/bin/*) ;; *) program=holdfast ;; esac;'
+
 usage() {
 	cat <<END
 Usage: $0 COMMAND
@@ -138,9 +143,6 @@ send() {
 	say "pushing $1 to $3"
 	# shellcheck disable=SC2016 # the host expands it
 	receive='copy=$(mktemp -d) && trap "rm -rf \"\$copy\"" EXIT && trap "exit 1" HUP INT PIPE TERM &&'
-	# sudo's secure_path may lack /usr/local/bin. Any other copy in the user's PATH need not be the one that root uses.
-	# shellcheck disable=SC2016
-	locate='program=$(command -v holdfast); case $program in */usr/local/bin/*) ;; *) program=holdfast ;; esac;'
 	# shellcheck disable=SC2016
 	unpack='mkdir "$copy/files" && tar -xmf - -C "$copy/files" && $sudo "$program" install "$copy/files"'
 	tar -chf - -C "$2" . | remote "$3" "$locate $receive $unpack$install_flags" || step_failed $? "push $1 to $3"
@@ -424,16 +426,48 @@ on() {
 	remote "$node_host" "\$sudo$words" -oBatchMode=yes
 }
 
+# version_field reads the JSON of "holdfast version" or "holdfast status".
+version_field() { sed -n 's/^ *"version": "\([^"]*\)".*/\1/p'; }
+
+# check_restart ID refuses a node that would stay down, and sets $changes if it would return with another version.
+check_restart() {
+	find_node "$1"
+	# shellcheck disable=SC2016 # the host expands it
+	check='"$program" version -o json && $sudo "$program" serve --config /etc/holdfast/holdfast.yaml --check-config'
+	code=0
+	output=$(remote "$node_host" "$locate $check" -oBatchMode=yes </dev/null) || code=$?
+	case $code in
+	0) ;;
+	1) warn "warning: cannot check that $1 could start again" ;; # sudo may permit only systemctl
+	*) fail 69 "no node was touched: $1 could not start again; fix the cause above on $node_host" ;;
+	esac
+
+	installed=$(say "$output" | version_field)
+	running=$(status "$1" "$dir/nodes/$1" -o json 2>/dev/null | version_field)
+	if [ -z "$running" ] || [ -z "$installed" ]; then
+		warn "warning: cannot check that a restart keeps the version of $1; see $0 check"
+	elif [ "$running" != "$installed" ]; then
+		warn "warning: $1 runs $running, and the drill would restart it with $installed, which is installed on $node_host"
+		changes=yes
+	fi
+}
+
 # drill FLAG... uses the first node's certificate, because the cluster need not have a client that may do everything.
 drill() {
 	need_holdfast
-	targets='' admins=''
+	targets='' admins='' changes=''
 	for id in $node_ids; do
 		on "$id" systemctl is-active --quiet holdfast </dev/null ||
 			fail 69 "no node was touched: the drill needs $id running, and ssh and sudo without a prompt on $node_host"
+		check_restart "$id"
 		targets="$targets,$id=$node_client"
 		admins="$admins,$node_admin"
 	done
+	if [ -n "$changes" ]; then
+		warn "continuing in $warning_seconds seconds; press Ctrl-C to leave the versions as they are"
+		sleep "$warning_seconds"
+	fi
+
 	credentials=$dir/nodes/${node_ids%% *}
 	systemctl="sh $(quote "$self") on {node} systemctl"
 	unset HOLDFAST_SECRET_FILE

@@ -59,6 +59,9 @@ func TestScriptCommands(t *testing.T) {
 		{"FAIL='*/n2' CODE=69", "check", 69, "check n2: ", check1 + ", " + n1 + check2},
 		{"FAIL='ssh c.test' CODE=255", "drill", 69, "no node was touched", n1 + n2 + "ssh c.test"},
 		{"FAIL=drill CODE=77", "drill", 77, "", n1 + n2 + n3 + "drill"},
+		{"BROKEN=fd00::2 CODE=78", "drill", 69, "no node was touched: n2 could not start again", n1 + "ssh fd00::2"},
+		{"BROKEN=fd00::2 FAIL=drill CODE=1", "drill", 1, "warning: cannot check that n2 could start", n1 + n2 + n3 + "drill"},
+		{"INSTALLED=v2 FAIL=drill", "drill", 1, "n3 runs v1, and the drill would restart it with v2.*\n.*Ctrl-C", n1 + n2 + n3 + "drill"},
 		{"OLD=69", "refused old", 1, "cannot confirm that n1", check1 + ", " + ask1 + "old"},
 
 		// No working node is stopped while another is down.

@@ -42,7 +42,10 @@ install)
 	[ -z "$(find "$2/.." -prune ! -perm 700)" ] # other users of the host must not reach the copy
 	[ -f "$2/key.pem" ]
 	shift 2; log install "$@" ;;
+version) echo "  \"version\": \"${INSTALLED-v1}\"," ;;
+serve) [ "$HOST" != "${BROKEN-}" ] || exit "$CODE" ;;
 status)
+	case $* in *json) echo '    "version": "v1",'; exit ;; esac
 	log status "$3" "$5" "${HOLDFAST_SECRET_FILE-}${9%/*}"
 	case $9 in old/*) exit "${OLD:-77}" ;; esac ;;
 drill)
