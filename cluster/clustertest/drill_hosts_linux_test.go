@@ -38,7 +38,9 @@ func TestDrillOnHosts(t *testing.T) {
 			t.Fatalf("%s: exit code %d, want 0 and %s", heading, code, want)
 		}
 	}
+	eachVoter := shellBlocks(t, "drills.md", "Test each voter")[0]
 	if !*wholeDrillFlag {
+		h.on("10.0.0.2", 0, `clients not tested: n., n., n.; the leader is n. \(cluster prod\)\n$`, eachVoter)
 		drill("Cut off the leader", "--scenarios partition-leader", "cut off n")
 		return
 	}
@@ -54,6 +56,12 @@ func TestDrillOnHosts(t *testing.T) {
 	drill("Cut off the leader", "", "(?s)kill -9 n.*cut off n.*"+unharmed)
 	const ops = "prod/clients/ops/"
 	drill("With your own commands", "--tls-ca "+ops+"ca.pem --tls-cert "+ops+"cert.pem --tls-key "+ops+"key.pem", unharmed)
+
+	// A firewall keeps the jobs from one follower.
+	h.on("10.0.0.1", 0, "", "holdfast leader transfer n1")
+	h.on("10.0.0.1", 0, "passed: n2, n3, n1;", eachVoter)
+	h.on("10.0.0.3", 0, "", `nft 'table ip test { chain input { type filter hook input priority 0; ip saddr 10.0.0.100 drop; }; }'`)
+	h.on("10.0.0.1", 1, "failed: n3; passed: n2;", eachVoter)
 }
 
 // startContestedJobs starts jobs with the default lease, and a rival for each. All have their own clients. The test fails

@@ -43,12 +43,23 @@ spec:
   containers:
     - name: drill
       image: busybox:1.37
-      # Process 1 ignores SIGTERM unless it has a handler, and "kubectl delete" would wait 30 s for it.
-      command: [sh, -c, "trap 'exit 0' TERM; sleep 14400 & wait"]
+      command:
+        - sh
+        - -c
+        - |
+          # ./drill is "holdfast drill", with TLS only if the Secret exists.
+          cat >drill <<'EOF'
+          #!/bin/sh
+          [ -e /tls/tls.crt ] || [ -e /tls/ca.crt ] || unset HOLDFAST_TLS_CA HOLDFAST_TLS_CERT HOLDFAST_TLS_KEY
+          exec ./holdfast drill "$@"
+          EOF
+          chmod +x drill
+          # Process 1 ignores SIGTERM unless it has a handler, and "kubectl delete" would wait 30 s for it.
+          trap 'exit 0' TERM
+          sleep 14400 & wait
       workingDir: /drill
       env:
         - {name: HOME, value: /drill}
-        # Remove these three for a cluster without TLS.
         - {name: HOLDFAST_TLS_CA, value: /tls/ca.crt}
         - {name: HOLDFAST_TLS_CERT, value: /tls/tls.crt}
         - {name: HOLDFAST_TLS_KEY, value: /tls/tls.key}

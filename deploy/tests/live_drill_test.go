@@ -7,16 +7,38 @@ import (
 	"testing"
 )
 
-// TestLiveDrill runs the manual's drill on a release with TLS, under a job. "make test-kubernetes" runs it.
+// TestLiveDrill runs the manual's drill under a job, with TLS and without. "make test-kubernetes" runs it.
 func TestLiveDrill(t *testing.T) {
 	confined := t.Run("confine", checkConfine)
 	if !confined {
 		return
 	}
-	r := newLiveRelease(t, newLiveCluster(t))
-	r.step("install with TLS", installForDrill)
-	r.step("deploy the application", deployApplication)
-	r.whileHeld("run a drill", runDrill)
+	c := newLiveCluster(t)
+	t.Run("TLS", func(t *testing.T) {
+		t.Parallel()
+		r := newLiveRelease(t, c)
+		r.step("install with TLS", installForDrill)
+		r.step("deploy the application", deployApplication)
+		r.whileHeld("test each voter", testEachVoter)
+		r.whileHeld("run a drill", runDrill)
+	})
+	t.Run("defaults", func(t *testing.T) {
+		t.Parallel()
+		r := newLiveRelease(t, c)
+		withoutAccess, _, _ := strings.Cut(example(t, drillsPage, "### On Kubernetes", "yaml"), "access:")
+		r.set(withoutAccess)
+		r.step("install", installRelease)
+		r.step("deploy the application", deployWithoutCredentials)
+		r.whileHeld("test each voter", testEachVoter)
+		r.whileHeld("run a drill", runDrill)
+	})
+}
+
+func testEachVoter(r *liveRelease) {
+	out := r.run(documented(r.t, "drills.md", "## Test each voter", "```sh\n([^`]*)")[1])
+	if strings.Count(out, " passed; ") != 3 || strings.Contains(out, "warning") {
+		r.t.Fatal("not every voter has passed under the job, without a warning")
+	}
 }
 
 // installForDrill installs the release of the application's example, with the drill's values.

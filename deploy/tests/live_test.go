@@ -108,6 +108,10 @@ func deployApplication(r *liveRelease) {
 func startLongJob(r *liveRelease) {
 	const file = applicationDir + "/deployment.yaml"
 	r.write("deploy/"+file, r.edit(read(r.t, file), "--wait,", "--lease, 15m, --wait,"))
+	deployWithoutCredentials(r)
+}
+
+func deployWithoutCredentials(r *liveRelease) {
 	edits := []string{"- HOLDFAST_TLS_CA", "#", "- HOLDFAST_SECRET_FILE", "#"}
 	if r.manifests {
 		edits = append(edits, "locks-holdfast", "holdfast", "locks.locks", "holdfast")
