@@ -3,6 +3,7 @@
 package clustertest
 
 import (
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -77,10 +78,17 @@ func TestEachVoterOfReleasedCluster(t *testing.T) {
 		}
 		c.Start()
 		c.WaitReady()
+		job := StartProcess(t, c.cliEnv(), Binary(t), "lock", "job", "--", "sh", "-c", "echo started; exec sleep 600")
+		Within(t, Patience, func() error {
+			if job.Out.String() == "" {
+				return errors.New("the job has not started")
+			}
+			return nil
+		})
 
 		p := StartProcess(t, nil, Binary(t), "leader", "transfer", "--each", "-o", "json", "--admin-endpoints", strings.Join(admins, ","))
 		code := p.Wait(3 * Patience)
-		if out := p.Out.String(); code != 0 || !strings.HasPrefix(out, "{") || strings.Count(out, `"outcome": "passed"`) != 3 {
+		if out := p.Out.String(); code != 0 || !strings.HasPrefix(out, "{") || strings.Count(out, `"renewed": 1`) != 3 {
 			t.Errorf("exit code %d:\n%s%s", code, p.Out, p.Err)
 		}
 	})

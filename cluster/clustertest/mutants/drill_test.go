@@ -32,7 +32,7 @@ var drillMutants = []mutant{
 		"./cmd/holdfast/drill", "TestProductionStopsAtVoterThatJobsCannotReach"},
 	// The outages of several faults add up for a job.
 	{"a drill does not wait for renewals", "cmd/holdfast/drill/bystanders.go",
-		"Await(ctx, renewals.MaxInterval)", "Await(ctx, 0)",
+		"b.sample.Due(renewalHorizon)", "b.sample.Watch(nil)",
 		"./cmd/holdfast/drill", "TestProductionAwaitsRenewalsBeforeEachFault"},
 	// Two drills take the quorum.
 	{"each drill has a lock of its own", "cmd/holdfast/drill/drilllock.go",
@@ -48,7 +48,7 @@ var drillMutants = []mutant{
 		"./cmd/holdfast/internal/rotation", "TestJobIsProtectedBeforeItsFirstRenewal"},
 	// A healthy voter fails because a job has crashed.
 	{"every overdue grant counts against the voter", "cmd/holdfast/internal/rotation/turn.go",
-		"resumed := known.Renewed()", "resumed := append(known.Renewed(), t.overdue...)",
+		"known.Released()...", "t.overdue...",
 		"./cmd/holdfast/internal/rotation", "TestCrashedJobIsNotBlamedOnTheVoter"},
 	// The leadership cannot be taken back from a faulty voter.
 	{"transfers go to nodes that refuse them", "cmd/holdfast/internal/adminclient/client.go",

@@ -3,6 +3,7 @@ package drill
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -66,14 +67,27 @@ func (b *bystanders) awaitRenewals(ctx context.Context) error {
 	if first {
 		return b.sample.Unknown().Await(ctx, renewalHorizon)
 	}
-	return b.sample.Due(renewalHorizon).Await(ctx, renewals.MaxInterval)
+
+	due := b.sample.Due(renewalHorizon)
+	if err := due.Await(ctx, due.Expected()+renewals.MaxDelay+time.Second); err != nil {
+		return err
+	}
+	overdue := slices.DeleteFunc(due.Overdue(), func(g *renewals.Grant) bool { return !g.Renews() })
+	if len(overdue) > 0 {
+		b.cfg.printf("  warning: while %s leads, a renewal is overdue: %s", b.sample.Leader, renewals.Describe(overdue))
+	}
+	return due.Await(ctx, renewals.MaxInterval)
 }
 
 // countExpiries reads the cluster's history at the end of a drill.
 func (b *bystanders) countExpiries(ctx context.Context, heldBefore int) *otherClients {
 	if b.held(ctx) > 0 {
 		b.cfg.printf("waiting %v, in which a grant with the default lease expires if its holder has lost the cluster", client.DefaultLease)
-		sleep.For(ctx, client.DefaultLease)
+		end := time.Now().Add(client.DefaultLease)
+		if b.sample != nil {
+			_ = b.awaitRenewals(ctx) // for longer leases; an outage shows in the history's error
+		}
+		sleep.For(ctx, time.Until(end))
 	}
 
 	others := &otherClients{Held: heldBefore}

@@ -123,6 +123,17 @@ func TestMaxExpired(t *testing.T) {
 	}
 }
 
+func TestMaxExpiredCountsLongerLeaseAfterLastFault(t *testing.T) {
+	inProduction(t, "kill-follower", func(s *site) {
+		s.cfg.SkipTransfers = true
+		s.cfg.MaxExpired = new(0)
+		_, _ = s.Client(client.WithDialer(s.Net.Host("app").Dial)).Acquire(s.t.Context(), "job", client.WithLease(30*time.Second))
+		s.after(sigKill, func(*virtual.Node) { s.Net.Host("app").Crash() })
+		_, _ = s.expect(Unavailable)
+		s.expectOutput("warning: while n1 leads, a renewal is overdue: job (")
+	})
+}
+
 func TestMaxExpiredWithoutHistoryDoesNotPass(t *testing.T) {
 	inProduction(t, "kill-follower", func(s *site) {
 		s.reconfigure(func(cfg *node.Config) { cfg.Cluster.HistoryBytes = 0 })

@@ -112,6 +112,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 		err = r.runAll(ctx, list, rep)
 	}
 	r.lock.release()
+	r.holders.close() // they would keep a leader that other clients cannot reach
 
 	r.finish(ctx, rep, held)
 	return rep, err

@@ -62,6 +62,7 @@ func (h *holders) close() {
 	for _, cl := range h.clients {
 		cl.Close()
 	}
+	h.clients = nil
 }
 
 // holderTally says how the holders fared.

@@ -72,7 +72,7 @@ func (v *voterCheck) warn(w warnings.Warning) {
 // the leadership has not moved.
 func (v *voterCheck) transferToEach(ctx context.Context, rep *Report) error {
 	if v.cfg.SkipTransfers {
-		rep.transfers = &transfers{Skipped: "--skip-transfers is set"}
+		v.skip(rep, "--skip-transfers is set")
 		return nil
 	}
 
@@ -81,8 +81,7 @@ func (v *voterCheck) transferToEach(ctx context.Context, rep *Report) error {
 	res, err := rotation.Run(ctx, rotation.Config{Admin: v.admin, Patience: v.cfg.Patience, Progress: progress, Warn: v.warn})
 	switch {
 	case res == nil && errors.Is(err, adminclient.ErrForbidden):
-		rep.transfers = &transfers{Skipped: err.Error()}
-		progress("skipped: " + err.Error())
+		v.skip(rep, err.Error())
 		return nil
 	case res == nil:
 		return fmt.Errorf("test the voters (--skip-transfers leaves that out): %w", err)
@@ -100,6 +99,13 @@ func (v *voterCheck) transferToEach(ctx context.Context, rep *Report) error {
 	}
 	progress(res.String())
 	return nil
+}
+
+func (v *voterCheck) skip(rep *Report, reason string) {
+	rep.transfers = &transfers{Skipped: reason}
+	v.cfg.printf("the voters are not tested: %s", reason)
+	v.cfg.printf(`warning: a voter that jobs cannot reach will stop them; unless "holdfast leader transfer --each" has passed, ` +
+		"press Ctrl-C and run it on a node")
 }
 
 // finish adds what is known only after the faults. neverLed are the nodes that no probe has seen leading.

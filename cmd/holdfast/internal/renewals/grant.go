@@ -89,3 +89,11 @@ func (g *Grant) deadline() time.Duration { return g.renewedAt + g.Lease }
 
 // abandonedAt is when a renewal is no longer worth waiting for.
 func (g *Grant) abandonedAt() time.Duration { return g.renewedAt + min(g.Lease, MaxInterval) }
+
+// Describe names the first of some grants, and counts the rest.
+func Describe(grants []*Grant) string {
+	if len(grants) == 1 {
+		return grants[0].String()
+	}
+	return fmt.Sprintf("%v and %d more", grants[0], len(grants)-1)
+}

@@ -84,7 +84,12 @@ func (s *Sample) readPages(ctx context.Context) (pages []admin.LockList, err err
 		if !page.Truncated {
 			break
 		}
-		query.After = endOfGroup(page.Locks)
+
+		query.After = page.Locks[len(page.Locks)-1].Key
+		restFits := page.Total-len(page.Locks) <= (maxPages-len(pages))*pageRows
+		if !restFits {
+			query.After = endOfGroup(page.Locks)
+		}
 	}
 	return pages, nil
 }

@@ -3,7 +3,7 @@
 //
 //	check the cluster -> learn which grants renew -> for each voter, the first leader last:
 //	    transfer -> the grants renew    -> check its advertised addresses
-//	             -> a grant is overdue  -> retreat -> it renews: the voter fails; if not, go on without that grant
+//	             -> a grant is overdue  -> retreat -> its holder is alive: the voter fails; if not, try again without it
 //	             -> the voter hands over -> retreat -> for slowness: a note; for another reason: the voter fails
 //
 // # Invariants

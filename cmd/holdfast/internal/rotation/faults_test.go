@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -146,24 +148,80 @@ func TestShortLeaseIsAnnounced(t *testing.T) {
 	})
 }
 
-func TestLargeApplicationHidesNoOther(t *testing.T) {
+// The blocked job's key sorts after all others.
+func TestManyGrantsHideNoOther(t *testing.T) {
+	for blocked, count := range map[string]int{"a-z": 600, "b": 2100} {
+		t.Run(blocked, func(t *testing.T) {
+			onSite(t, withoutHandovers, func(s *site) {
+				cl := s.Client()
+				var wg sync.WaitGroup
+				for i := range count {
+					wg.Go(func() {
+						if _, err := cl.Acquire(s.t.Context(), fmt.Sprint("a-", i)); err != nil {
+							s.t.Error(err)
+						}
+					})
+				}
+				wg.Wait()
+
+				s.block(blocked, 2)
+				s.startJob(blocked)
+				output := s.expect(n2Fails, "the holder of "+blocked)
+				if strings.Contains(output, "too many grants") != (count > 2000) {
+					s.t.Error(output)
+				}
+			})
+		})
+	}
+}
+
+func TestJobThatStartsBetweenAttemptsIsProtected(t *testing.T) {
 	onSite(t, withoutHandovers, func(s *site) {
-		cl := s.Client()
-		results := make(chan error)
-		for i := range 2100 {
-			go func() {
-				_, err := cl.Acquire(s.t.Context(), fmt.Sprint("a/", i))
-				results <- err
-			}()
-		}
-		for range 2100 {
-			if err := <-results; err != nil {
-				s.t.Fatal(err)
-			}
-		}
+		s.startJob("long", client.WithLease(2*time.Minute))
+		s.startJob("a")
 		s.block("b", 2)
-		s.startJob("b")
-		s.expect(n2Fails, "note: the cluster has too many grants", "the holder of b ")
+		s.triggers["n2 leads"] = func() { s.crash("a") }
+		s.triggers["warning: the renewals of a "] = func() { s.startJob("b") }
+		s.expect(n2Fails, "the holder of b ")
+	})
+}
+
+// Each of these looks like a new job that cannot renew.
+func TestLocksThatAreLeftToExpireEndNoTest(t *testing.T) {
+	onSite(t, virtual.Config{}, func(s *site) {
+		s.startJob("a")
+		cl := s.Client()
+		go func() {
+			for sleep.For(s.t.Context(), time.Second) {
+				_, _ = cl.Acquire(s.t.Context(), time.Now().String(), client.WithoutRenewal())
+			}
+		}()
+		s.expect(allPass)
+	})
+}
+
+func TestJobThatCannotReleaseFailsTheVoter(t *testing.T) {
+	onSite(t, withoutHandovers, func(s *site) {
+		s.block("a", 2)
+		job := s.startJob("a")
+		delete(s.jobs, "a")
+		s.triggers["n2 leads"] = func() { time.AfterFunc(4*time.Second, func() { _ = job.Release(s.t.Context()) }) }
+		s.expect(n2Fails, "the holder of a ")
+	})
+}
+
+func TestNoTransferBackOnceItIsUnsafe(t *testing.T) {
+	var free atomic.Int64
+	free.Store(1 << 30)
+	tune := func(cfg *node.Config) {
+		cfg.MeasureDisk = func(string) advisory.Disk { return advisory.Disk{Bytes: new(free.Load())} }
+	}
+	onSite(t, virtual.Config{Tune: tune}, func(s *site) {
+		s.triggers["n2 can lead"] = func() {
+			free.Store(0)
+			time.Sleep(6 * time.Second)
+		}
+		s.expect("passed not_tested not_tested", "the leader is n2\nerror: n3 could not be tested: a failover is not safe")
 	})
 }
 

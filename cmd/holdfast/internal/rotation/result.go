@@ -22,12 +22,13 @@ const (
 
 // Voter is the result of one voter.
 type Voter struct {
-	Node     string   `json:"node"`
-	Outcome  Outcome  `json:"outcome"`
-	Reason   string   `json:"reason,omitempty"` // why it has failed or handed over
-	Renewed  int      `json:"renewed"`          // grants, while it led
-	Released int      `json:"released"`
-	Warnings []string `json:"warnings,omitempty"`
+	Node      string   `json:"node"`
+	Outcome   Outcome  `json:"outcome"`
+	Reason    string   `json:"reason,omitempty"` // why it has failed or handed over
+	Renewed   int      `json:"renewed"`          // grants, while it led
+	Released  int      `json:"released"`
+	Abandoned int      `json:"abandoned"` // their renewals have ended
+	Warnings  []string `json:"warnings,omitempty"`
 }
 
 func (v *Voter) clientsTested() bool { return v.Outcome == Passed && v.Renewed+v.Released > 0 }
@@ -43,7 +44,12 @@ func (v *Voter) String() string {
 	case !v.clientsTested():
 		return v.Node + " can lead; clients not tested, because no grant was seen renewing"
 	}
-	return fmt.Sprintf("%s passed; grants renewed under it: %d, released: %d", v.Node, v.Renewed, v.Released)
+
+	text := fmt.Sprintf("%s passed; grants renewed under it: %d, released: %d", v.Node, v.Renewed, v.Released)
+	if v.Abandoned > 0 {
+		text += fmt.Sprint(", no longer renewed: ", v.Abandoned)
+	}
+	return text
 }
 
 // Result is the result of a rotation.

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
-// noticeTime is how long an operator has at least to react to a warning of short leases.
+// noticeTime is how long an operator has at least to react to a warning that jobs are at risk.
 const noticeTime = 5 * time.Second
 
 // Config describes a rotation.
@@ -46,7 +46,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	res := newResult(voters, r.sample.Leader)
 	r.mover = &mover{admin: r.Admin, voters: res.Voters}
 	for i, voter := range res.Voters {
-		t := &turn{rotation: r, voter: voter}
+		t := &turn{rotation: r, voter: voter, watched: map[*renewals.Grant]bool{}}
 		err = t.run(ctx)
 		if i == 0 && errors.Is(err, adminclient.ErrForbidden) {
 			return nil, err
@@ -60,6 +60,14 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		if voter.Outcome == Failed {
 			break
 		}
+	}
+
+	// No untested voter leads between two attempts, and the first leader may be the reason why a failover is not safe.
+	if errors.As(err, new(unsafeError)) && ctx.Err() == nil {
+		if r.sample.Read(ctx, maxBlindTime) == nil {
+			res.Leader = r.sample.Leader
+		}
+		return res, err
 	}
 
 	leader, stuck := r.mover.retreat(ctx, nil)
@@ -117,16 +125,18 @@ func (r *rotation) learn(ctx context.Context) error {
 	if count := len(unknown.Pending()); count > 0 {
 		r.Progress(fmt.Sprintf("watching %s for about %v, to see which are renewed", cli.Count(count, "grant"), unknown.Expected()))
 	}
-	if r.sample.Partial {
-		r.warnf(warnings.Note, "the cluster has too many grants to watch them all, so some clients may not be tested")
-	}
 
 	noticed := time.Now()
+	warnOfRisk := func(jobs string) {
+		r.warn("a voter that fails may stop jobs " + jobs + "; press Ctrl-C to spare them")
+		noticed = time.Now().Add(noticeTime)
+	}
+	if r.sample.Partial {
+		warnOfRisk("that are not watched, because the cluster has too many grants")
+	}
 	short := slices.DeleteFunc(unknown.Pending(), func(g *renewals.Grant) bool { return g.Lease >= client.DefaultLease })
 	if len(short) > 0 {
-		r.warnf(warnings.Ordinary, "a voter that fails may stop jobs with a lease below %v, such as %s; press Ctrl-C to spare them",
-			client.DefaultLease, describe(short))
-		noticed = noticed.Add(noticeTime)
+		warnOfRisk(fmt.Sprintf("with a lease below %v, such as %s", client.DefaultLease, renewals.Describe(short)))
 	}
 
 	err := unknown.Await(ctx, renewals.MaxInterval)
@@ -136,14 +146,6 @@ func (r *rotation) learn(ctx context.Context) error {
 	return err
 }
 
-func (r *rotation) warnf(level warnings.Level, format string, args ...any) {
-	r.Warn(warnings.Warning{Level: level, Text: fmt.Sprintf(format, args...)})
-}
-
-// describe names the first of some grants, and counts the rest.
-func describe(grants []*renewals.Grant) string {
-	if len(grants) == 1 {
-		return grants[0].String()
-	}
-	return fmt.Sprintf("%v and %d more", grants[0], len(grants)-1)
+func (r *rotation) warn(text string) {
+	r.Warn(warnings.Warning{Level: warnings.Ordinary, Text: text})
 }

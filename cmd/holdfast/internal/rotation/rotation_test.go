@@ -35,11 +35,10 @@ func TestIdleClusterSaysThatClientsWereNotTested(t *testing.T) {
 	})
 }
 
-// The other client keeps the voter from handing over by itself.
 func TestVoterThatOneClientCannotReachFails(t *testing.T) {
 	onSite(t, virtual.Config{}, func(s *site) {
 		s.block("b", 3)
-		s.startJob("a")
+		s.keepBusy()
 		s.startJob("b")
 		s.expect(n3Fails, `n3 failed: the holder of b \(.*did not renew until n1 took over`, "the leader is n1\n$")
 	})
@@ -50,6 +49,6 @@ func TestCrashedJobIsNotBlamedOnTheVoter(t *testing.T) {
 		s.startJob("a")
 		s.startJob("b")
 		s.triggers["n2 leads"] = func() { s.crash("b") }
-		s.expect(allPass, `warning: the renewals of b \(.*did not resume`)
+		s.expect(allPass, `warning: the renewals of b \(.*have ended`, "n2 passed; .*no longer renewed: 1")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
 	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -118,4 +119,14 @@ func (s *site) expect(outcomes string, patterns ...string) string {
 		}
 	}
 	return output
+}
+
+// keepBusy starts a client that reaches every node, so that no leader hands over by itself.
+func (s *site) keepBusy() {
+	cl := s.Client()
+	go func() {
+		for sleep.For(s.t.Context(), 200*time.Millisecond) {
+			_, _ = cl.Query(s.t.Context(), "busy")
+		}
+	}()
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/renewals"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
 )
 
 const (
@@ -22,32 +21,37 @@ const (
 	// A turn is given up after maxMishaps attempts that have ended for an unknown reason, or maxAttempts in all.
 	maxMishaps  = 2
 	maxAttempts = 10
+	// New grants are watched too in the first openAttempts. After those each attempt has fewer grants, so that a turn
+	// ends even where jobs crash all the time, or locks are left to expire.
+	openAttempts = 4
 )
 
 // errOverdue ends an attempt in which a grant is overdue.
 var errOverdue = errors.New("a grant is overdue")
+
+// unsafeError ends a turn before a transfer, because no failover is safe now.
+type unsafeError struct{ error }
 
 // turn tests one voter. That takes several attempts if jobs crash meanwhile.
 type turn struct {
 	*rotation
 	voter *Voter
 
-	// pending are the grants that have yet to follow. They are chosen once, so that each attempt has fewer.
-	pending []*renewals.Grant
-	overdue []*renewals.Grant // those of them that have ended the last attempt
+	attempt int
+	watched map[*renewals.Grant]bool // in any attempt
+	pending []*renewals.Grant        // those of them that have yet to follow
+	overdue []*renewals.Grant        // those of them that have ended the last attempt
 }
 
 // run sets the voter's outcome, or returns an error.
 func (t *turn) run(ctx context.Context) error {
 	mishaps := 0
-	for attempt := range maxAttempts {
+	for t.attempt = range maxAttempts {
 		before, err := t.prepareAttempt(ctx)
 		if err != nil {
 			return err
 		}
-		if attempt == 0 {
-			t.pending = t.sample.Punctual()
-		}
+		t.addNewGrants()
 
 		cause := t.lead(ctx, before)
 		if cause == nil || errors.Is(cause, adminclient.ErrForbidden) {
@@ -73,14 +77,14 @@ func (t *turn) run(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.New(`jobs keep crashing: see "holdfast history --ended expired"`)
+	return errors.New(`one renewal after another is overdue, as when jobs keep crashing: see "holdfast history --ended expired"`)
 }
 
 // prepareAttempt waits until a transfer is safe, reads the sample, and returns the voter's status.
 func (t *turn) prepareAttempt(ctx context.Context) (before adminclient.NodeStatus, err error) {
 	voters, _, err := t.awaitSafe(ctx)
 	if err != nil {
-		return before, err
+		return before, unsafeError{err}
 	}
 
 	i := slices.IndexFunc(voters, func(s adminclient.NodeStatus) bool { return s.Node == t.voter.Node })
@@ -88,6 +92,18 @@ func (t *turn) prepareAttempt(ctx context.Context) (before adminclient.NodeStatu
 		return before, errors.New("it is no longer a voter")
 	}
 	return voters[i], t.sample.Read(ctx, maxBlindTime)
+}
+
+func (t *turn) addNewGrants() {
+	if t.attempt >= openAttempts {
+		return
+	}
+	for _, g := range t.sample.Punctual() {
+		if !t.watched[g] {
+			t.watched[g] = true
+			t.pending = append(t.pending, g)
+		}
+	}
 }
 
 // lead makes the voter the leader and sets its outcome. After an error, the leadership must be taken from it.
@@ -128,6 +144,7 @@ func (t *turn) checkLeads(err error) error {
 
 // awaitGrants waits until the pending grants have renewed or ended under the voter.
 func (t *turn) awaitGrants(ctx context.Context) error {
+	t.addNewGrants() // from during the transfer
 	watch := t.sample.Watch(t.pending)
 	t.pending = watch.Pending()
 	if len(t.pending) > 0 {
@@ -157,18 +174,24 @@ func (t *turn) awaitGrants(ctx context.Context) error {
 	return nil
 }
 
-// judgeOverdue fails the voter if an overdue grant renews without it. The sample must not have been read since the retreat.
+// judgeOverdue fails the voter if the holder of an overdue grant turns out to be alive. The sample must not have been read
+// since the retreat.
 func (t *turn) judgeOverdue(ctx context.Context) error {
-	t.Progress(fmt.Sprintf("took the leadership from %s, because a renewal is %v overdue: %s", t.voter.Node, renewals.MaxDelay, describe(t.overdue)))
+	t.Progress(fmt.Sprintf("took the leadership from %s, because a renewal is %v overdue: %s", t.voter.Node, renewals.MaxDelay, renewals.Describe(t.overdue)))
 	known := t.sample.Watch(slices.DeleteFunc(slices.Clone(t.overdue), func(g *renewals.Grant) bool { return !g.Renews() }))
 	all := t.sample.Watch(t.overdue)
 	if err := all.Await(ctx, resumeTime); err != nil {
 		return err
 	}
 
-	if resumed := known.Renewed(); len(resumed) > 0 {
-		t.fail(fmt.Sprintf("the holder of %s did not renew until %s took over; %s", describe(resumed), t.sample.Leader, t.remedy(ctx)))
+	if resumed := append(known.Renewed(), known.Released()...); len(resumed) > 0 {
+		t.fail(fmt.Sprintf("the holder of %s did not renew until %s took over; %s", renewals.Describe(resumed), t.sample.Leader, t.remedy(ctx)))
 		return nil
+	}
+
+	if late := all.Released(); len(late) > 0 {
+		t.addWarning(fmt.Sprintf("the holder of %s released only after %s took over: it does not renew its locks, or cannot reach %s",
+			renewals.Describe(late), t.sample.Leader, t.voter.Node))
 	}
 
 	// A first renewal may be late by habit. The next one tells, and the grant then stays pending.
@@ -185,8 +208,9 @@ func (t *turn) drop(grants []*renewals.Grant) {
 	t.pending = slices.DeleteFunc(t.pending, func(g *renewals.Grant) bool { return slices.Contains(grants, g) })
 	stopped := slices.DeleteFunc(grants, func(g *renewals.Grant) bool { return !g.Renews() })
 	if len(stopped) > 0 {
-		t.addWarning(fmt.Sprintf("the renewals of %s did not resume, as after a crash of the job, so they do not count against %s",
-			describe(stopped), t.voter.Node))
+		t.voter.Abandoned += len(stopped)
+		t.addWarning(fmt.Sprintf("the renewals of %s have ended: the job has crashed, or was stopped because %s did not serve it; see its log",
+			renewals.Describe(stopped), t.voter.Node))
 	}
 }
 
@@ -220,5 +244,5 @@ func (t *turn) fail(reason string) {
 
 func (t *turn) addWarning(text string) {
 	t.voter.Warnings = append(t.voter.Warnings, text)
-	t.warnf(warnings.Ordinary, "%s", text)
+	t.warn(text)
 }

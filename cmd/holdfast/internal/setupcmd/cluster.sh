@@ -429,7 +429,7 @@ on() {
 # version_field reads the JSON of "holdfast version" or "holdfast status".
 version_field() { sed -n 's/^ *"version": "\([^"]*\)".*/\1/p'; }
 
-# check_restart ID refuses a node that would stay down, and sets $changes if it would return with another version.
+# check_restart ID refuses a node that would stay down, and sets $risky if that is unknown or its version would change.
 check_restart() {
 	find_node "$1"
 	# shellcheck disable=SC2016 # the host expands it
@@ -438,8 +438,11 @@ check_restart() {
 	output=$(remote "$node_host" "$locate $check" -oBatchMode=yes </dev/null) || code=$?
 	case $code in
 	0) ;;
-	1) warn "warning: cannot check that $1 could start again" ;; # sudo may permit only systemctl
-	*) fail 69 "no node was touched: $1 could not start again; fix the cause above on $node_host" ;;
+	64 | 78) fail 69 "no node was touched: $1 could not start again; fix the cause above on $node_host" ;;
+	*) # sudo may permit only systemctl, or the program may be outside this user's PATH
+		warn "warning: cannot check that $1 could start again"
+		risky=yes
+		;;
 	esac
 
 	installed=$(say "$output" | version_field)
@@ -448,14 +451,14 @@ check_restart() {
 		warn "warning: cannot check that a restart keeps the version of $1; see $0 check"
 	elif [ "$running" != "$installed" ]; then
 		warn "warning: $1 runs $running, and the drill would restart it with $installed, which is installed on $node_host"
-		changes=yes
+		risky=yes
 	fi
 }
 
 # drill FLAG... uses the first node's certificate, because the cluster need not have a client that may do everything.
 drill() {
 	need_holdfast
-	targets='' admins='' changes=''
+	targets='' admins='' risky=''
 	for id in $node_ids; do
 		on "$id" systemctl is-active --quiet holdfast </dev/null ||
 			fail 69 "no node was touched: the drill needs $id running, and ssh and sudo without a prompt on $node_host"
@@ -463,8 +466,8 @@ drill() {
 		targets="$targets,$id=$node_client"
 		admins="$admins,$node_admin"
 	done
-	if [ -n "$changes" ]; then
-		warn "continuing in $warning_seconds seconds; press Ctrl-C to leave the versions as they are"
+	if [ -n "$risky" ]; then
+		warn "continuing in $warning_seconds seconds; press Ctrl-C to leave the nodes as they are"
 		sleep "$warning_seconds"
 	fi
 
