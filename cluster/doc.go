@@ -34,11 +34,11 @@
 //	formermember.go      FormerMember: the same for a stopped node
 //	offline.go           operations on a stopped node's data directory
 //
-// The parts that take only what they need, as a new part should:
+// The parts that name what they need, as a new part should:
 //
 //	leadership.go        turns raft's notifications into Lead and Follow
 //	leaderwatch.go       samples a leader for the rules in internal/failover
-//	discovery.go         probes all peers in rounds
+//	discovery.go         probes all peers in rounds for otherClusters too, which starts one before a Takeover
 //	tokenwatch.go        warns while the token counter is ahead of the clock
 //
 // The parts that hold the Node. Each combines the state of several parts that also depend on it, so a list of its

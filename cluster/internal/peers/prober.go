@@ -54,7 +54,7 @@ func (pr *Prober) One(ctx context.Context, p Peer) Result {
 	return Result{Peer: p, Resp: resp}
 }
 
-// Each probes the given peers Concurrently, and returns the results in their order.
+// Each probes the given peers concurrently, and returns the results in their order.
 func (pr *Prober) Each(ctx context.Context, peers []Peer) []Result {
 	return Concurrently(ctx, ProbeTimeout, peers, pr.One)
 }
