@@ -44,7 +44,7 @@ var drillMutants = []mutant{
 		"./cmd/holdfast/internal/rotation", "TestVoterThatOneClientCannotReachFails"},
 	// The same happens to a job that has just started.
 	{"a new grant is not watched", "cmd/holdfast/internal/renewals/sample.go",
-		"g.Renews() || g.hasDefaultLease()", "g.Renews()",
+		"likelyJob := g.hasDefaultLease()", "likelyJob := false",
 		"./cmd/holdfast/internal/rotation", "TestJobIsProtectedBeforeItsFirstRenewal"},
 	// A healthy voter fails because a job has crashed.
 	{"every overdue grant counts against the voter", "cmd/holdfast/internal/rotation/turn.go",

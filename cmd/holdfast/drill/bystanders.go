@@ -82,7 +82,7 @@ func (b *bystanders) awaitRenewals(ctx context.Context) error {
 // countExpiries reads the cluster's history at the end of a drill.
 func (b *bystanders) countExpiries(ctx context.Context, heldBefore int) *otherClients {
 	if b.held(ctx) > 0 {
-		b.cfg.printf("waiting %v, in which a grant with the default lease expires if its holder has lost the cluster", client.DefaultLease)
+		b.cfg.printf("waiting at least %v, in which a grant with the default lease expires if its holder has lost the cluster", client.DefaultLease)
 		end := time.Now().Add(client.DefaultLease)
 		if b.sample != nil {
 			_ = b.awaitRenewals(ctx) // for longer leases; an outage shows in the history's error

@@ -3,6 +3,7 @@ package renewals
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -39,6 +40,7 @@ type Grant struct {
 	Lease time.Duration
 
 	holder    string
+	client    string // the holder without its port
 	state     state
 	renewedAt time.Duration // or granted
 	interval  time.Duration // before the first renewal that was seen; later ones may be delayed by failovers
@@ -49,7 +51,8 @@ func (g *Grant) observe(lock admin.Lock, clock time.Duration) *Grant {
 	lease := millis(lock.LeaseMS)
 	renewedAt := clock + millis(lock.RemainingMS) - lease
 	if g == nil {
-		return &Grant{Key: lock.Key, Lease: lease, holder: Holder(lock), renewedAt: renewedAt}
+		host, _, _ := net.SplitHostPort(lock.HolderAddr)
+		return &Grant{Key: lock.Key, Lease: lease, holder: Holder(lock), client: host + " " + lock.HolderLabel, renewedAt: renewedAt}
 	}
 
 	if renewedAt > g.renewedAt+rounding {

@@ -41,6 +41,8 @@ type Sample struct {
 	clock    time.Duration
 	grants   map[string]*Grant // by token
 	readTime time.Duration     // how long the last read took
+
+	neverRenews map[string]bool // the clients that have left a default lease to expire
 }
 
 // Read updates the sample from the leader. It retries until the limit, because an election may be in progress.
@@ -129,11 +131,13 @@ func (s *Sample) update(pages []admin.LockList) {
 	s.Partial = listed < pages[0].Total
 	s.clock = millis(pages[0].ClusterClockMS) // the earliest, so that no grant looks later than it is
 
+	latest := millis(pages[len(pages)-1].ClusterClockMS) + rounding
 	for token, g := range s.grants {
 		switch {
 		case current[token] != nil:
-		case s.clock >= g.deadline():
+		case latest >= g.deadline():
 			g.state = expired
+			s.noteExpiry(g)
 		case s.Partial:
 			g.state = unlisted
 		default:
@@ -141,6 +145,16 @@ func (s *Sample) update(pages []admin.LockList) {
 		}
 	}
 	s.grants = current
+}
+
+func (s *Sample) noteExpiry(g *Grant) {
+	if g.Renews() || !g.hasDefaultLease() {
+		return
+	}
+	if s.neverRenews == nil {
+		s.neverRenews = map[string]bool{}
+	}
+	s.neverRenews[g.client] = true
 }
 
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
@@ -154,7 +168,8 @@ func (s *Sample) Unknown() *Watch {
 // new grants with the default lease, whose jobs must be protected before their first renewal too.
 func (s *Sample) Due(within time.Duration) *Watch {
 	return s.watch(func(g *Grant) bool {
-		expected := g.Renews() || g.hasDefaultLease()
+		likelyJob := g.hasDefaultLease() && !s.neverRenews[g.client]
+		expected := g.Renews() || likelyJob
 		return expected && g.renewedAt+g.usualInterval() <= s.clock+within
 	})
 }

@@ -186,18 +186,35 @@ func TestJobThatStartsBetweenAttemptsIsProtected(t *testing.T) {
 	})
 }
 
-// Each of these looks like a new job that cannot renew.
+// Each of these looks like a new job that cannot renew, unless its client is known for that.
 func TestLocksThatAreLeftToExpireEndNoTest(t *testing.T) {
-	onSite(t, virtual.Config{}, func(s *site) {
-		s.startJob("a")
-		cl := s.Client()
-		go func() {
-			for sleep.For(s.t.Context(), time.Second) {
-				_, _ = cl.Acquire(s.t.Context(), time.Now().String(), client.WithoutRenewal())
-			}
-		}()
-		s.expect(allPass)
-	})
+	for name, oneClient := range map[string]bool{"one client": true, "a client for each": false} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, virtual.Config{}, func(s *site) {
+				s.startJob("a")
+				ctx, stop := context.WithCancel(s.t.Context())
+				var wg sync.WaitGroup
+				wg.Go(func() {
+					for sleep.For(ctx, 2*time.Second) {
+						key := fmt.Sprint(time.Now().UnixNano())
+						label := map[bool]string{true: "one", false: key}[oneClient]
+						if cl, err := client.Open(ctx, s.Endpoints(), s.Options(client.WithLabel(label))...); err == nil {
+							_, _ = cl.Acquire(ctx, key, client.WithoutRenewal())
+							cl.Close()
+						}
+					}
+				})
+				time.Sleep(3 * time.Second)
+
+				output := s.expect(allPass)
+				if strings.Contains(output, "took the leadership") == oneClient || strings.Contains(output, "are not watched") == oneClient {
+					s.t.Error(output)
+				}
+				stop()
+				wg.Wait()
+			})
+		})
+	}
 }
 
 func TestJobThatCannotReleaseFailsTheVoter(t *testing.T) {
@@ -210,7 +227,7 @@ func TestJobThatCannotReleaseFailsTheVoter(t *testing.T) {
 	})
 }
 
-func TestNoTransferBackOnceItIsUnsafe(t *testing.T) {
+func TestFailoverThatBecomesUnsafeEndsAtTheFirstLeader(t *testing.T) {
 	var free atomic.Int64
 	free.Store(1 << 30)
 	tune := func(cfg *node.Config) {
@@ -221,7 +238,7 @@ func TestNoTransferBackOnceItIsUnsafe(t *testing.T) {
 			free.Store(0)
 			time.Sleep(6 * time.Second)
 		}
-		s.expect("passed not_tested not_tested", "the leader is n2\nerror: n3 could not be tested: a failover is not safe")
+		s.expect("passed not_tested not_tested", "the leader is n1\nerror: n3 could not be tested: a failover is not safe")
 	})
 }
 

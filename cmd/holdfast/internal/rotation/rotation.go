@@ -62,14 +62,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		}
 	}
 
-	// No untested voter leads between two attempts, and the first leader may be the reason why a failover is not safe.
-	if errors.As(err, new(unsafeError)) && ctx.Err() == nil {
-		if r.sample.Read(ctx, maxBlindTime) == nil {
-			res.Leader = r.sample.Leader
-		}
-		return res, err
-	}
-
+	// Even if a failover has become unsafe: the reason may be the voter that leads now.
 	leader, stuck := r.mover.retreat(ctx, nil)
 	res.Leader = leader
 	return res, errors.Join(err, stuck)

@@ -29,9 +29,6 @@ const (
 // errOverdue ends an attempt in which a grant is overdue.
 var errOverdue = errors.New("a grant is overdue")
 
-// unsafeError ends a turn before a transfer, because no failover is safe now.
-type unsafeError struct{ error }
-
 // turn tests one voter. That takes several attempts if jobs crash meanwhile.
 type turn struct {
 	*rotation
@@ -52,6 +49,9 @@ func (t *turn) run(ctx context.Context) error {
 			return err
 		}
 		t.addNewGrants()
+		if t.attempt == openAttempts {
+			t.addWarning(fmt.Sprintf("so many renewals were overdue that jobs which start from now on are not watched under %s", t.voter.Node))
+		}
 
 		cause := t.lead(ctx, before)
 		if cause == nil || errors.Is(cause, adminclient.ErrForbidden) {
@@ -84,7 +84,7 @@ func (t *turn) run(ctx context.Context) error {
 func (t *turn) prepareAttempt(ctx context.Context) (before adminclient.NodeStatus, err error) {
 	voters, _, err := t.awaitSafe(ctx)
 	if err != nil {
-		return before, unsafeError{err}
+		return before, err
 	}
 
 	i := slices.IndexFunc(voters, func(s adminclient.NodeStatus) bool { return s.Node == t.voter.Node })

@@ -438,11 +438,11 @@ check_restart() {
 	output=$(remote "$node_host" "$locate $check" -oBatchMode=yes </dev/null) || code=$?
 	case $code in
 	0) ;;
-	64 | 78) fail 69 "no node was touched: $1 could not start again; fix the cause above on $node_host" ;;
-	*) # sudo may permit only systemctl, or the program may be outside this user's PATH
+	1 | 127) # sudo may permit only systemctl, or the program may be outside this user's PATH
 		warn "warning: cannot check that $1 could start again"
 		risky=yes
 		;;
+	*) fail 69 "no node was touched: $1 could not start again; fix the cause above on $node_host" ;;
 	esac
 
 	installed=$(say "$output" | version_field)
