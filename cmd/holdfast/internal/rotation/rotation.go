@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/renewals"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
@@ -116,7 +115,7 @@ func (r *rotation) learn(ctx context.Context) error {
 
 	unknown := r.sample.Unknown()
 	if count := len(unknown.Pending()); count > 0 {
-		r.Progress(fmt.Sprintf("watching %s for about %v, to see which are renewed", cli.Count(count, "grant"), unknown.Expected()))
+		r.Progress(fmt.Sprintf("watching %s for about %v, to see which are renewed", countGrants(count), unknown.Expected()))
 	}
 
 	noticed := time.Now()
@@ -141,4 +140,12 @@ func (r *rotation) learn(ctx context.Context) error {
 
 func (r *rotation) warn(text string) {
 	r.Warn(warnings.Warning{Level: warnings.Ordinary, Text: text})
+}
+
+// countGrants does without package cli, which would add the command's dependencies to the public package drill.
+func countGrants(n int) string {
+	if n == 1 {
+		return "1 grant"
+	}
+	return fmt.Sprint(n, " grants")
 }

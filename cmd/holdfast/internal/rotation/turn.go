@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/renewals"
 )
 
@@ -148,7 +147,7 @@ func (t *turn) awaitGrants(ctx context.Context) error {
 	watch := t.sample.Watch(t.pending)
 	t.pending = watch.Pending()
 	if len(t.pending) > 0 {
-		t.Progress(fmt.Sprintf("%s leads; waiting about %v for %s", t.voter.Node, watch.Expected(), cli.Count(len(t.pending), "grant")))
+		t.Progress(fmt.Sprintf("%s leads; waiting about %v for %s", t.voter.Node, watch.Expected(), countGrants(len(t.pending))))
 	}
 
 	earlier := *t.voter
