@@ -37,11 +37,16 @@ func TestDrillOnHosts(t *testing.T) {
 		if code != 0 || !regexp.MustCompile(want).MatchString(p.Out.String()) {
 			t.Fatalf("%s: exit code %d, want 0 and %s", heading, code, want)
 		}
+		if strings.Contains(p.Err.String(), "the drill would restart it") {
+			t.Errorf("%s: the script takes the running version for another", heading)
+		}
 	}
 	eachVoter := shellBlocks(t, "drills.md", "Test each voter")[0]
 	if !*wholeDrillFlag {
 		h.on("10.0.0.2", 0, `clients not tested: n., n., n.; the leader is n. \(cluster prod\)\n$`, eachVoter)
 		drill("Cut off the leader", "--scenarios partition-leader", "cut off n")
+		h.on("10.0.0.1", 0, "", "echo 'max-sesions: 5' >>/etc/holdfast/holdfast.yaml")
+		h.expect(69, "(?s)max-sesions.*n1 could not start again", "prod/cluster.sh drill")
 		return
 	}
 

@@ -25,7 +25,7 @@ var page = template.Must(template.New("report").Funcs(template.FuncMap{
 	"classify":  classify, "color": color, "markFlags": markFlags,
 }).Parse(pageText))
 
-var flagPattern = regexp.MustCompile(`--[a-z][a-z-]*( [0-9][0-9a-z.]*)?`)
+var flagPattern = regexp.MustCompile(`--[a-z][a-z-]*( [0-9][0-9a-z.]*(:[0-9]+)?)?`)
 
 // markFlags escapes text and marks each flag, with its value, as code, so that no line breaks in it.
 func markFlags(text string) template.HTML {
