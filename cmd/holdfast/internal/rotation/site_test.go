@@ -4,6 +4,7 @@ import (
 	"context"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,6 +26,7 @@ type site struct {
 	jobs      map[string]*client.Lock // by host
 	triggers  map[string]func()       // each runs once, at the first line of output that starts with its key
 	interrupt func()
+	late      sync.Map // the hosts whose jobs have gone without a renewal for too long
 }
 
 func onSite(t *testing.T, cfg virtual.Config, test func(*site)) {
@@ -42,8 +44,9 @@ func onSite(t *testing.T, cfg virtual.Config, test func(*site)) {
 
 		test(s)
 		for host, job := range s.jobs {
-			if err := job.Keep(t.Context()); err != nil {
-				t.Errorf("the job on %s was stopped: %v", host, err)
+			_, late := s.late.Load(host)
+			if err := job.Keep(t.Context()); err != nil || late {
+				t.Errorf("the job on %s was stopped: %v; a renewal was too late: %v", host, err, late)
 			}
 		}
 	})
@@ -65,6 +68,16 @@ func (s *site) startJob(host string, options ...client.AcquireOption) *client.Lo
 		s.t.Fatal(err)
 	}
 	s.jobs[host] = lock
+
+	// "holdfast lock" gives up sooner than the Go client, to leave its command time to exit.
+	const minLeft = client.DefaultLease*2/3 - 6500*time.Millisecond
+	go func() {
+		for len(options) == 0 && sleep.For(s.t.Context(), 100*time.Millisecond) {
+			if time.Until(lock.Expires()) < minLeft {
+				s.late.Store(host, true)
+			}
+		}
+	}()
 	return lock
 }
 
