@@ -170,8 +170,12 @@ func TestCompose(t *testing.T) {
 		c.locate(host, c.container(host))
 	})
 	check("after the rolling restart")
-	c.checkRedis()
+
+	if err := held.Release(t.Context()); err != nil { // the drill would wait for its renewals
+		t.Fatal(err)
+	}
 	c.drill()
+	c.checkRedis() // last, because it leaves a lock to expire, which would fail the drill
 }
 
 var privateHosts atomic.Uint32
@@ -222,6 +226,7 @@ func (c *composeCluster) drill() {
 	flags := fmt.Sprintf("--allow 1m --scenarios kill-leader --report %s/drill.html", c.t.TempDir())
 	flags += fmt.Sprintf(" --nodes n1=%[1]s:7420,n2=%[1]s:7430,n3=%[1]s:7440", c.bind)
 	flags += fmt.Sprintf(" --admin-endpoints %[1]s:7422,%[1]s:7432,%[1]s:7442", c.adminBind)
+	flags += " --skip-transfers" // they would look up the containers' names outside the test's network
 	script := example(c.t, drillsPage, "### With Docker Compose", "sh")
 	for documented, own := range map[string]string{
 		"docker compose -f deploy/compose/compose.yaml": strings.Join(c.command, " "),
