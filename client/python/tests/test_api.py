@@ -1,6 +1,7 @@
 """The public API against that of each release.
 
-api/VERSION.txt lists facts about a release, one per line, and all of them must still be true. To record a release:
+api/VERSION.txt lists facts about a release, one per line, and all of them must still be true. A release without a
+file has the API of the one before. To record a release:
 
     PYTHONPATH=src python3 tests/test_api.py > tests/api/VERSION.txt
 """

@@ -1,4 +1,4 @@
-// Lists facts about the public API of a built package, one per line. To record a release:
+// Lists facts about the public API of a built package, one per line. To record a release whose API has changed:
 //
 //     ./build && node test/api/facts.mjs . > test/api/VERSION.txt
 

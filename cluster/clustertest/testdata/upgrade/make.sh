@@ -11,7 +11,7 @@
 # NAME-setup.tar.gz contains prod/, as "holdfast setup" wrote it. Its keys are for tests only. If the release
 # can revoke credentials, prod/ has settings too, and leaked/ is a revoked directory of the client "billing".
 # If it has cluster.sh, that script has written prod/client-hosts.
-# NAME-fence-*.sql are the SQL fences of that commit.
+# NAME-fence-*.sql are the SQL fences of that commit, except those that an earlier fixture already has.
 set -eu
 bin=$1 name=$2 out=$(cd "$(dirname "$0")" && pwd) tmp=$(mktemp -d) node=
 trap '[ -z "$node" ] || kill "$node"; rm -rf "$tmp"' EXIT
@@ -125,5 +125,10 @@ if "$bin" setup --help >/dev/null 2>&1; then
 fi
 
 for file in $(git -C "$out" ls-tree --full-tree --name-only "$name" docs/fencing/); do
-  git -C "$out" show "$name:$file" >"$out/$name-fence-${file##*/}"
+  suffix=fence-${file##*/}
+  git -C "$out" show "$name:$file" >"$tmp/$suffix"
+  for stored in "$out"/*-"$suffix"; do
+    if cmp -s "$tmp/$suffix" "$stored"; then continue 2; fi
+  done
+  cp "$tmp/$suffix" "$out/$name-$suffix"
 done

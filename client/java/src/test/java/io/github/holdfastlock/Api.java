@@ -15,7 +15,7 @@ import java.util.Map;
 import java.util.stream.Stream;
 
 /**
- * Lists facts about the public API, one per line. To record a release:
+ * Lists facts about the public API, one per line. To record a release whose API has changed:
  *
  * <pre>java -cp target/classes:target/test-classes io.github.holdfastlock.Api &gt; src/test/api/VERSION.txt</pre>
  */
