@@ -147,7 +147,7 @@ func (q *sequencer) admitHead(k *keyState) bool {
 				return true // the queue is FIFO, so no later waiter may pass w
 			}
 			q.dequeue(w) // the waiters behind it may fit
-			q.timeOut(w.sess, w.owner, k.key)
+			q.timeOut(w)
 			continue
 		}
 		if q.admissionFull() {
@@ -182,7 +182,7 @@ func (q *sequencer) settleUnadmitted(k *keyState) {
 		w := k.overdueList[i]
 		if w.key == k && w.mustTimeOut() { // a waiter that has left the queue may have been reused for another key
 			q.dequeue(w)
-			q.timeOut(w.sess, w.owner, k.key)
+			q.timeOut(w)
 		}
 	}
 	k.overdueList = slices.DeleteFunc(k.overdueList, func(w *waiter) bool { return w.key != k || !w.overdue })

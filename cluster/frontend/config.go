@@ -47,7 +47,7 @@ type Config struct {
 	// is refused, unless it renews a grant that has such a lease already.
 	MaxLease time.Duration
 	// NoGrantsUntil pauses grants until that time on the wall clock. An acquire whose wait ends sooner is answered
-	// Busy, and the others queue. The zero time, like any in the past, means no pause.
+	// Busy within 3 s, and the others queue. The zero time, like any in the past, means no pause.
 	NoGrantsUntil time.Time
 	// MaxQueue is the maximum number of operations waiting to be proposed (1 or more). An acquire that
 	// would exceed it is answered Busy.

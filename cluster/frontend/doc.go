@@ -55,7 +55,8 @@
 // operators see of the queues and the clients is in activity.go.
 //
 // During a grant pause ([Config.NoGrantsUntil], grantpause.go) no acquire fits, and only a cancelled one is answered
-// Timeout: any other gets Busy in its place. The end of the pause lists the keys whose head may fit.
+// Timeout: any other gets Busy in its place. One whose wait ends within the pause waits for at most busyDelay, and
+// gets Busy in place of Moved too when the term ends. The end of the pause lists the keys whose head may fit.
 //
 // Key states and waiters are reused, so a request for a recently used key allocates nothing between the
 // socket and the log (TestAllocations).
@@ -73,7 +74,7 @@
 //
 //	from       event                                      to                       function
 //	arrival    it is forbidden or unsupported             Refused                  acquire
-//	arrival    its wait ends within a grant pause         Busy                     acquire
+//	arrival    its wait ends within a grant pause         waiting, or Busy         delayBusy
 //	arrival    it may fit                                 tentative                acquire
 //	arrival    it cannot fit                              waiting                  acquire
 //	arrival    it cannot fit, and its wait is 0           Timeout                  acquire

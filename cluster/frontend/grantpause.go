@@ -6,6 +6,14 @@ import "time"
 // clock, so a single one would miss a step of the wall clock.
 const grantPausePoll = time.Second
 
+// busyDelay is how long a caller waits for the Busy of a grant pause. Without it, callers that try again would spin,
+// and systemd would give up on their units, which it starts at most five times in 10 s.
+const busyDelay = 3 * time.Second
+
+// maxDelayedPerSession is the number of a session's waiters from which Busy is not delayed. The Go client sends at most
+// 8192 acquires at a time, and reports a timeout for those that it could not send within their wait.
+const maxDelayedPerSession = 4096
+
 // grantPause is the sequencer's view of Config.NoGrantsUntil. It follows the wall clock in both directions, so a node
 // that starts with its clock ahead pauses once that is corrected.
 type grantPause struct {
@@ -52,4 +60,24 @@ func (q *sequencer) updateGrantPause() {
 func (q *sequencer) endsInGrantPause(r *request) bool {
 	waitLeft := r.readAt.mono + r.wait - q.mono
 	return q.grantPause.active() && waitLeft < q.grantPause.left
+}
+
+// delayBusy handles an acquire whose wait ends within the pause. It queues until its Busy is due, so that cancels and
+// the limits on waiters apply as usual. If it cannot queue, it gets Busy now.
+func (q *sequencer) delayBusy(s *session, r *request, key string) {
+	// The delay counts from the start of the call. Clients cancel a long wait themselves when it ends, and would
+	// report a timeout if a request that was sent near that end were still queued.
+	r.wait = min(r.wait, busyDelay-r.waited)
+
+	k := q.stateFor(key)
+	bytes := acquireBytes(s, r, key)
+	sessionHasRoom := len(s.waiters.all) < min(maxDelayedPerSession, q.cfg.MaxInflightPerSession/2)
+	if r.wait > 0 && sessionHasRoom && q.limitFor(s, r, k, bytes, false) == noLimit {
+		w := q.newWaiter(s, r, k, bytes)
+		w.awaitsBusy = true
+		q.enqueue(w, false)
+	} else {
+		q.busyAcquire(s, r.owner, key, limitGrantPause)
+	}
+	q.evictKey(k)
 }

@@ -24,6 +24,7 @@ type waiter struct {
 	// as a pending operation, not as a waiter.
 	tentative   bool
 	overdue     bool // its wait has ended, but admission has yet to see it; see postponeTimeout
+	awaitsBusy  bool // a grant pause has cut its wait short; see delayBusy
 	inSkipIndex bool // it is in keyState.skipIndex
 
 	endsBefore uint64 // keyState.ends when it arrived

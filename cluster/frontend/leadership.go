@@ -62,6 +62,10 @@ func (q *sequencer) follow() {
 	for len(q.waits) > 0 {
 		w := q.waits[0]
 		q.dequeue(w)
+		if w.awaitsBusy { // Moved may arrive after its wait has ended, which clients report as a timeout
+			q.timeOut(w)
+			continue
+		}
 		w.waitEnd = q.mono + min(redirectTimeout, q.cfg.CloseGrace/2)
 		q.redirects = append(q.redirects, w)
 	}

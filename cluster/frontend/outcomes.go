@@ -167,7 +167,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 	case w.sess.closed:
 		w.sess.releaseSlots(1)
 	case w.waitEnd <= q.mono:
-		q.timeOut(w.sess, w.owner, w.key.key)
+		q.timeOut(w)
 	case !current:
 		q.replyMoved(w.sess, w.owner)
 	default:

@@ -209,7 +209,7 @@ func (q *sequencer) timeOutWaiters() {
 			q.listForAdmission(w.key)
 		default:
 			q.dequeue(w)
-			q.timeOut(w.sess, w.owner, w.key.key)
+			q.timeOut(w)
 			q.reconcileKey(w.key)
 		}
 	}
@@ -232,7 +232,7 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 
 	q.stats.acquires.Add(1)
 	if q.endsInGrantPause(r) {
-		q.busyAcquire(s, r.owner, key, limitGrantPause)
+		q.delayBusy(s, r, key)
 		return
 	}
 
@@ -250,7 +250,7 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 	exceeded := q.limitFor(s, r, k, bytes, mayFit)
 	switch {
 	case tryLock && !mayFit:
-		q.timeOut(s, r.owner, key)
+		q.replyTimeout(s, r.owner, key)
 	case exceeded != noLimit:
 		q.busyAcquire(s, r.owner, key, exceeded)
 	case mayFit:

@@ -126,14 +126,14 @@ func (q *sequencer) refuse(s *session, owner uint64, code wire.Code, reason stri
 	q.reply(s, &wire.Reply{Op: wire.OpRefused, Code: code, Owner: owner, Text: []byte(reason)}, grantRef{})
 }
 
-// timeOut answers an acquire whose wait has ended. That happens during a grant pause if the wall clock was set back.
-// The answer is then Busy, because callers take Timeout to mean that another one holds the key.
-func (q *sequencer) timeOut(s *session, owner uint64, key string) {
-	if q.grantPause.active() {
-		q.busyAcquire(s, owner, key, limitGrantPause)
+// timeOut answers an acquire whose wait has ended. Callers take Timeout to mean that others held the key for the whole
+// wait. So the answer is Busy during a grant pause, and also after one that has cut the wait short.
+func (q *sequencer) timeOut(w *waiter) {
+	if w.awaitsBusy || q.grantPause.active() {
+		q.busyAcquire(w.sess, w.owner, w.key.key, limitGrantPause)
 		return
 	}
-	q.replyTimeout(s, owner, key)
+	q.replyTimeout(w.sess, w.owner, w.key.key)
 }
 
 // replyTimeout answers an acquire with Timeout.

@@ -88,7 +88,7 @@ func TestGrantPauseSurvivesLeadersAndRestarts(t *testing.T) {
 	})
 }
 
-// Campaigns retry on Busy. That must add nothing to the log, on which the renewals wait.
+// Campaigns retry after each delayed Busy. That must add nothing to the log, on which the renewals wait.
 func TestCampaignsInAGrantPauseCostNoRenewal(t *testing.T) {
 	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
@@ -96,9 +96,9 @@ func TestCampaignsInAGrantPauseCostNoRenewal(t *testing.T) {
 		check(t, err)
 		pauseGrants(c, time.Now().Add(time.Hour))
 
-		const campaigns = 1000
+		const campaigns = 300
 		rival := c.Client()
-		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 		defer cancel()
 		var wg sync.WaitGroup
 		for i := range campaigns {
@@ -112,8 +112,39 @@ func TestCampaignsInAGrantPauseCostNoRenewal(t *testing.T) {
 		wg.Wait()
 
 		check(t, held.Err())
-		if s := c.Leader().Parts().FrontEnd.Stats(); s.Busy < 10*campaigns || s.EntryOps > campaigns/10 {
+		if s := c.Leader().Parts().FrontEnd.Stats(); s.Busy != 2*campaigns || s.EntryOps > campaigns/10 {
 			t.Errorf("%d Busy replies, and %d operations in the log", s.Busy, s.EntryOps)
 		}
+	})
+}
+
+// Schedulers skip a job in silence after a timeout, so the delay of Busy must not cause one in the client.
+func TestNoTimeoutInAGrantPause(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		pauseGrants(c, time.Now().Add(time.Hour))
+		cl := c.Client(client.WithSessions(1))
+		var tickets []*client.Ticket
+		wantBusy := func(when string) {
+			for i, ticket := range tickets {
+				_, err := ticket.Result()
+				if !errors.Is(err, client.ErrBusy) {
+					t.Fatalf("%s: acquire %d: %v", when, i, err)
+				}
+			}
+			tickets = nil
+		}
+
+		for range 9000 {
+			tickets = append(tickets, cl.Submit("k", client.WithWait(time.Second)))
+		}
+		wantBusy("more acquires than a session carries")
+
+		for end := 100 * time.Microsecond; end < time.Second; end += end / 10 {
+			tickets = append(tickets, cl.Submit("k", client.WithWait(time.Second+end)))
+		}
+		time.Sleep(time.Second)
+		c.Transfer(c.Others(c.Leader())[0])
+		wantBusy("waits that end during a leadership transfer")
 	})
 }

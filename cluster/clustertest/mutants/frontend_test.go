@@ -8,8 +8,12 @@ var frontendMutants = []mutant{
 		"./cluster/systemtest", "TestGrantPauseSurvivesLeadersAndRestarts"},
 	// A scheduler skips its job in silence, although no machine runs it.
 	{"a wait times out during a grant pause", "cluster/frontend/requests.go",
-		"if q.grantPause.active() {", "if false {",
+		" || q.grantPause.active()", "",
 		"./cluster/frontend", "TestGrantPauseFollowsTheWallClock"},
+	// A caller that would wait for hours is told after 3 s that its wait has ended.
+	{"a wait that a grant pause cut short times out", "cluster/frontend/requests.go",
+		"w.awaitsBusy || ", "",
+		"./cluster/frontend", "TestGrantPauseEndsDuringTheDelay"},
 	// A lock stays taken for its whole lease by an HTTP caller that never received it.
 	{"a failed HTTP response counts as delivered", "cluster/frontend/gateway.go",
 		"return 0, c.err", "return len(p), c.err",
