@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from conftest import BINARY, PORTS, PROJECT, Cluster, start_cluster, until
+from conftest import BINARY, PORTS, PROJECT, Cluster, start_cluster, start_node, until
 from test_api import function_facts
 
 import holdfast
@@ -113,6 +113,24 @@ def test_wait_has_no_limit(connect: Connect, cluster: Cluster, client: holdfast.
     client.acquire("tooz/" + key).release(delay=1.5)
     assert lock.acquire()
     assert lock.release()
+
+
+def test_blocking_acquire_outlasts_busy(connect: Connect, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    with start_node(tmp_path, "--max-grants=1") as cluster, ThreadPoolExecutor(1) as thread:
+        coordinator = connect(cluster)
+        lock = coordinator.get_lock("second")
+        with coordinator.get_lock("first"):
+            for blocking in False, 0.5:
+                deadline = time.monotonic() + blocking
+                with pytest.raises(importlib.import_module("tooz").ToozError, match="max-grants"):
+                    lock.acquire(blocking)
+                assert time.monotonic() >= deadline
+
+            caplog.clear()
+            waiting = thread.submit(lock.acquire)
+            until(lambda: "still waiting" in caplog.text)
+        assert waiting.result()
+        assert lock.release()
 
 
 def test_former_holder_does_not_release_its_successor(connect: Connect, cluster: Cluster, key: str) -> None:

@@ -22,6 +22,7 @@ import holdfast
 __all__ = ["HoldfastDriver", "HoldfastLock"]
 
 LONGEST_WAIT = 24 * 3600  # of one request, in seconds
+RETRY_PAUSE = 0.2  # a full server answers Busy at once
 
 log = logging.getLogger(__name__)
 
@@ -73,11 +74,26 @@ class HoldfastLock(locking.Lock):
         with tooz_errors():
             if blocking:
                 self._driver.client.ping()  # a long wait would hide that the cluster is down
-            while (remaining := deadline - time.monotonic()) > LONGEST_WAIT:
-                acquired = self._acquire_within(LONGEST_WAIT, shared)
-                if acquired:
-                    return True
-            return self._acquire_within(max(remaining, 0), shared)
+            return self._acquire_by(deadline, shared)
+
+    def _acquire_by(self, deadline: float, shared: bool) -> bool:
+        warned = False
+        while True:
+            remaining = max(deadline - time.monotonic(), 0)
+            try:
+                acquired = self._acquire_within(min(remaining, LONGEST_WAIT), shared)
+                if acquired or remaining <= LONGEST_WAIT:
+                    return acquired
+            except (holdfast.Busy, holdfast.Indeterminate) as error:  # a Busy after a leader's crash is Indeterminate
+                remaining = deadline - time.monotonic()
+                if remaining <= 0:
+                    raise
+                if not warned:
+                    log.warning("still waiting: %s", error)
+                    warned = True
+
+                # A tiny wait could time out before it is sent, as if the lock were taken. A wait of 0 is always sent.
+                time.sleep(RETRY_PAUSE if remaining > 2 * RETRY_PAUSE else remaining)
 
     def _acquire_within(self, wait: float, shared: bool) -> bool:
         # tooz cannot interrupt its caller. Unlike client.acquire, an open block keeps the key taken through an
