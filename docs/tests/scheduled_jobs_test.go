@@ -17,6 +17,22 @@ import (
 
 const scheduledJobsPage = "docs/scheduled-jobs.md"
 
+// TestPrimaryUnit runs the command of the guide's systemd unit, as TestScheduledJobs does.
+func TestPrimaryUnit(t *testing.T) {
+	page := read(t, "docs/guide.md")
+	setting := func(name string) string { return strings.Join(matches("(?m)^"+name+"=(.*)$", page), "\n") }
+	script := fmt.Sprintf("PATH=%s:$PATH; . %s; exec %s",
+		filepath.Dir(clustertest.Binary(t)), setting("EnvironmentFile"), setting("ExecStart"))
+	names := strings.NewReplacer("/etc/holdfast/clients/db", startSecured(t)+"/clients/billing",
+		"db/primary", "billing/primary", "/app/primary.sh", "echo elected")
+
+	p := clustertest.StartProcess(t, nil, "env", "-i", "sh", "-c", names.Replace(script))
+	code := p.Wait(clustertest.Patience)
+	if code != 0 || p.Out.String() != "elected\n" {
+		t.Fatalf("got exit code %d, output %q and errors %q", code, p.Out, p.Err)
+	}
+}
+
 // TestScheduledJobs runs the commands of the crontab and the systemd unit against a secured node, with no environment
 // but the one that those files define. TestApplication in deploy/tests runs the CronJob.
 func TestScheduledJobs(t *testing.T) {
