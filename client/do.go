@@ -41,7 +41,7 @@ func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context)
 // error. If the lock was about to expire or had been lost by then, even if only the release reveals that, Campaign
 // discards the result and campaigns again.
 //
-// Campaign keeps trying while the cluster is unavailable, and logs that. Between terms it returns only
+// Campaign keeps trying while the cluster is unavailable or busy, and logs that. Between terms it returns only
 // ctx.Err(), [ErrRefused] or [ErrClosed]. [WithWait] has no effect.
 //
 // Pass [WithValue] to publish the leader's address, which others read with [Client.Holders] or [Client.Watch].
@@ -53,8 +53,13 @@ func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context
 		go c.logOutages(key, done)
 	}
 
+	var busy busyStreak
 	for {
 		l, err := c.Acquire(ctx, key, opts...)
+		if busy.warnsOf(err, c.now()) {
+			c.logUnlocked(slog.LevelWarn, "still campaigning, the leader answers Busy", "key", key, "err", err)
+		}
+
 		switch {
 		case err == nil:
 			interrupted, err := l.run(ctx, func(ctx context.Context) error { return lead(ctx, l.token) })
@@ -83,6 +88,27 @@ const (
 	outageWarningAfter = 3 * time.Second
 	outageWarningEvery = time.Minute
 )
+
+// busyStreak decides when a campaign warns that all its attempts are answered Busy.
+type busyStreak struct {
+	active bool
+	warnAt time.Duration
+}
+
+// warnsOf records the result of an attempt, and reports whether a warning is due.
+func (s *busyStreak) warnsOf(err error, now time.Duration) bool {
+	switch {
+	case !errors.Is(err, ErrBusy):
+		s.active = false
+	case !s.active:
+		s.active = true
+		s.warnAt = now + outageWarningAfter
+	case now >= s.warnAt:
+		s.warnAt = now + outageWarningEvery
+		return true
+	}
+	return false
+}
 
 // logOutages warns while acquires wait for a leader, because a campaign reports that in no other way.
 func (c *Client) logOutages(key string, done <-chan struct{}) {

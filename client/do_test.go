@@ -263,6 +263,37 @@ func TestCampaignLogsAnOutage(t *testing.T) {
 	})
 }
 
+func TestCampaignWarnsOfLastingBusy(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		lines := make(lineWriter, 1000)
+		log := slog.New(slog.NewTextHandler(lines, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		cl, p := newNetwork(t, "a:1").open(WithLogger(log))
+		done := background(func() error { return cl.Campaign(t.Context(), "k", nil) })
+		for i, step := range []struct {
+			reply    wire.Op
+			lasts    time.Duration
+			warnings int
+		}{
+			{wire.OpBusy, 2 * time.Second, 0},
+			{wire.OpTimeout, 5 * time.Second, 0},
+			{wire.OpBusy, 2 * time.Second, 0},
+			{wire.OpBusy, 59 * time.Second, 1},
+			{wire.OpBusy, 4 * time.Second, 2},
+		} {
+			for begin := time.Now(); time.Since(begin) < step.lasts; {
+				p.reply(wire.Reply{Op: step.reply, Owner: p.expect(wire.OpAcquire).Owner})
+			}
+			if len(lines) != step.warnings {
+				t.Errorf("%d warnings after step %d, want %d", len(lines), i, step.warnings)
+			}
+		}
+
+		go p.serve((*peer).alive)
+		cl.Close()
+		wantErr(t, <-done, ErrClosed)
+	})
+}
+
 // blockingContext is a context whose Value method blocks once from is set.
 type blockingContext struct {
 	context.Context

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 import holdfast
+from holdfast import _common
 from holdfast._core import wire
 from holdfast._core.acquire import Acquire
 from holdfast._core.engine import Engine
@@ -111,6 +112,18 @@ def test_a_campaign_logs_an_outage_every_minute(world: World, caplog: pytest.Log
     world.engine.start(call.task)
     world.advance(66)
     assert caplog.text.count("still campaigning for 'k': no leader reachable: node:1: refused") == 2
+
+
+def test_a_campaign_warns_of_lasting_busy(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    campaign = _common.Campaign("k")
+    monkeypatch.setattr(_common, "now", lambda: second)
+    warned = []
+    for second in range(130):
+        caplog.clear()
+        assert campaign.outlasts(holdfast.Timeout("taken") if second == 2 else holdfast.Busy("paused"), None)
+        if "paused" in caplog.text:
+            warned.append(second)
+    assert warned == [6, 66, 126]
 
 
 @pytest.mark.parametrize("waited_ms, deadline", [(0, 9.5), (2000, 11.5), (60000, 12.5)])

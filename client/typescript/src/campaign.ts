@@ -1,6 +1,6 @@
 // A candidate in a leader election. This is the rule campaign in wire/PROTOCOL.md.
 
-import { ClosedError, messageOf, quote, RefusedError, UnavailableError } from "./errors";
+import { BusyError, ClosedError, messageOf, quote, RefusedError, UnavailableError } from "./errors";
 import type { HeldLock } from "./lock";
 import type { Runtime } from "./runtime";
 import { aborted, jitter, now, sleep } from "./time";
@@ -14,6 +14,8 @@ const OUTAGE_WARNING_EVERY_MS = 60_000;
 export class Campaign {
   /** The message of the latest failed acquire, so that the same warning is not repeated. */
   #lastFailure = "";
+  /** When to warn next, while all attempts are answered Busy. */
+  #busyWarningAt: number | undefined;
 
   constructor(
     private readonly runtime: Runtime,
@@ -45,7 +47,9 @@ export class Campaign {
     void this.#warnOfOutages([waiting.signal]);
 
     try {
-      return await this.acquire();
+      const lock = await this.acquire();
+      this.#busyWarningAt = undefined;
+      return lock;
     } catch (error) {
       if (error instanceof RefusedError || error instanceof ClosedError) throw error;
       // A wrong address or certificate would otherwise keep the leader's work from running, in silence.
@@ -53,9 +57,23 @@ export class Campaign {
         this.runtime.observer.warn(`still campaigning: ${error.message}`);
       }
       this.#lastFailure = messageOf(error);
+      this.#warnOfLastingBusy(error);
       return undefined;
     } finally {
       waiting.abort();
+    }
+  }
+
+  #warnOfLastingBusy(error: unknown): void {
+    if (!(error instanceof BusyError)) {
+      this.#busyWarningAt = undefined;
+      return;
+    }
+
+    this.#busyWarningAt ??= now() + OUTAGE_WARNING_AFTER_MS;
+    if (now() >= this.#busyWarningAt) {
+      this.#busyWarningAt = now() + OUTAGE_WARNING_EVERY_MS;
+      this.runtime.observer.warn(`still campaigning: ${error.message}`);
     }
   }
 

@@ -49,6 +49,23 @@ describe("a client", { concurrency: true }, () => {
     await Promise.all([client.close(), ended]);
   });
 
+  it("warns of lasting Busy in a campaign, but not of each", async (t) => {
+    const { leader } = await Leader.start(t);
+    let attempts = 0;
+    const warnedAfter = [];
+    leader.on.A = leader.on.X = (request) => {
+      attempts++;
+      request.reply("B");
+    };
+    const onWarning = (text) => /still campaigning: .*is full/.test(text) && warnedAfter.push(attempts);
+    const client = cluster.client(t, { onWarning }, leader.endpoints);
+    const ended = assert.rejects(client.campaign("busy", assert.fail), ClosedError);
+    await eventually(() => attempts > warnedAfter[0] + 2);
+    await Promise.all([client.close(), ended]);
+    assert.equal(warnedAfter.length, 1);
+    assert.ok(warnedAfter[0] > 1);
+  });
+
   it("does not spend a short wait on the ping of an idle session", async (t) => {
     const { leader, client } = await Leader.start(t);
     await client.ping();

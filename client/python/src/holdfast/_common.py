@@ -10,9 +10,10 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NoReturn, Self, TypedDict, Unpack
 
+from ._clock import now
 from ._core import options
 from ._core.acquire import Acquire
-from ._core.engine import TRANSPORT_TIMEOUT, Engine
+from ._core.engine import OUTAGE_WARNING_AFTER, OUTAGE_WARNING_EVERY, TRANSPORT_TIMEOUT, Engine
 from ._core.grant import Grant
 from ._core.lease import release_all
 from ._core.options import Duration
@@ -367,6 +368,7 @@ class Campaign:
     def __init__(self, key: str) -> None:
         self._key = key
         self._last_error = ""
+        self._busy_warning_at: float | None = None  # set while all attempts are answered Busy
 
     def outlasts(self, error: Exception, lock: BaseLock | None) -> bool:
         """Report whether to campaign again. lock is None if the error came before the election."""
@@ -381,9 +383,21 @@ class Campaign:
             return False
 
         self._last_error = str(error)
-        report = log.warning if warn else log.info
+        still_busy = self._warns_of_busy(error)
+        report = log.warning if warn or still_busy else log.info
         report("campaigning for %r again after: %r", self._key, error)
         return True
+
+    def _warns_of_busy(self, error: Exception) -> bool:
+        """Record a failed attempt, and report whether a warning of lasting Busy is due."""
+        if not isinstance(error, Busy):
+            self._busy_warning_at = None
+        elif self._busy_warning_at is None:
+            self._busy_warning_at = now() + OUTAGE_WARNING_AFTER
+        elif now() >= self._busy_warning_at:
+            self._busy_warning_at = now() + OUTAGE_WARNING_EVERY
+            return True
+        return False
 
 
 def release_token(engine: Engine, key: str, token: int | str, delay: Duration) -> Steps[None]:

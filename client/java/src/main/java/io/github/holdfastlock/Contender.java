@@ -15,6 +15,10 @@ import java.util.function.Function;
  */
 record Contender<E extends Exception>(Engine engine, Key key, LockOptions options, Acquire.Releaser releaser,
         Calls.Waiter<E> waiter) {
+    /** How long an outage or a series of Busy replies lasts before the first warning. */
+    static final long WARN_AFTER = 3 * SECOND;
+    static final long WARN_EVERY = 60 * SECOND;
+
     /** A wait this short can end before a healthy client has connected and sent its request. */
     private static final long SHORT_WAIT = SECOND;
 
@@ -38,6 +42,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
     HeldLock persist() throws E {
         long wait = Text.MAX_DURATION;
         var outages = new OutageLog(engine, key);
+        var busy = new BusyStreak();
 
         try {
             engine.loop.submit(() -> outages.start(null));
@@ -58,6 +63,9 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
                         throw e;
                     }
 
+                    if (busy.warnsOf(e, Clock.now())) {
+                        Workers.logNow(Level.WARNING, "still waiting: " + e.getMessage(), null);
+                    }
                     Workers.logNow(Level.DEBUG, e.getMessage() + "; trying again", null);
                     pause();
                 }
@@ -93,11 +101,8 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
 
     /** Warns while there is no leader, because a wait without a time limit reports that in no other way. */
     private static final class OutageLog extends Job<Void> {
-        private static final long FIRST_AFTER = 3 * SECOND;
-        private static final long REPEAT_AFTER = 60 * SECOND;
-
         private final Key key;
-        private long warnAt = Clock.now() + FIRST_AFTER;
+        private long warnAt = Clock.now() + WARN_AFTER;
 
         OutageLog(Engine engine, Key key) {
             super(engine);
@@ -108,11 +113,11 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
         void advance() {
             long now = Clock.now();
             if (engine.sessions.leader() != null) {
-                warnAt = now + FIRST_AFTER;
+                warnAt = now + WARN_AFTER;
             } else if (now >= warnAt) {
                 engine.workers.log(Level.WARNING,
                         "still waiting for " + key + ": " + engine.connector.diagnosis.whyNoLeader().getMessage());
-                warnAt = now + REPEAT_AFTER;
+                warnAt = now + WARN_EVERY;
             }
 
             sleepUntil(now + SECOND);

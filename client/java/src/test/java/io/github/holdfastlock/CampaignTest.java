@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -12,7 +13,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.Test;
 
-/** Which interrupts end a term, and which end the campaign. */
+/** When a campaign warns, which interrupts end a term, and which end the campaign. */
 class CampaignTest extends NodeTestBase {
     /** What the leader does in its first term. */
     private interface FirstTerm {
@@ -31,6 +32,19 @@ class CampaignTest extends NodeTestBase {
 
     private void depose(HeldLock lock) {
         client.release("terms", lock.token(), Duration.ZERO);
+    }
+
+    @Test
+    void warnsOfLastingBusyOnceAMinute() {
+        var busy = new BusyStreak();
+        var warned = new ArrayList<Integer>();
+        for (int second = 0; second < 130; second++) {
+            HoldfastException failure = second == 2 ? new LockTimeoutException("taken") : new BusyException("paused");
+            if (busy.warnsOf(failure, second * Clock.SECOND)) {
+                warned.add(second);
+            }
+        }
+        assertEquals(List.of(6, 66, 126), warned);
     }
 
     @Test
