@@ -19,6 +19,8 @@ type recovery struct {
 	*liveRelease
 	heading string
 	until   time.Time // the end of the pause
+
+	lostBackups string // the backups' volume, if it is on a lost machine
 }
 
 // block returns the procedure's nth block of commands, with edits. The first is 1.
@@ -46,12 +48,19 @@ func (p *recovery) start(dir string) {
 		p.set("settings: {data-dir: " + dir + "}")
 		p.setEnv(corev1.EnvVar{Name: "HOLDFAST_DATA_DIR", Value: dir})
 	}
-	p.run("apply")
+	if p.manifests {
+		p.run("apply")
+		return
+	}
+
+	p.run(startCommands(p.t, p.heading))
+	p.await("helm -n $ns history $release", `^REVISION.*\n.*deployed.*$`)
+	p.fails("helm -n $ns rollback $release 1", "release has no")
 }
 
-// check takes the last step. Then join-only must be on, backups must run, and grants must resume after the pause.
+// check takes the remaining steps. Then join-only must be on, backups must run, and grants must resume after the pause.
 func (p *recovery) check() {
-	out := p.run(p.block(len(p.scripts(p.heading))))
+	out := p.run(p.block(5))
 	if !strings.Contains(out, "billing/scheduler") {
 		p.t.Fatal("the check does not list the job's lock")
 	}
@@ -69,7 +78,53 @@ func (p *recovery) check() {
 	if early > 0 {
 		p.t.Fatalf("a job has started %v before the end of the pause", early)
 	}
+	p.backUp()
+}
+
+// loseBackups makes the next claim of the backups bind to a volume whose machine does not exist.
+func (p *recovery) loseBackups() {
+	p.lostBackups = p.prefix + "lost"
+	p.t.Cleanup(func() { p.run("kubectl delete pv --ignore-not-found --wait=false " + p.lostBackups) })
+	p.run(`class=$(kubectl -n $ns get pvc $name-backup -o jsonpath='{.spec.storageClassName}')
+		kubectl -n $ns delete pvc $name-backup
+		kubectl create -f - <<-END
+			apiVersion: v1
+			kind: PersistentVolume
+			metadata: {name: ` + p.lostBackups + `}
+			spec:
+			  storageClassName: $class
+			  accessModes: [ReadWriteOnce]
+			  capacity: {storage: 10Gi}
+			  persistentVolumeReclaimPolicy: Delete
+			  claimRef: {namespace: $ns, name: $name-backup}
+			  local: {path: /lost}
+			  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: lost, operator: Exists}]}]}}
+		END`)
+}
+
+// backUp takes step 6, whose commands must replace a lost volume and no other.
+func (p *recovery) backUp() {
+	replaceVolume := p.scripts(survivorHeading)[5]
+	if p.lostBackups != "" {
+		p.fails(p.commands(kubernetesPage, "## Backups", "5m", "5s"), "timed out")
+		p.await("kubectl -n $ns get pods -l $backups -o jsonpath='{..reason}'", "Unschedulable")
+		setAside(p.liveRelease, "$name-backup", func() { p.run(replaceVolume) })
+	}
 	takeBackup(p.liveRelease)
+	p.fails(replaceVolume, "")
+}
+
+// deployOldValues upgrades with the values from before the loss, during a pause that no slow machine outlasts.
+// The nodes are stopped before and afterward.
+func (p *recovery) deployOldValues() {
+	p.write("old.yaml", p.values)
+	p.set(recoveryValues(p.t, p.heading, time.Now().Add(time.Hour)))
+	p.run("apply --no-hooks")
+
+	upgrade := p.edit(upgradeCommand, "locks.yaml", "old.yaml")
+	p.fails(upgrade, "settings.join-only=true,settings.no-grants-until=")
+	p.fails(upgrade+" --set settings.data-dir=/var/lib/holdfast/recovered", "lack the current pause")
+	p.stop()
 }
 
 // takeBackup returns the name of the file.
@@ -86,7 +141,7 @@ func stopAndSetAside(r *liveRelease, ordinals string) {
 // replacePending takes step 4 of a recovery from one survivor.
 func (p *recovery) replacePending(survivor string) {
 	p.await("kubectl -n $ns get pods -l $nodes -o name", "(?s)(pod/.*){3}")
-	p.run("survivor=" + survivor + "\n" + p.block(3))
+	p.run("survivor=" + survivor + "\n" + p.block(4))
 }
 
 func recoverFromSurvivor(r *liveRelease) {
@@ -99,7 +154,11 @@ func recoverFromSurvivor(r *liveRelease) {
 		echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "'$claim'"}, "spec": {
 			"storageClassName": "lost", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}'
 	done | kubectl -n $ns replace --force -f -`)
+	p.loseBackups()
 	p.run(p.block(2))
+	if !p.manifests {
+		p.deployOldValues()
+	}
 	p.start("")
 	p.replacePending("0")
 	p.check()
@@ -159,7 +218,7 @@ func rebuildWithSlips(r *liveRelease) {
 
 	p.fails(p.block(3), "backups/FILE")
 	p.start("")
-	p.fails(p.block(4), "connection refused")
+	p.fails(p.block(5), "connection refused")
 
 	p.run(p.commands(kubernetesPage, "### Fetch the backups"))
 	p.run(restore)

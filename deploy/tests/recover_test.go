@@ -111,7 +111,7 @@ const (
 
 // recoveryValues returns the chart's values for a recovery whose pause ends at the given time.
 func recoveryValues(t *testing.T, heading string, until time.Time) string {
-	values := documented(t, "kubernetes.md", heading, "```yaml\n *(settings:[^`]*)")[0]
+	values := documented(t, "kubernetes.md", heading, "```yaml\n( *settings:[^`]*)")[0]
 	return strings.ReplaceAll(values, "TIME", until.UTC().Format(time.RFC3339))
 }
 

@@ -88,13 +88,14 @@ func checkVolumeIsKept(t *testing.T, script string) {
 	// run returns the calls of kubectl, of which the given one fails. No real program is on the path.
 	run := func(failing int) string {
 		const stub = `PATH=/nonexistent n=0 ns=locks name=holdfast nodes=app=holdfast
+			grep() { :; }
 			kubectl() { if [ "$3" = get ]; then echo "volume-of-$5"; else echo "$*"; [ $((n += 1)) != %d ]; fi; }
 			`
 		out, _ := exec.Command("sh", "-c", fmt.Sprintf(stub, failing)+script).CombinedOutput()
 		return string(out)
 	}
 	before, after, _ := strings.Cut(run(0), "delete pvc ")
-	claim, _, _ := strings.Cut(after, " ")
+	claim := regexp.MustCompile(`^\S*`).FindString(after)
 	safe := regexp.MustCompile(`(?s)(--ready|--expect-voters|--replicas=0).*"Retain"}} volume-of-` + claim + "\n")
 	if !safe.MatchString(before) {
 		t.Errorf("the script does not check the other nodes and retain the volume:\n%s", script)

@@ -169,6 +169,8 @@ metricsJob: ""
 # For an alert on locks that are held too long, set {metrics-prefixes: "cron/=1h,deploy/=30m"}.
 # Once the cluster has formed, set {join-only: true}, so that pods without their volumes never form another.
 settings: {}
+# Makes later upgrades refuse to drop settings.no-grants-until before that time. See "Checks" in README.md.
+guardPause: false
 extraEnv: [] # further variables; none that the chart sets
 commonLabels: {} # for every object and pod, but no selector; a change restarts the nodes
 podAnnotations: {} # for every pod

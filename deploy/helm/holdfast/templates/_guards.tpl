@@ -132,17 +132,24 @@ The StatefulSet may hold the mistake that this upgrade undoes, so no guard relie
 {{- end -}}
 {{- end -}}
 
+{{- $pause := include "holdfast.pause" . | fromJson -}}
+{{- $remedy := printf "set %s, and pass all your values with -f to every upgrade" (include "holdfast.recoverySettings" (list $env $pause)) -}}
+
 {{- /* After a recovery, the default directory still has the state from before it, also while no pod is ready. */ -}}
 {{- $dir := $env.HOLDFAST_DATA_DIR | default $default | clean -}}
 {{- $next := (include "holdfast.env" . | fromYamlArray | include "holdfast.envMap" | fromJson).HOLDFAST_DATA_DIR -}}
 {{- if and (not $next) (ne $dir $default) (not $defaultInUse) (include "holdfast.writable" (list $dir $node)) -}}
-{{- fail (printf "the nodes would leave their data directory and return to an old or empty state: set settings.data-dir=%s, and pass all your values with -f to every upgrade. If that directory was a mistake, set settings.data-dir=%s" $dir $default) -}}
+{{- fail (printf "the nodes would leave their data directory and return to an old or empty state: %s. If that directory was a mistake, set settings.data-dir=%s" $remedy $default) -}}
 {{- else if and $next (dig "enabled" true (.Values.check | default dict)) (not (include "holdfast.writable" (list $next $node))) -}}
 {{- $problem := printf "the data directory %q is not on the nodes' volume, so they could not start: remove settings.data-dir, or choose a directory in %s" $next $default -}}
 {{- if include "holdfast.connected" . -}}
 {{- fail (printf "%s. If a patch of your own mounts a volume there, set check.enabled=false" $problem) -}}
 {{- end -}}
 {{- printf "# WARNING: %s. Ignore this if a patch of your own mounts a volume there.\n" $problem -}}
+{{- end -}}
+
+{{- if $pause.refused -}}
+{{- fail (printf "these values lack the current pause, so the nodes could grant a key that a job still holds: %s. To end the pause early, make sure that no job works under a lost grant, and set settings.no-grants-until to the current time" $remedy) -}}
 {{- end -}}
 
 {{- /* A ready pod is a member. One that is not ready may be too, which only the Job in check.yaml can tell. */ -}}
