@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -66,7 +67,7 @@ func (h *handler) changes() map[string]changeFunc {
 
 	return map[string]changeFunc{
 		"/v1/members/add":     member("added member %s", func(ctx context.Context, c Change) error { return n.AddMember(ctx, c.Node, c.Addr) }),
-		"/v1/members/replace": member("replaced member %s", func(ctx context.Context, c Change) error { return n.ReplaceMember(ctx, c.Node, c.Addr) }),
+		"/v1/members/replace": h.replace,
 		"/v1/members/promote": member("promoted member %s to voter", func(ctx context.Context, c Change) error { return n.PromoteMember(ctx, c.Node) }),
 		"/v1/members/remove":  member("removed member %s", func(ctx context.Context, c Change) error { return n.RemoveMember(ctx, c.Node) }),
 		transferPath:          h.transfer,
@@ -82,6 +83,20 @@ func (h *handler) changeEndpoints() (list []endpoint) {
 		list = append(list, endpoint{path: path, mutates: true, serve: h.change})
 	}
 	return list
+}
+
+// replace says whether it has changed anything, because a repeated request succeeds too.
+func (h *handler) replace(ctx context.Context, cmd command) (Changed, error) {
+	c := cmd.Change
+	before := h.cfg.Node.Status().Members
+	if err := h.cfg.Node.ReplaceMember(ctx, c.Node, c.Addr); err != nil {
+		return Changed{}, err
+	}
+
+	if slices.Equal(before, h.cfg.Node.Status().Members) {
+		return Changed{Done: c.Node + " is already a member with the data that it has now; nothing was changed"}, nil
+	}
+	return Changed{Done: "replaced member " + c.Node}, nil
 }
 
 func (h *handler) transfer(ctx context.Context, cmd command) (Changed, error) {

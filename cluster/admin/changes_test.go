@@ -46,7 +46,7 @@ func TestChangesReachTheNode(t *testing.T) {
 	s.clients.grant = fsm.Grant{Key: "k", Token: 7, Label: "web", Addr: "10.1.1.1:4000", Lease: 9 * time.Second}
 	for _, c := range []struct{ path, body, asked, done string }{
 		{"/v1/members/add", `{"node":"n4","addr":"h:1"}`, "add n4 h:1", "added member n4"},
-		{"/v1/members/replace", `{"node":"n4"}`, "replace n4 ", "replaced member n4"},
+		{"/v1/members/replace", `{"node":"n4"}`, "replace n4 ", "n4 is already a member with the data that it has now; nothing was changed"},
 		{"/v1/members/promote", `{"node":"n4"}`, "promote n4", "promoted member n4 to voter"},
 		{"/v1/members/remove", `{"node":"n4"}`, "remove n4", "removed member n4"},
 		{"/v1/leader/transfer", `{}`, "transfer ", "transferred leadership to n1"},

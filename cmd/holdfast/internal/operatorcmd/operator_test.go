@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -103,6 +104,7 @@ func TestMemberCommands(t *testing.T) {
 		all.exits(exit.Refused, "member add n4", "node n4 has not asked to join")
 		all.exits(exit.Refused, "member replace n1", "nothing to replace")
 		all.exits(0, "member replace n1 "+c.Nodes[0].Peer, "nothing was changed")
+		all.exits(0, "member replace --wait 0s n1 "+c.Nodes[0].Peer, "nothing was changed")
 		all.exits(0, "member remove n3", `^removed member n3 \(cluster test\)$`)
 		virtual.Eventually(all.t, func() error {
 			if list := all.exits(0, "member list"); !regexp.MustCompile(`n3 +pending`).MatchString(list) {
@@ -116,6 +118,23 @@ func TestMemberCommands(t *testing.T) {
 		if c.WaitReady(); c.Voters() != "n1 n2 n3" {
 			all.t.Errorf("voters: %s", c.Voters())
 		}
+	})
+}
+
+func TestReplaceWithoutWaitingSaysWhatChanged(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		n3 := c.Nodes[2]
+		c.Transfer(c.Nodes[0])
+		n3.Kill()
+		n3.WipeDisk()
+		n3.Peer = n3.Host + ":8421"
+		n3.Config.Cluster.Peers = slices.Clone(n3.Config.Cluster.Peers)
+		n3.Config.Cluster.Peers[2].Addr = n3.Peer
+		n3.Start()
+
+		replace := "member replace --wait 0s n3 " + n3.Peer
+		all.exits(0, replace, "^replaced member n3")
+		all.exits(0, replace, "nothing was changed")
 	})
 }
 
