@@ -34,7 +34,13 @@ func readBackup(path string, archive io.Writer) (backup.Manifest, error) {
 		return backup.Manifest{}, exit.Errorf(exit.Failed, "%v", err)
 	}
 	defer f.Close()
-	if info, err := f.Stat(); err == nil && info.Size() > backup.MaxBytes {
+
+	info, err := f.Stat()
+	if err == nil && info.IsDir() {
+		return backup.Manifest{}, exit.Errorf(exit.Failed, "%s is a directory: name one backup file in it; "+
+			`"holdfast snapshot inspect FILE" shows when each was taken`, path)
+	}
+	if err == nil && info.Size() > backup.MaxBytes {
 		return backup.Manifest{}, exit.Errorf(exit.Failed, "%s: %v", path, errTooLarge(backup.MaxBytes))
 	}
 	return verifyBackup(path, f, archive)
