@@ -85,7 +85,7 @@ func startContestedJobs(t *testing.T, credentials string, count int) (stop func(
 		}
 		wg.Go(func() {
 			defer cl.Close()
-			err := cl.Do(ctx, key, work, client.WithWait(time.Hour))
+			err := cl.Do(ctx, key, work, client.WithWait(24*time.Hour)) // longer than any pause of grants
 			if ctx.Err() == nil {
 				t.Errorf("the %s of %s has ended: %v", who, key, err)
 			}

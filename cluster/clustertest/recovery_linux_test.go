@@ -123,7 +123,8 @@ done`)
 	h.expect(78, "would undo a recovery", "colleague/cluster.sh push")
 
 	h.on(n3, 0, "", "systemctl start holdfast")
-	h.expect(0, `(?s)from n1 already.*voters: n1 n2 n3\n`, "rm 10.0.0.3/off; colleague/cluster.sh recover")
+	h.expect(0, `(?s)from n1 already.*voters: n1 n2 n3\n`, "rm 10.0.0.3/off; colleague/cluster.sh recover >added; cat added")
+	h.expect(1, "", "grep 'holdfast recover' added") // the old node's advice
 	h.expect(0, "", "cmp prod/cluster.yaml colleague/cluster.yaml")
 	awaitCron(cron.Err, `kept locks\.tar\.\w+,`)
 	awaitCron(cron.Err, `kept backups/prod-\w+\.tar,`)

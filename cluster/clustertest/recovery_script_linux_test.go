@@ -93,3 +93,20 @@ func undoScript(r *recoveryRun) {
 	r.fails("prod/cluster.sh recover", 78, "is the leader")
 	r.moveAside("10.0.0.1", "10.0.0.2,10.0.0.3")
 }
+
+// recoverFromOlderCopy has lost the copy that added one client and revoked the credentials of another.
+func recoverFromOlderCopy(r *recoveryRun) {
+	r.on("10.0.0.3", 0, "", newDisk)
+	r.run("cp -r prod current; holdfast setup current --clients reports; current/cluster.sh push")
+	r.eventually(78, `nothing was stopped: compared with n1, .* access from "reports"`, recoverLost)
+	r.run("holdfast setup current --revoke billing; current/cluster.sh push")
+	r.fails(recoverLost, 78, "nothing was stopped: .* lacks a revocation that n1 has")
+	r.on("10.0.0.1", 0, "", "systemctl is-active holdfast")
+
+	remedy := shellBlocks(r.t, "recovery.md", "Recover with an older copy")[0]
+	r.fails("cp prod/access.yaml before; touch 10.0.0.1/off\n"+remedy, 255, "")
+	r.run("rm 10.0.0.1/off; cmp before prod/access.yaml\n" + remedy + remedy)
+	r.run(recoverLost)
+	r.run(`holdfast status --expect-access current/access.yaml
+for client in billing reports; do . current/clients/$client/holdfast.env; holdfast ping; done`)
+}

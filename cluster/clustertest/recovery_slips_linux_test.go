@@ -195,6 +195,12 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"script-after-revert":      recoverAfterRevert,
 	"script-on-changed-hosts":  recoverOnChangedHosts,
 	"script-is-undone":         undoScript,
+	"script-from-older-copy":   recoverFromOlderCopy,
+
+	"hosts-join-by-themselves":   addHostsThatHaveJoined,
+	"host-joins-before-its-stop": addHostThatJoinsLate,
+	"host-is-added-by-hand":      addHostWithoutScript,
+	"pause-is-ended-early":       endPauseWithAbsentHost,
 
 	"old-majority-is-kept":   keepOldMajority,
 	"empty-majority":         keepRecoveryBesideEmptyCluster,
@@ -209,17 +215,20 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"old-node-after-6": bootOldNodeAfter(6),
 }
 
-var allSlipsFlag = flag.Bool("all-slips", false, "run every slip of TestRecoverySlips, not only those that make a second cluster")
+var allSlipsFlag = flag.Bool("all-slips", false, "run every slip of TestRecoverySlips, not only the worst")
 
-// secondClusterSlips run for each change. Every slip needs a cluster of its own, so the rest are left to the nightly run.
-var secondClusterSlips = []string{"old-node-after-5", "repeat-with-another-name", "repeat-on-another-survivor", "skip-3-without-join-only"}
+// worstSlips run for each change: they can make a second cluster, or cost the quorum. Every slip needs a cluster of its own, so
+// the rest are left to the nightly run.
+var worstSlips = []string{
+	"old-node-after-5", "repeat-with-another-name", "repeat-on-another-survivor", "skip-3-without-join-only", "hosts-join-by-themselves",
+}
 
 // TestRecoverySlips repeats and skips each step of a recovery, and boots an old node after each. No leader may lack the
 // held lock after any command, and the messages and the page must lead back to a serving cluster.
 func TestRecoverySlips(t *testing.T) {
 	t.Parallel()
 	for name, slip := range recoverySlips {
-		if !*allSlipsFlag && !slices.Contains(secondClusterSlips, name) {
+		if !*allSlipsFlag && !slices.Contains(worstSlips, name) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

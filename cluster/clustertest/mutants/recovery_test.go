@@ -10,4 +10,15 @@ var recoveryMutants = []mutant{
 	{"a resumed recovery drops the pause", "cmd/holdfast/internal/recovery/plan.go",
 		"later(s.earlierPause(), s.Until)", "s.Until",
 		"./cmd/holdfast/internal/recovery", "TestRepeatCompletes"},
+	// The recovered cluster loses its quorum.
+	{"a node that has joined by itself is stopped with its vote", "cmd/holdfast/internal/recovery/add.go",
+		"site.Remove(n.ID, members, removalTimeout)", "error(nil)",
+		"./cmd/holdfast/internal/recovery", "TestAddingHostsKeepsTheQuorum"},
+	{"a node that joins right before its stop is pushed", "cmd/holdfast/internal/recovery/add.go",
+		"site.Remove(n.ID, members, confirmationTimeout)", "nil",
+		"./cmd/holdfast/internal/recovery", "TestAddingHostsKeepsTheQuorum"},
+	// A newer client's jobs are stopped.
+	{"a recovery installs older access rules", "cmd/holdfast/internal/recovery/assess.go",
+		"s.checkCopy()", "error(nil)",
+		"./cmd/holdfast/internal/recovery", "TestOlderCopyAddsNoHost"},
 }

@@ -47,7 +47,7 @@ func assess(nodes nodeList, r Request) (situation, error) {
 	}
 
 	// The order matters: the remedies of later checks may restart a node.
-	err := cmp.Or(s.checkFiles(), s.checkLeaders(), s.checkHosts(), s.checkOneCluster(), s.checkEarlierPlans())
+	err := cmp.Or(s.checkFiles(), s.checkLeaders(), s.checkCopy(), s.checkHosts(), s.checkOneCluster(), s.checkEarlierPlans())
 	if err != nil || s.isCommitted() {
 		return s, err
 	}
@@ -55,6 +55,7 @@ func assess(nodes nodeList, r Request) (situation, error) {
 }
 
 func (s situation) data(n Node) Data   { return n.data(s.current) }
+func (s situation) clusterID() string  { return s.data(s.best).ClusterID }
 func (s situation) isLost(n Node) bool { return slices.Contains(s.Lost, n.ID) }
 
 func (s situation) isReverted(n Node) bool {
@@ -94,6 +95,23 @@ func (s situation) checkLeaders() error {
 		case s.current == "" || len(s.survivors) == 0:
 			return refuse(`%s is the leader, so the quorum is not lost: %ssee "Replace a lost node" in the manual. %s`,
 				n.Status.Leader.Node, s.undoAdvice(), afterRevert)
+		}
+	}
+	return nil
+}
+
+// checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host that was lost or
+// reverted may itself be the outdated side, so there only a revocation counts, which has a date.
+func (s situation) checkCopy() error {
+	const remedy = `use the current copy of the setup directory. If that is lost, see "Recover with an older copy" in the manual`
+	for _, n := range s.nodes {
+		isMember := s.data(n).hasServed() && !s.isReverted(n)
+		switch {
+		case n.Copy.UndoesRevocation:
+			return refuse("this directory lacks a revocation that %s has: %s", n.ID, remedy)
+		case isMember && len(n.Copy.StepsBack) > 0:
+			return refuse(`compared with %s, this directory %s: %s. If you mean that change, first run "cluster.sh push %[1]s"`,
+				n.ID, strings.Join(n.Copy.StepsBack, ", and "), remedy)
 		}
 	}
 	return nil
@@ -147,7 +165,7 @@ func (s situation) checkOneCluster() error {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(best.Voters)) {
-		if s.nodes.get(id).ID == "" {
+		if !s.nodes.has(id) {
 			return refuse("%s is a voter, but is not in cluster.yaml: use the current copy of the setup directory, or add it to peers", id)
 		}
 	}
@@ -187,27 +205,64 @@ func (s situation) undoAdvice() string {
 func (s situation) checkQuorum() error {
 	voters := s.data(s.best).Voters
 	intact := s.survivors.where(func(n Node) bool { return voters[n.ID] == s.data(n).Incarnation && !s.data(n).Diverged })
-	if len(intact) <= len(voters)/2 {
-		return nil
+	strays := s.nodes.where(func(n Node) bool { return s.strayDir(n) != "" })
+
+	const hasQuorum = "a quorum still has its data (%s), so nothing need be lost. " +
+		"If one of those nodes was reverted or cannot start, name it in --reverted. Otherwise "
+	switch {
+	case len(intact) > len(voters)/2:
+		return refuse(hasQuorum+`%srun "cluster.sh start %[1]s", and check that they reach each other's peer port`, intact, s.undoAdvice())
+	case len(intact)+len(strays) > len(voters)/2:
+		quorum := slices.Concat(intact, strays)
+		return refuse(hasQuorum+"push nothing, because %s joined with other settings: %s, and repeat the command",
+			quorum, strays, s.startAdvice(quorum))
 	}
-	return refuse(`a quorum still has its data (%s), so nothing need be lost. If one of those nodes was reverted or cannot start, `+
-		`name it in --reverted. Otherwise %srun "cluster.sh start %[1]s", and check that they reach each other's peer port`,
-		intact, s.undoAdvice())
+	return nil
+}
+
+// strayDir returns the directory with which a node has a vote, if that is not the recovery's.
+func (s situation) strayDir(n Node) string {
+	voter, votes := s.data(s.best).Voters[n.ID]
+	l, found := n.find(func(l Lineage) bool { return n.data(l).Incarnation == voter && !n.data(l).Diverged })
+	if !votes || !found || l == s.current || s.isReverted(n) {
+		return ""
+	}
+	return n.dir(l)
+}
+
+// startAdvice says how to start voters with the data that has their votes. "cluster.sh start" would push another data-dir.
+func (s situation) startAdvice(voters nodeList) string {
+	var steps []string
+	for _, n := range voters {
+		start := fmt.Sprintf(`run "%s on %s systemctl restart holdfast"`, s.Script, n.ID)
+		dir := s.strayDir(n)
+		switch {
+		case dir != "" && dir != n.dir(n.inUse()):
+			steps = append(steps, fmt.Sprintf("set data-dir to %s in holdfast.yaml on the host of %s", dir, n.ID), start)
+		case !n.isRunning():
+			steps = append(steps, start)
+		}
+	}
+	return cmp.Or(strings.Join(steps, ", "), "check that they reach each other's peer port")
 }
 
 // checkNames requires the operator's word for each node that is left out, and that the facts do not contradict it.
 func (s situation) checkNames() error {
-	unnamed := s.nodes.where(func(n Node) bool { return !s.data(n).isUsable() && !s.isLost(n) && !s.isReverted(n) })
+	unusable := s.nodes.where(func(n Node) bool { return !s.data(n).isUsable() && !s.isReverted(n) })
+	unnamed := unusable.where(func(n Node) bool { return !s.isLost(n) })
 	if len(unnamed) > 0 {
 		return refuse("found no usable data for %s. If a host can come back or a volume be mounted, do that, because it loses nothing. "+
-			"If the data is gone for good, repeat the command with --lost %s", unnamed, strings.Join(slices.Concat(s.Lost, unnamed.ids()), ","))
+			"If the data is gone for good, repeat the command with --lost %s", unnamed, strings.Join(unusable.ids(), ","))
 	}
 	if len(s.survivors) == 0 {
 		return refuse("no node has usable data: %s", seeRebuild)
 	}
 
-	// The files of a running node may yet turn out to be corrupt.
-	misnamed := s.survivors.where(func(n Node) bool { return s.isLost(n) && !n.isRunning() })
+	// The files of a running node may yet turn out to be corrupt. If it is the last survivor, the command would fail either way.
+	misnamed := s.survivors.where(s.isLost)
+	if len(misnamed) < len(s.survivors) {
+		misnamed = misnamed.where(func(n Node) bool { return !n.isRunning() })
+	}
 	if len(misnamed) > 0 {
 		return refuse("--lost names %s, whose data is usable: leave the name out, or move it to --reverted if the data must not be used", misnamed)
 	}

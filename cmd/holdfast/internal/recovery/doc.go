@@ -12,6 +12,9 @@
 //   - After that, a repeat only adds the missing nodes. A later loss is recovered from the new cluster's data.
 //   - If any settings name a recovery, older data is used only if that recovery's survivor proves it uncommitted.
 //   - No node that has a leader or has lost its files is stopped. The hosts are checked again after each question.
-//   - No node starts before all that are to start have the new directory, join-only and the pause.
+//   - A host that returns with an empty disk and its old settings joins by itself, from another directory and without the
+//     pause. Such a stray is removed before it is stopped. It gets the new directory only once a leader has confirmed
+//     after the stop that it has no vote, so a restart can always bring the quorum back.
+//   - No cluster starts before all nodes that are to start have the new directory, join-only and the pause.
 //   - No data or backup is deleted, moved or overwritten.
 package recovery

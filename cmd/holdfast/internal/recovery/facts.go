@@ -16,8 +16,11 @@ type Request struct {
 	Backups        []Backup
 	Until          time.Time // the end of the pause; zero = compute it
 	NoPause        bool
-	Confirmed      bool // ask no questions
+	Confirmed      bool   // ask no questions
+	Script         string // the path of cluster.sh as a word for a shell
 }
+
+func (r Request) choosesPause() bool { return r.NoPause || !r.Until.IsZero() }
 
 // Backup is a verified backup file.
 type Backup struct {
@@ -34,10 +37,19 @@ type Node struct {
 	Host      *Host // nil unless the host has reported
 	HostError string
 	Absent    bool // ssh does not reach the host
+	Copy      Comparison
 
 	Status      *admin.Status // nil unless the admin port has reported
 	StatusError string
-	Refuses     bool // the admin port answers, but with a refusal
+	Refuses     bool      // the admin port answers, but with a refusal
+	PausedUntil time.Time // of the running node, which a push does not change; zero unless a pause is on
+}
+
+// Comparison says what a push from this copy of the setup directory would do to a host's credentials and rules.
+type Comparison struct {
+	UndoesRevocation bool
+	StepsBack        []string // other signs of an older copy, each as the rest of a sentence that begins with "this directory"
+	OtherRules       bool     // the access rules would change in any way
 }
 
 // Host is a host's report. It passes between releases as JSON, so fields may only be added.
@@ -113,19 +125,24 @@ func (n Node) isRunning() bool {
 	return n.Status != nil || n.Refuses || (n.Host != nil && n.Host.Running)
 }
 
+// servesBackups is false for a node whose lock table is incomplete.
+func (n Node) servesBackups() bool {
+	return n.Status != nil && n.Status.ClusterID != "" && !n.Status.Replaying
+}
+
 // hasLeader is false until the cluster has an ID, before which it grants nothing.
 func (n Node) hasLeader() bool {
 	return n.Status != nil && n.Status.Leader.Node != "" && n.Status.ClusterID != ""
 }
 
-// oldGrantsEnd returns until when a job can hold a grant from any of the node's directories but the current one.
-func (n Node) oldGrantsEnd(current Lineage) (end time.Time) {
-	for l, d := range n.Host.Data {
+// oldGrantsEnd returns until when a job can hold a grant that the node's directories show for any cluster but the current one.
+func (n Node) oldGrantsEnd(currentID string) (end time.Time) {
+	for _, d := range n.Host.Data {
 		lease := d.LongestLease
 		if d.Diverged || d.Reverted { // its record may lack the longest lease
 			lease = max(lease, n.Host.MaxLease)
 		}
-		if l != current && d.isUsable() {
+		if d.ClusterID != currentID && d.isUsable() {
 			end = later(end, d.LastWrite.Add(lease))
 		}
 	}
@@ -145,6 +162,27 @@ func (n Node) installed() Lineage {
 	}
 	_, l := SplitDir(n.Host.DataDir)
 	return l
+}
+
+// inUse returns the lineage that the node runs from, or else the installed one.
+func (n Node) inUse() Lineage {
+	if l, found := n.find(n.runsFrom); found {
+		return l
+	}
+	return n.installed()
+}
+
+// find returns one of the node's directories that matches.
+func (n Node) find(match func(Lineage) bool) (Lineage, bool) {
+	if n.Host == nil {
+		return "", false
+	}
+	for l := range n.Host.Data {
+		if match(l) {
+			return l, true
+		}
+	}
+	return "", false
 }
 
 // nodeList is in the order of cluster.yaml.
@@ -168,6 +206,8 @@ func (list nodeList) get(id string) Node {
 	}
 	return Node{}
 }
+
+func (list nodeList) has(id string) bool { return list.get(id).ID != "" }
 
 func (list nodeList) ids() (ids []string) {
 	for _, n := range list {

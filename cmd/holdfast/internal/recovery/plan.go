@@ -48,7 +48,7 @@ func (s situation) plan(rescued []Backup) (plan, error) {
 	// A pause that is still on protects the grants that an earlier recovery has lost.
 	p.safeEnd = later(PauseEnd(s.clock(), p.lease), s.earlierPause())
 	p.NoGrantsUntil = p.safeEnd
-	if s.NoPause || !s.Until.IsZero() {
+	if s.choosesPause() {
 		p.NoGrantsUntil = s.Until
 	}
 	return p, s.checkUntil()
@@ -114,14 +114,13 @@ func (s situation) earlierPause() (until time.Time) {
 // resumedPause returns the pause for the nodes that a committed recovery has yet to start.
 func (s situation) resumedPause(now nodeList) time.Time {
 	until := later(s.earlierPause(), s.Until)
-	isChosen := s.NoPause || !s.Until.IsZero()
-	if isChosen || slices.ContainsFunc(now, Node.hasLeader) {
+	if s.choosesPause() || slices.ContainsFunc(now, Node.hasLeader) {
 		return until
 	}
 
 	// While the new cluster was down, the old one may have served.
 	for _, n := range now.reached() {
-		end := PauseEnd(n.oldGrantsEnd(s.current), 0)
+		end := PauseEnd(n.oldGrantsEnd(s.clusterID()), 0)
 		if end.After(n.Host.Clock) {
 			until = later(until, end)
 		}

@@ -29,6 +29,11 @@ type Site interface {
 	Push(id string) error
 	// Start starts a node, and waits until it is a ready voter.
 	Start(id string) error
+	// StartUnchanged undoes Stop, and does not wait.
+	StartUnchanged(id string) error
+	// Remove asks the leader, through any of these members, to remove a node unless that would cost the quorum.
+	// It also succeeds if the leader finds that the node is no member.
+	Remove(id string, members []string, timeout time.Duration) error
 }
 
 // Run recovers the cluster, or completes an earlier recovery.
@@ -37,10 +42,11 @@ func Run(site Site, r Request) error {
 	s, verdict := assess(site.Look(), r)
 	showNodes(site, s)
 	// Even before a refusal: its remedy may restart a node, which then serves no backup.
-	rescued, err := site.Rescue(s.nodes.where(func(n Node) bool { return n.Status != nil }).ids())
+	rescued, err := site.Rescue(s.nodes.where(Node.servesBackups).ids())
 	if err := errors.Join(err, verdict); err != nil {
 		return fmt.Errorf("nothing was stopped: %w", err)
 	}
+	warnOfOtherRules(site, s)
 
 	if !s.isCommitted() {
 		s, err = askAndStop(site, s)
@@ -62,7 +68,14 @@ func Run(site Site, r Request) error {
 	if err := site.Recover(s.best.ID, s.best.dir(s.current), s.best.dir(p.Lineage)); err != nil {
 		return err
 	}
-	return startNodes(site, s, p.Settings, s.nodes.reached())
+	if err := site.Save(p.Settings); err != nil {
+		return err
+	}
+	if err := startNodes(site, s, p.Settings, s.nodes.reached()); err != nil {
+		return err
+	}
+	showResult(site, s.nodes.reached(), s.nodes.absent(), p.Settings)
+	return nil
 }
 
 func leftStopped(err error) error {
@@ -72,6 +85,14 @@ func leftStopped(err error) error {
 func showNodes(site Site, s situation) {
 	for _, n := range s.nodes {
 		site.Say("  %s: %s", n.ID, s.describe(n))
+	}
+}
+
+// warnOfOtherRules reports a difference that does not show which side is older, such as in a client's permissions.
+func warnOfOtherRules(site Site, s situation) {
+	if differing := s.nodes.where(func(n Node) bool { return n.Copy.OtherRules }); len(differing) > 0 {
+		site.Say("warning: access.yaml differs from the rules that are installed for %s, and the nodes that this command starts get it: "+
+			"check that this is the current copy of the setup directory", differing)
 	}
 }
 
@@ -124,7 +145,8 @@ func agreeOnPlan(site Site, s situation, rescued []Backup) (plan, error) {
 		return p, nil
 	}
 	if err := site.Confirm("Recover? For another pause, answer no, and add --no-grants-until or --no-pause."); err != nil {
-		return p, err
+		return p, fmt.Errorf(`%w. To enable and start the nodes with their old data instead, %srun "cluster.sh start %s"`,
+			err, s.undoAdvice(), s.nodes.reached().where(func(n Node) bool { return !s.isReverted(n) }))
 	}
 
 	now, err := assess(site.Look(), s.Request)
@@ -176,55 +198,8 @@ func markReverted(site Site, s situation) error {
 	return nil
 }
 
-// resume adds the nodes that a committed recovery lacks. It does not start a member that has stopped, which may have
-// been reverted since.
-func resume(site Site, s situation) error {
-	site.Say("the cluster has been recovered from %s already, so it keeps its data and its pause", s.current.survivor())
-	reverted := s.nodes.where(func(n Node) bool { return s.isReverted(n) && s.data(n).hasServed() })
-	if len(reverted) > 0 {
-		return refuse("these reverted nodes are members of the recovered cluster: %s. If they were reverted before that recovery, "+
-			"leave --reverted out. Otherwise stop all nodes yourself, and repeat the command", reverted)
-	}
-	if err := s.checkUntil(); err != nil {
-		return err
-	}
-
-	var starting, stoppedMembers nodeList
-	for _, n := range s.nodes.reached() {
-		isStoppedMember := s.data(n).hasServed() && !n.runsFrom(s.current) && !s.isOnlyVoter(n)
-		if isStoppedMember {
-			stoppedMembers = append(stoppedMembers, n)
-			continue
-		}
-		if !n.runsFrom(s.current) {
-			if err := site.Stop(n.ID); err != nil {
-				return err
-			}
-		}
-		starting = append(starting, n)
-	}
-
-	until := s.resumedPause(site.Look()) // the old nodes' data is readable only now that they are stopped
-	if err := startNodes(site, s, Settings{Lineage: s.current, NoGrantsUntil: until}, starting); err != nil {
-		return err
-	}
-
-	early := s.survivors.where(func(n Node) bool { return n.runsFrom(s.current) && n.Host.NoGrantsUntil.Before(until) })
-	if len(early) > 0 {
-		return refuse(`these nodes were already running, and grant before %s: %s. Run "cluster.sh push %[2]s" and "cluster.sh restart %[2]s"`,
-			formatTime(until), early)
-	}
-	if len(stoppedMembers) > 0 {
-		return refuse(`these members have stopped since they joined: %s. Unless they were reverted, run "cluster.sh start %[1]s"`, stoppedMembers)
-	}
-	return nil
-}
-
+// startNodes needs saved settings, and nodes that are stopped or already run from the new directory.
 func startNodes(site Site, s situation, settings Settings, nodes nodeList) error {
-	if err := site.Save(settings); err != nil {
-		return err
-	}
-
 	// A node that runs in the new cluster keeps its files: this copy of the setup directory may be outdated.
 	pushed := nodes.where(func(n Node) bool { return !n.runsFrom(settings.Lineage) })
 	for _, n := range pushed {
@@ -232,12 +207,12 @@ func startNodes(site Site, s situation, settings Settings, nodes nodeList) error
 			return err
 		}
 	}
-	now := site.Look()
+	now := nodeList(site.Look())
 	if err := checkInstalled(now, pushed, settings); err != nil {
 		return err
 	}
 	if s.isCommitted() {
-		warnOfOldGrants(site, now, settings)
+		warnOfOldGrants(site, s, now.where(func(n Node) bool { return nodes.has(n.ID) }), settings)
 	}
 
 	first := nodes.where(func(n Node) bool { return n.ID == s.best.ID })
@@ -247,7 +222,6 @@ func startNodes(site Site, s situation, settings Settings, nodes nodeList) error
 			return err
 		}
 	}
-	showResult(site, nodes, s.nodes.absent(), settings)
 	return nil
 }
 
@@ -255,7 +229,7 @@ func startNodes(site Site, s situation, settings Settings, nodes nodeList) error
 func checkInstalled(now, pushed nodeList, want Settings) error {
 	isUnstarted := now.get(want.Lineage.survivor()).data(want.Lineage).isUnstarted()
 	for _, n := range now {
-		isPushed := pushed.get(n.ID).ID != ""
+		isPushed := pushed.has(n.ID)
 		isOldNode := n.isRunning() && !n.runsFrom(want.Lineage)
 		switch {
 		case isOldNode && (isPushed || isUnstarted):
@@ -273,9 +247,9 @@ func checkInstalled(now, pushed nodeList, want Settings) error {
 
 // warnOfOldGrants reports a pause that proves too short, because a host that was absent knows a longer lease, or has served
 // on. That host should join all the same, so that it cannot run the old cluster again.
-func warnOfOldGrants(site Site, now nodeList, settings Settings) {
-	for _, n := range now.reached() {
-		end := n.oldGrantsEnd(settings.Lineage)
+func warnOfOldGrants(site Site, s situation, added nodeList, settings Settings) {
+	for _, n := range added.reached() {
+		end := n.oldGrantsEnd(s.clusterID())
 		if end.After(later(n.Host.Clock, settings.NoGrantsUntil)) {
 			site.Say(`warning: by the old data of %s, a lost grant can outlast the pause: to protect it, set no-grants-until to %s; `+
 				`see "Pause grants" in the manual`, n.ID, formatTime(end.Add(margin)))
@@ -290,6 +264,8 @@ func showResult(site Site, voters, absent nodeList, settings Settings) {
 	}
 	if len(absent) > 0 {
 		site.Say(`Still missing: %s. Boot or replace one host at a time, and add it with "cluster.sh recover" before the next.`, absent)
+		site.Say("Boot it with its service disabled, or else run that command right away: with an empty disk and its old settings,")
+		site.Say("its node joins without the pause, and grants locks if it becomes the leader.")
 	}
 	site.Say("Give the new cluster.yaml to your colleagues and your automation. Then resume the automation and the backups.")
 }

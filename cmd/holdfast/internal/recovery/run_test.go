@@ -67,6 +67,13 @@ func TestRefusalsThatStopNothing(t *testing.T) {
 		"other dir":     {"has the data-dir /srv", func(s *fakeSite, _ *Request) { s.host("n2").DataDir = "/srv" }},
 		"unnamed":       {"--lost n3,n4,n5$", func(_ *fakeSite, r *Request) { r.Lost = r.Lost[:1] }},
 		"misnamed":      {"--lost names n2", func(_ *fakeSite, r *Request) { r.Lost = append(r.Lost, "n2") }},
+		"wrong names":   {"--lost n3,n4,n5$", func(_ *fakeSite, r *Request) { r.Lost = []string{"n1", "n2"} }},
+		"all named": {"--lost names n1 n2", func(s *fakeSite, r *Request) {
+			s.boot("n2")
+			r.Lost = append(r.Lost, "n1", "n2")
+		}},
+		"older copy":    {"compared with n2", func(s *fakeSite, _ *Request) { s.host("n2").copy.StepsBack = []string{"is older"} }},
+		"revocation":    {"revocation that n3 has", func(s *fakeSite, _ *Request) { s.host("n3").copy.UndoesRevocation = true }},
 		"no survivor":   {"Rebuild", func(_ *fakeSite, r *Request) { r.Reverted = []string{"n1", "n2"} }},
 		"past time":     {"has passed", func(s *fakeSite, r *Request) { r.Until = s.now }},
 		"unknown voter": {"n5 is a voter", func(s *fakeSite, _ *Request) { s.hosts = s.hosts[:4] }},
@@ -96,7 +103,7 @@ func TestRefusalsThatStartNothing(t *testing.T) {
 			r.Backups = backups("n5", "new", 1, s.now.Add(time.Hour))
 		}},
 		"edit on a host": {"overrides .* on n3", func(s *fakeSite, _ *Request) { s.host("n3").ignoresPush = true }},
-		"declined":       {"declined", during(2, decline)},
+		"declined":       {`declined.*cluster.sh start n1 n2 n3 n4"$`, during(2, decline)},
 		"old node boots": {"n5 has been started", func(s *fakeSite, _ *Request) { s.onSave = func() { s.boot("n5") } }},
 		"runs again": {"found n2 running", during(2, func(s *fakeSite) error {
 			s.boot("n2")
@@ -119,6 +126,7 @@ func TestPlans(t *testing.T) {
 		"term before index": {"survivor +n2", onN2(func(d *Data) { d.Term++ })},
 		"another's lease":   {"01T02:01:00Z", onN2(func(d *Data) { d.LongestLease = 2 * time.Hour })},
 		"diverged":          {"02T00:01:00Z", onN2(func(d *Data) { d.Diverged = true })},
+		"other rules":       {"warning: access.yaml differs .* n2,", func(s *fakeSite, _ *Request) { s.host("n2").copy.OtherRules = true }},
 		"latest clock":      {"01T01:06:00Z", func(s *fakeSite, _ *Request) { s.host("n4").skew = time.Hour }},
 		"earlier pause":     {"01T03:00:00Z", func(s *fakeSite, _ *Request) { s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour) }},
 		"backup's lease":    {"01T01:01:00Z", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 100, s.now) }},
@@ -216,7 +224,7 @@ func TestRepeatRemembersARevert(t *testing.T) {
 	s := newSite(t, 3)
 	r := Request{Reverted: []string{"n1", "n2"}}
 	during(2, decline)(s, &r)
-	_ = s.run(r, "declined$")
+	_ = s.run(r, `declined.*cluster.sh start n3"$`)
 	_ = s.run(Request{}, "delete the file REVERTED.*survivor +n3.*02T00:01:00Z.*OK$")
 
 	// The nodes may have been reverted again, and have elected a leader.
@@ -234,7 +242,7 @@ func TestRepeatKeepsALongerPause(t *testing.T) {
 
 	s.saved.NoGrantsUntil = s.now.Add(10 * time.Hour)
 	s.boot("n5")
-	_ = s.run(r, "grant before .*T10:00:00Z: n1 n2 n3 n4. Run .*restart n1 n2 n3 n4.$")
+	_ = s.run(r, "grant before .*T10:00:00Z: n1 n2 n3 n4. .*restart n1 n2 n3 n4$")
 }
 
 func TestResumePausesAfterTheOldClusterHasServed(t *testing.T) {

@@ -1,10 +1,12 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,11 +22,22 @@ const (
 
 var errInterrupted = errors.New("interrupted")
 
+// failure is a way in which a change is interrupted.
+type failure int
+
+const (
+	failsBefore failure = iota
+	failsAfter          // it takes effect, but the answer is lost
+	killed              // neither it nor any later change takes effect
+)
+
 type fakeHost struct {
 	Host
-	id   string
-	from Lineage // of the running node
-	skew time.Duration
+	id          string
+	from        Lineage   // of the running node
+	pausedUntil time.Time // likewise
+	skew        time.Duration
+	copy        Comparison
 
 	noSSH, noAdmin, oldRelease, filesMissing, ignoresPush bool
 }
@@ -36,15 +49,18 @@ type fakeSite struct {
 	now     time.Time
 	saved   Settings // cluster.yaml
 	rescued []Backup
+	leader  string
 
-	output    strings.Builder
-	changes   []string
-	failAt    int // the change that is interrupted, counted from 1
-	questions int
-	onAsk     func() error
-	onSave    func()
-	formed    map[string]Lineage // recovered clusters by ID
-	safeFrom  time.Time          // no node may start with a pause that ends earlier
+	output       strings.Builder
+	changes      []string
+	failAt       int // the change that is interrupted, counted from 1
+	failure      failure
+	beforeChange func()
+	questions    int
+	onAsk        func() error
+	onSave       func()
+	formed       map[string]Lineage // recovered clusters by ID
+	safeFrom     time.Time          // no node may start with a pause that ends earlier
 }
 
 // newSite returns a stopped cluster, in which n1 has the newest log.
@@ -89,6 +105,7 @@ func (s *fakeSite) boot(ids ...string) {
 		h.noSSH = false
 		if !h.Running {
 			_, h.from = SplitDir(h.DataDir)
+			h.pausedUntil = h.NoGrantsUntil
 		}
 		h.Running = true
 		s.edit(id, h.from, func(d *Data) {
@@ -98,8 +115,8 @@ func (s *fakeSite) boot(ids ...string) {
 				s.formed[d.ClusterID] = h.from
 			}
 			for _, other := range s.hosts {
-				if !d.hasServed() && other.from == h.from && s.hasLeader(other) {
-					*d = other.Data[h.from]
+				if !d.hasServed() && s.hasLeader(other) {
+					*d = other.Data[other.from]
 					d.Incarnation = id + string(h.from)
 					d.Voters[id] = d.Incarnation // the members share the map
 				}
@@ -108,15 +125,21 @@ func (s *fakeSite) boot(ids ...string) {
 	}
 }
 
+// votes reports whether the node runs as a voter.
+func (h *fakeHost) votes() bool {
+	d := h.Data[h.from]
+	return h.Running && d.hasServed() && d.Voters[h.id] == d.Incarnation
+}
+
 func (s *fakeSite) hasLeader(h *fakeHost) bool {
 	d := h.Data[h.from]
 	votes := 0
 	for _, other := range s.hosts {
-		if other.Running && other.Data[other.from].ClusterID == d.ClusterID {
+		if other.votes() && other.Data[other.from].ClusterID == d.ClusterID {
 			votes++
 		}
 	}
-	return h.Running && d.hasServed() && votes > len(d.Voters)/2
+	return h.votes() && votes > len(d.Voters)/2
 }
 
 // run checks that the output, followed by the error or "OK", matches a pattern.
@@ -136,13 +159,22 @@ func (s *fakeSite) run(r Request, pattern string) error {
 }
 
 func (s *fakeSite) change(what string, do func()) error {
-	s.changes = append(s.changes, what)
-	if len(s.changes) == s.failAt {
-		s.failAt = 0
-		return errInterrupted
+	if s.beforeChange != nil {
+		s.beforeChange()
 	}
-	do()
-	return nil
+	s.changes = append(s.changes, what)
+	if s.failAt == 0 || len(s.changes) < s.failAt {
+		do()
+		return nil
+	}
+
+	if s.failure == failsAfter {
+		do()
+	}
+	if s.failure != killed {
+		s.failAt = 0
+	}
+	return errInterrupted
 }
 
 func (s *fakeSite) Say(format string, args ...any)    { fmt.Fprintf(&s.output, format+"\n", args...) }
@@ -161,15 +193,23 @@ func (s *fakeSite) Look() (nodes []Node) {
 		n := Node{ID: h.id, DataDir: s.saved.Lineage.In(base), NoGrantsUntil: s.saved.NoGrantsUntil, Absent: h.noSSH, HostError: "no report"}
 		report := h.Host
 		report.Clock = s.now.Add(h.skew)
-		report.Data = maps.Clone(h.Data)
+		report.Data = map[Lineage]Data{}
+		for l, d := range h.Data {
+			d.Voters = maps.Clone(d.Voters)
+			report.Data[l] = d
+		}
 		if d := h.Data[h.from]; h.Running {
 			report.Data[h.from] = Data{Incarnation: d.Incarnation, ClusterID: d.ClusterID, Reverted: d.Reverted, Problem: "in use"}
 		}
 		if !h.noSSH && !h.oldRelease {
 			n.Host = &report
+			n.Copy = h.copy
 		}
 		if h.Running && !h.noAdmin {
 			n.Status = s.status(h)
+		}
+		if n.Status != nil && h.pausedUntil.After(report.Clock) {
+			n.PausedUntil = h.pausedUntil
 		}
 		nodes = append(nodes, n)
 	}
@@ -183,7 +223,7 @@ func (s *fakeSite) status(h *fakeHost) *admin.Status {
 		st.Members = append(st.Members, admin.Member{Node: id, Incarnation: incarnation, Voter: true})
 	}
 	if s.hasLeader(h) {
-		st.Leader.Node = h.id
+		st.Leader.Node = cmp.Or(s.leader, "n1")
 	}
 	if h.filesMissing {
 		st.Problems = []problem.Problem{{Kind: problem.FilesMissing}}
@@ -243,4 +283,28 @@ func (s *fakeSite) Start(id string) error {
 			s.Errorf("started %s without a leader, or with unsafe settings: %+v", id, h)
 		}
 	})
+}
+
+func (s *fakeSite) StartUnchanged(id string) error {
+	return s.change("start unchanged "+id, func() { s.boot(id) })
+}
+
+func (s *fakeSite) Remove(id string, members []string, _ time.Duration) error {
+	var refusal error
+	err := s.change("remove "+id, func() {
+		i := slices.IndexFunc(members, func(member string) bool { return s.hasLeader(s.host(member)) })
+		if i < 0 {
+			refusal = errors.New("no leader")
+			return
+		}
+		member := s.host(members[i])
+		voters := member.Data[member.from].Voters
+		before := maps.Clone(voters)
+		delete(voters, id)
+		if !slices.ContainsFunc(s.hosts, s.hasLeader) {
+			maps.Copy(voters, before)
+			refusal = errors.New("would lose the quorum")
+		}
+	})
+	return cmp.Or(err, refusal)
 }

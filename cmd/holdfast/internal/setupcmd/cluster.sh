@@ -30,7 +30,7 @@ Manage the hosts of cluster $cluster over ssh.
   check [NODE...]    Wait until the nodes use their certificates, CA and rules
   refused DIR        Wait until every node refuses the certificate in DIR
   drill [FLAG...]    Run "holdfast drill --production", with any further flags
-  recover [FLAG...]  Recover from a lost quorum; without flags, say what is lost
+  recover [FLAG...]  Recover from a lost quorum, or add missing hosts afterward
   on NODE COMMAND    Run a command as root on a node's host, as for --cut-cmd
 
 Without names, a command applies to all. It stops at the first failure, and is
@@ -49,6 +49,9 @@ Flags of recover:
   --no-pause              Grant at once, even keys that lost grants still hold
   --yes                   Confirm that absent hosts stay off, that backups and
                           automation are suspended, and the plan
+
+Before a recovery, recover without flags says what is lost. After one, it stops,
+pushes and starts the nodes that are still missing, and asks no questions.
 
 The file client-hosts beside this script has lines of the form "CLIENT HOST".
 Log in as root, or as a user whose sudo needs no password. To reach a host with

@@ -3,6 +3,7 @@ package setupcmd
 import (
 	"bytes"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"maps"
@@ -46,6 +47,23 @@ func (s source) checkOutdated(env *cli.Env, to bundle, allowRevoked bool) error 
 		env.Warnf("warning: this directory %s; check that it comes from the current copy of the setup directory", step)
 	}
 	return nil
+}
+
+// compare is the comparison of checkOutdated, for the comparedFiles of a node's host. An older certificate of the node
+// itself harms no client, so it must not delay a recovery.
+func (s source) compare(installed map[string][]byte) recovery.Comparison {
+	var sums map[string]string
+	_ = json.Unmarshal(installed[sumsFile], &sums) // without a checksum, a file counts as edited
+	replaced := maps.Clone(installed)
+	maps.DeleteFunc(replaced, func(name string, text []byte) bool { return checksum(text) != sums[name] }) // a push keeps edited files
+
+	_, revocation, _ := s.undoneRevocation(replaced)
+	old, next, ok := s.bothRules(replaced)
+	return recovery.Comparison{
+		UndoesRevocation: revocation != "",
+		StepsBack:        s.stepsBack(replaced),
+		OtherRules:       ok && old.Digest() != next.Digest(),
+	}
 }
 
 // checkKeepsRecovery refuses to send a node back to its data from before "cluster.sh recover". After their next restart,
@@ -114,6 +132,9 @@ func (s source) stepsBack(installed map[string][]byte) (steps []string) {
 	if slices.ContainsFunc(certificates(s.files[caFile]), isFormer) {
 		steps = append(steps, "trusts an older CA than this host, and thus all certificates of that CA")
 	}
+	if lacksNewestCA(s.files[caFile], installed[caFile]) {
+		steps = append(steps, "lacks the newest CA of this host")
+	}
 	old, next, ok := s.bothRules(installed)
 	if !ok {
 		return steps
@@ -128,6 +149,19 @@ func (s source) stepsBack(installed map[string][]byte) (steps []string) {
 		}
 	}
 	return steps
+}
+
+// lacksNewestCA reports whether an installed CA became valid after all those in next.
+func lacksNewestCA(next, installed []byte) bool {
+	newest := func(file []byte) (start time.Time) {
+		for _, ca := range certificates(file) {
+			if ca.NotBefore.After(start) {
+				start = ca.NotBefore
+			}
+		}
+		return start
+	}
+	return newest(next).Before(newest(installed))
 }
 
 // proofSet returns the hashes of a client's secrets without their order, which means nothing.

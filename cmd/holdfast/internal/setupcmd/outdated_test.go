@@ -1,6 +1,7 @@
 package setupcmd
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"os/user"
@@ -104,5 +105,43 @@ func TestSecretsChangedWithoutARevocationGetAWarning(t *testing.T) {
 
 		s.setup(0, "--revoke ops --clients new", "")
 		installBoth("prod", "^wrote")
+	})
+}
+
+func TestComparisonBeforeARecovery(t *testing.T) {
+	onEachSite(t, func(s site) {
+		compare := func(dir, pattern string) {
+			s.Helper()
+			installed := map[string][]byte{}
+			for _, name := range comparedFiles {
+				installed[name] = []byte(s.read("node/" + name))
+			}
+			next, err := readSource(dir)
+			s.check(err)
+			if got := fmt.Sprint(next.compare(installed)); !regexp.MustCompile(pattern).MatchString(got) {
+				s.Errorf("%s: got %s, want %s", dir, got, pattern)
+			}
+		}
+		const current, harmless = "prod/nodes/n1", `false \[\] false`
+		s.setup(0, "", "")
+		s.install(0, current+" --to node", "")
+		for _, c := range []struct{ flags, older string }{
+			{"--reissue n1", harmless},
+			{"--reissue ca", "lacks the newest CA"},
+			{"--clients new", `false \[takes all access from "new"\] true`},
+			{"--revoke ops", "^{true"},
+		} {
+			s.check(os.RemoveAll("older"))
+			s.copyDir(current, "older")
+			time.Sleep(time.Minute)
+			s.setup(0, c.flags, "")
+			compare(current, `false \[\]`) // a change that was not pushed yet
+			s.install(0, current+" --to node", "")
+			compare(current, harmless)
+			compare("older", c.older)
+		}
+
+		s.edit("node/access.yaml", "new:", "local:")
+		compare(current, harmless) // a push keeps an edited file
 	})
 }

@@ -75,6 +75,7 @@ func (s *sshSite) recoverCluster(r recovery.Request, backupFile string) error {
 		r.Backups = append(r.Backups, b)
 	}
 
+	r.Script = quote(currentScript(s.dir))
 	err := recovery.Run(s, r)
 	switch {
 	case err == nil:

@@ -3,6 +3,7 @@ package setupcmd
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -13,7 +14,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
@@ -81,48 +81,6 @@ func (s *sshSite) step(doing, id, line string, args ...string) error {
 	return nil
 }
 
-// Look tries ssh to an absent host only once, because each attempt takes 10 s of the holders' leases. If its node
-// starts, the admin port shows that.
-func (s *sshSite) Look() []recovery.Node {
-	var all sync.WaitGroup
-	for i := range s.nodes {
-		n := &s.nodes[i]
-		all.Go(func() {
-			if !n.Absent {
-				s.examine(n)
-			}
-			status := s.status(n.ID)
-			n.Status = status.Status
-			n.StatusError = status.Error
-			n.Refuses = status.Refused
-		})
-	}
-	all.Wait()
-	return slices.Clone(s.nodes)
-}
-
-func (s *sshSite) examine(n *recovery.Node) {
-	n.Host = nil
-	// The marker separates the report from whatever a login script prints.
-	const marker = "holdfast-report:"
-	out, err := s.on(n.ID, "echo "+marker+`; holdfast examine-host "$@"`, s.plan.name, n.ID, n.DataDir)
-	var host recovery.Host
-	if err == nil {
-		_, report, _ := bytes.Cut(out, []byte(marker))
-		err = json.NewDecoder(bytes.NewReader(report)).Decode(&host)
-	}
-
-	switch code := exitCode(err); {
-	case err == nil:
-		n.Host = &host
-	case code == exit.Usage || code == exit.NotFound:
-		n.HostError = "its host lacks holdfast 0.10 or later, which the pause needs: install the package there, and repeat the command"
-	default:
-		n.Absent = code == sshFailed
-		n.HostError = err.Error()
-	}
-}
-
 // adminPort returns a node's admin address, and its own credentials.
 func (s *sshSite) adminPort(id string) (string, secure.Files) {
 	n, _ := s.plan.node(id)
@@ -131,10 +89,29 @@ func (s *sshSite) adminPort(id string) (string, secure.Files) {
 	return n.addr(connect.AdminPort), files
 }
 
-func (s *sshSite) status(id string) adminclient.NodeStatus {
-	addr, files := s.adminPort(id)
-	c := adminclient.Client{Endpoints: []string{addr}, TLS: func() (*tls.Config, error) { return secure.Caller(files) }}
-	return c.Statuses(s.ctx, statusTimeout)[0]
+// adminClient calls these nodes with the credentials of the first.
+func (s *sshSite) adminClient(ids ...string) *adminclient.Client {
+	c := &adminclient.Client{Operator: "cluster.sh recover"}
+	for _, id := range ids {
+		addr, files := s.adminPort(id)
+		c.Endpoints = append(c.Endpoints, addr)
+		if c.TLS == nil {
+			c.TLS = func() (*tls.Config, error) { return secure.Caller(files) }
+		}
+	}
+	return c
+}
+
+// Remove is a proof even for a node that is no member, because the leader makes one change at a time: it answers only
+// after any promotion that it has begun.
+func (s *sshSite) Remove(id string, members []string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(s.ctx, 2*timeout) // time for the last attempt to report its cause
+	defer cancel()
+
+	c := s.adminClient(members...)
+	c.Timeout = timeout
+	_, err := c.RemoveMember(ctx, id)
+	return err
 }
 
 func (s *sshSite) Rescue(ids []string) (saved []recovery.Backup, failures error) {
@@ -202,8 +179,12 @@ func (s *sshSite) Push(id string) error {
 	return nil
 }
 
+func (s *sshSite) StartUnchanged(id string) error {
+	return s.step("starting", id, "systemctl enable --now holdfast")
+}
+
 func (s *sshSite) Start(id string) error {
-	if err := s.step("starting", id, "systemctl enable --now holdfast"); err != nil {
+	if err := s.StartUnchanged(id); err != nil {
 		return err
 	}
 
@@ -211,7 +192,7 @@ func (s *sshSite) Start(id string) error {
 	started := time.Now()
 	reported := started
 	for {
-		why := notReadyVoter(s.status(id))
+		why := notReadyVoter(s.adminClient(id).Statuses(s.ctx, statusTimeout)[0])
 		switch {
 		case why == "":
 			return nil

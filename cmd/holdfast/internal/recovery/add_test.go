@@ -1,0 +1,258 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// recoveredAlone has recovered from n1 while n2 and n3 were off.
+func recoveredAlone(t *testing.T) *fakeSite {
+	s := newSite(t, 3)
+	s.turnOff("n2", "n3")
+	s.safeFrom = s.now.Add(lease)
+	if err := Run(s, Request{Lost: []string{"n2", "n3"}}); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// returnEmpty brings a host back with a new disk, its old settings and a disabled service.
+func (s *fakeSite) returnEmpty(id string) {
+	s.wipe(id)
+	s.host(id).noSSH = false
+}
+
+func (s *fakeSite) returnAsStray(id string) {
+	s.returnEmpty(id)
+	s.boot(id)
+}
+
+// returnJoining leaves a node that joins with the next boot.
+func (s *fakeSite) returnJoining(id string) {
+	s.returnEmpty(id)
+	s.host(id).Running = true
+	s.host(id).Data[""] = Data{Incarnation: id}
+}
+
+// returns are the states in which the command can find a host that was absent.
+var returns = map[string]func(s *fakeSite, id string){
+	"absent":   func(*fakeSite, string) {},
+	"old data": func(s *fakeSite, id string) { s.host(id).noSSH = false },
+	"old node": func(s *fakeSite, id string) { s.boot(id) },
+	"disabled": (*fakeSite).returnEmpty,
+	"booting":  (*fakeSite).returnEmpty,
+	"joining":  (*fakeSite).returnJoining,
+	"voting":   (*fakeSite).returnAsStray,
+	"leading": func(s *fakeSite, id string) {
+		s.returnAsStray(id)
+		s.leader = id
+	},
+	"voting and pushed": func(s *fakeSite, id string) {
+		s.returnAsStray(id)
+		_ = s.Push(id)
+	},
+	"not installed": func(s *fakeSite, id string) {
+		s.returnEmpty(id)
+		s.host(id).DataDir = ""
+	},
+}
+
+// order is one order of events. Changes are counted from 1.
+type order struct {
+	n2, n3 string // keys of returns
+	joinAt int    // the change before which booting and joining nodes become voters
+	failAt int
+	how    failure
+}
+
+func joinsLater(state string) bool { return state == "booting" || state == "joining" }
+
+var advisedStart = regexp.MustCompile(`on (n\d) systemctl restart`)
+
+// try returns the number of changes in the first run.
+func (o order) try(t *testing.T) (changes int) {
+	defer func() {
+		if t.Failed() {
+			t.Fatalf("in the order %+v", o)
+		}
+	}()
+	s := recoveredAlone(t)
+	returns[o.n2](s, "n2")
+	returns[o.n3](s, "n3")
+	s.changes = nil
+	s.failAt = o.failAt
+	s.failure = o.how
+	s.beforeChange = func() {
+		for id, state := range map[string]string{"n2": o.n2, "n3": o.n3} {
+			isDisabled := slices.Contains(s.changes, "stop "+id)
+			if joinsLater(state) && len(s.changes)+1 == o.joinAt && !isDisabled {
+				s.boot(id)
+			}
+		}
+	}
+	err := Run(s, Request{})
+	changes = len(s.changes)
+	isInterrupted := o.failAt <= changes
+	s.failAt = 0
+	s.beforeChange = nil
+
+	if !s.hasLeader(s.host("n1")) {
+		// That takes a node that joins right before its stop, and an interruption before it is started again.
+		joinedRightBefore := o.joinAt <= changes && strings.HasPrefix(s.changes[o.joinAt-1], "stop")
+		restartFailed := isInterrupted && (o.how == killed || strings.HasPrefix(s.changes[o.failAt-1], "start unchanged"))
+		if !joinedRightBefore || !restartFailed {
+			t.Fatalf("no quorum after %q", s.changes)
+		}
+		advice := s.run(Request{Lost: []string{"n2", "n3"}}, "nothing was stopped: a quorum still has its data")
+		s.boot(advisedStart.FindStringSubmatch(advice.Error())[1])
+	}
+	if isInterrupted {
+		err = Run(s, Request{})
+	}
+
+	if err != nil || len(s.formed) != 1 {
+		t.Fatalf("error %v, and clusters %v", err, s.formed)
+	}
+	for _, h := range s.hosts {
+		isComplete := s.hasLeader(h) && h.from == s.saved.Lineage && !h.pausedUntil.Before(s.safeFrom)
+		if !h.noSSH && !isComplete {
+			t.Fatalf("%+v is no voter with the recovery's settings", h)
+		}
+	}
+	return changes
+}
+
+func TestAddingHostsKeepsTheQuorum(t *testing.T) {
+	const never = 1000
+	orders := 0
+	for n2 := range returns {
+		for n3 := range returns {
+			if n2 == "old node" && n3 == "old node" {
+				continue // two clusters, as in TestAfterARecovery
+			}
+			lastJoin := 1
+			if joinsLater(n2) || joinsLater(n3) {
+				lastJoin = order{n2, n3, never, never, failsBefore}.try(t)
+			}
+			for joinAt := 1; joinAt <= lastJoin; joinAt++ {
+				changes := order{n2, n3, joinAt, never, failsBefore}.try(t)
+				if testing.Short() && n3 != "absent" {
+					continue
+				}
+				for failAt := 1; failAt <= changes; failAt++ {
+					for _, how := range []failure{failsBefore, failsAfter, killed} {
+						order{n2, n3, joinAt, failAt, how}.try(t)
+						orders++
+					}
+				}
+			}
+		}
+	}
+	t.Log(orders, "orders with an interruption")
+}
+
+func (s *fakeSite) wantChanges(want string) {
+	s.Helper()
+	if got := strings.Join(s.changes, ", "); got != want {
+		s.Errorf("changes: %s\nwant: %s", got, want)
+	}
+}
+
+func TestRefusedRemovalStopsNothing(t *testing.T) {
+	s := recoveredAlone(t)
+	s.returnAsStray("n2")
+	s.returnAsStray("n3")
+	s.turnOff("n3")
+	if err := s.run(Request{}, "left n2 as it is"); !errors.As(err, new(Refusal)) {
+		t.Error(err)
+	}
+	s.wantChanges("save, start n1, remove n2")
+
+	s.host("n3").noSSH = false // stopped, but still a voter
+	_ = s.run(Request{}, "voters: n1 n2 n3\n.*OK$")
+}
+
+func TestDisabledNodeIsNotStartedWithoutThePause(t *testing.T) {
+	s := recoveredAlone(t)
+	s.returnEmpty("n2")
+	s.failAt = 4 // the confirmation
+	_ = s.run(Request{}, "service disabled, or else run that command right away.*OK$")
+	s.wantChanges("save, remove n2, stop n2, remove n2, remove n2, stop n2, remove n2, push n2, start n2, start n1")
+}
+
+func TestStrayDataIsNoOldCluster(t *testing.T) {
+	for leader, warnings := range map[string]int{"n1": 0, "n2": 1} {
+		s := recoveredAlone(t)
+		s.returnAsStray("n2")
+		s.leader = leader
+		s.edit("n2", "", func(d *Data) { d.LastWrite = s.now.Add(time.Hour) })
+		_ = s.run(Request{}, "OK$")
+		out := s.output.String()
+		if strings.Contains(out, "old data") || strings.Count(out, "n2 leads without the pause") != warnings {
+			t.Errorf("under %s:\n%s", leader, out)
+		}
+	}
+}
+
+// A push and a restart of a stray take the quorum away, but its data still has the vote.
+func TestQuorumWithAStray(t *testing.T) {
+	s := recoveredAlone(t)
+	s.returnAsStray("n2")
+	s.host("n2").Running = false
+	s.host("n2").DataDir = s.saved.Lineage.In(base)
+	s.boot("n2")
+	_ = s.run(Request{Lost: []string{"n2", "n3"}}, "push nothing.*set data-dir to /data in .*on n2 systemctl restart")
+	s.wantChanges("")
+
+	_ = s.run(Request{Lost: []string{"n3"}, Reverted: []string{"n2"}}, "survivor +n1.*OK$")
+}
+
+func TestRepeatWithAShorterPause(t *testing.T) {
+	for _, shorter := range []time.Duration{0, time.Minute} {
+		t.Run(fmt.Sprint(shorter), func(t *testing.T) {
+			s := recoveredAlone(t)
+			pause := s.saved.NoGrantsUntil
+			r := Request{NoPause: shorter == 0, Script: "cluster.sh"}
+			if !r.NoPause {
+				r.Until = s.now.Add(shorter)
+			}
+			const refusal = "voters: n1 n2\n.*still pause grants until .*cluster.sh push n1 n2 && cluster.sh restart n1 n2$"
+			s.boot("n2")
+			_ = s.run(r, refusal)
+
+			_ = s.run(Request{}, "OK$")
+			if !s.saved.NoGrantsUntil.Equal(pause) {
+				t.Errorf("cluster.yaml has the pause %v", s.saved.NoGrantsUntil)
+			}
+			_ = s.run(Request{Until: pause}, "OK$")
+
+			_ = s.run(r, refusal)
+			s.safeFrom = r.Until
+			_ = s.Push("n1")
+			_ = s.run(r, refusal)
+			_ = s.Push("n2")
+			_ = s.run(r, refusal) // a push does not end it
+			s.turnOff("n1", "n2")
+			s.boot("n1", "n2")
+			_ = s.run(r, "OK$")
+		})
+	}
+}
+
+func TestOlderCopyAddsNoHost(t *testing.T) {
+	s := recoveredAlone(t)
+	s.boot("n2")
+	s.host("n1").copy.StepsBack = []string{"is older"}
+	_ = s.run(Request{}, "compared with n1, this directory is older")
+	s.wantChanges("")
+
+	// The mirror case: the host has missed a change while it was off.
+	s.host("n2").copy = s.host("n1").copy
+	s.host("n1").copy = Comparison{}
+	_ = s.run(Request{}, "OK$")
+}

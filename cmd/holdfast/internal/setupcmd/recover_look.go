@@ -1,0 +1,92 @@
+package setupcmd
+
+import (
+	"bytes"
+	"encoding/json"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+)
+
+// Look tries ssh to an absent host only once, because each attempt takes 10 s of the holders' leases. If its node
+// starts, the admin port shows that.
+func (s *sshSite) Look() []recovery.Node {
+	var all sync.WaitGroup
+	for i := range s.nodes {
+		n := &s.nodes[i]
+		all.Go(func() {
+			if !n.Absent {
+				s.examine(n)
+			}
+			s.readStatus(n)
+			startedInBetween := n.Status != nil && n.Host != nil && !n.Host.Running
+			if startedInBetween { // the report may lack the directory that it runs from
+				s.examine(n)
+			}
+		})
+	}
+	all.Wait()
+	return slices.Clone(s.nodes)
+}
+
+func (s *sshSite) readStatus(n *recovery.Node) {
+	c := s.adminClient(n.ID)
+	statuses := c.Statuses(s.ctx, statusTimeout)
+	c.AddSettings(s.ctx, statuses, statusTimeout)
+
+	n.Status = statuses[0].Status
+	n.StatusError = statuses[0].Error
+	n.Refuses = statuses[0].Refused
+	n.PausedUntil, _ = time.Parse(time.RFC3339, statuses[0].Settings["no-grants-until"]) // "unset" without a pause
+}
+
+// comparedFiles are read from each host and compared here, because the report of release 0.10 has no comparison.
+var comparedFiles = []string{accessFile, caFile, sumsFile}
+
+// reportMarker precedes each of those files and the report, and thus separates them from whatever a login script prints.
+const reportMarker = "holdfast-report:"
+
+func (s *sshSite) examine(n *recovery.Node) {
+	n.Host = nil
+	const mark = "echo " + reportMarker + "; "
+	printFiles := "for file in " + strings.Join(comparedFiles, " ") + "; do " + mark + "cat " + configDir + "/$file 2>/dev/null; done; "
+	out, err := s.on(n.ID, printFiles+mark+`holdfast examine-host "$@"`, s.plan.name, n.ID, n.DataDir)
+	if err == nil {
+		err = s.readReport(n, out)
+	}
+
+	switch code := exitCode(err); {
+	case err == nil:
+	case code == exit.Usage || code == exit.NotFound:
+		n.HostError = "its host lacks holdfast 0.10 or later, which the pause needs: install the package there, and repeat the command"
+	default:
+		n.Absent = code == sshFailed
+		n.HostError = err.Error()
+	}
+}
+
+func (s *sshSite) readReport(n *recovery.Node, out []byte) error {
+	separator := []byte(reportMarker + "\n")
+	_, rest, _ := bytes.Cut(out, separator)
+	installed := map[string][]byte{}
+	for _, name := range comparedFiles {
+		installed[name], rest, _ = bytes.Cut(rest, separator)
+	}
+
+	var host recovery.Host
+	if err := json.NewDecoder(bytes.NewReader(rest)).Decode(&host); err != nil {
+		return err
+	}
+	next, err := readSource(filepath.Join(s.dir, "nodes", n.ID))
+	if err != nil {
+		return err
+	}
+	n.Host = &host
+	n.Copy = next.compare(installed)
+	return nil
+}
