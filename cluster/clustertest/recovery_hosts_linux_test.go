@@ -35,26 +35,40 @@ func addHostsThatHaveJoined(r *recoveryRun) {
 
 	r.bootEmpty("10.0.0.3", "3")
 	r.run("holdfast leader transfer n1; ssh 10.0.0.2 systemctl stop holdfast")
-	r.fails(addHosts, 78, "left n3 as it is.*would lose the quorum")
+	r.fails(addHosts, 78, "left n3 with its old settings.*would lose the quorum")
 	r.expect(0, "voters: n1 n2 n3\n", "prod/cluster.sh start n2; "+asOps+"holdfast status --wait 1m --expect-voters 3; "+addHosts)
 }
 
-// racingSSH lets n2 join right before its first stop, and returns when n1 has lost its quorum.
+// racingSSH runs $EVENT on n2 right before the first call that matches $CALL, and waits until n2 votes. If the call then stops
+// n2, it returns when n1 has lost its quorum.
 const racingSSH = `#!/bin/sh -e
-case $* in *'disable --now'*) ;; *) exec "$HOSTS/ssh" "$@" ;; esac
+case $* in $CALL) ;; *) exec "$HOSTS/ssh" "$@" ;; esac
 mkdir racer/done 2>/dev/null || exec "$HOSTS/ssh" "$@"
-` + asOps + `console 10.0.0.2 systemctl start holdfast
+` + asOps + `console 10.0.0.2 "$EVENT"
 holdfast status --wait 1m --admin-endpoints 10.0.0.1 --expect-voters 2
 "$HOSTS/ssh" "$@"
 while console 10.0.0.1 holdfast healthcheck --ready; do sleep 0.1; done
 `
 
-func addHostThatJoinsLate(r *recoveryRun) {
-	r.run(recoverAlone + "; mkdir racer; rm 10.0.0.2/off")
+func (r *recoveryRun) addRacingHost(call, event, want string) {
+	r.t.Helper()
+	r.run("mkdir racer; rm 10.0.0.2/off")
 	if err := os.WriteFile(filepath.Join(r.dir, "racer/ssh"), []byte(racingSSH), 0o755); err != nil {
 		r.t.Fatal(err)
 	}
-	r.expect(0, "(?s)stopping n2\nstarting n2\n.*stopping n2\npushing n2.*voters: n1 n2\n", "PATH=$PWD/racer:$PATH "+addHosts)
+	r.expect(0, want, `CALL="$1" EVENT="$2" PATH=$PWD/racer:$PATH `+addHosts+"; test -d racer/done", call, event)
+}
+
+func addHostThatBootsLate(r *recoveryRun) {
+	r.run(recoverAlone)
+	r.addRacingHost("*is-active*", "systemctl start holdfast", "no vote\nstopping n2\npushing n2")
+	r.run("rm 10.0.0.3/off; " + addHosts)
+}
+
+func addHostThatJoinsLate(r *recoveryRun) {
+	r.run(recoverAlone)
+	r.on("10.0.0.2", 0, "", "ip route add prohibit 10.0.0.1; systemctl start holdfast")
+	r.addRacingHost("*/bin; systemctl disable*", "ip route del prohibit 10.0.0.1", "stopping n2\nstarting n2\nstopping n2\npushing n2")
 
 	// The same state as if the command had been killed after such a stop.
 	r.run("holdfast member remove n2")

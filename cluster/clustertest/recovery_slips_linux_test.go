@@ -198,6 +198,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"script-from-older-copy":   recoverFromOlderCopy,
 
 	"hosts-join-by-themselves":   addHostsThatHaveJoined,
+	"host-boots-after-the-look":  addHostThatBootsLate,
 	"host-joins-before-its-stop": addHostThatJoinsLate,
 	"host-is-added-by-hand":      addHostWithoutScript,
 	"pause-is-ended-early":       endPauseWithAbsentHost,

@@ -12,7 +12,10 @@ var recoveryMutants = []mutant{
 		"./cmd/holdfast/internal/recovery", "TestRepeatCompletes"},
 	// The recovered cluster loses its quorum.
 	{"a node that has joined by itself is stopped with its vote", "cmd/holdfast/internal/recovery/add.go",
-		"site.Remove(n.ID, members, removalTimeout)", "error(nil)",
+		"site.Remove(id, members, removalTimeout)", "error(nil)",
+		"./cmd/holdfast/internal/recovery", "TestAddingHostsKeepsTheQuorum"},
+	{"a joining node is stopped before a removal can keep it out", "cmd/holdfast/internal/recovery/add.go",
+		"site.AwaitJoin(n.ID)", "",
 		"./cmd/holdfast/internal/recovery", "TestAddingHostsKeepsTheQuorum"},
 	{"a node that joins right before its stop is pushed", "cmd/holdfast/internal/recovery/add.go",
 		"site.Remove(n.ID, members, confirmationTimeout)", "nil",

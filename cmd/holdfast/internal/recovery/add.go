@@ -75,17 +75,25 @@ func warnOfStrayLeader(site Site, n Node, settings Settings) {
 // stopStray succeeds only if the node is stopped, and a leader has confirmed since that it has no vote.
 func stopStray(site Site, s situation, n Node) error {
 	members := s.nodes.where(func(m Node) bool { return m.Status != nil && m.Status.ClusterID == s.clusterID() }).ids()
+	site.Say("making sure that %s has no vote", n.ID)
 
-	// A node that was no member yet can join between the removal and the stop. The second removal keeps it out for good.
+	runs, err := site.DisableUnlessRunning(n.ID) // the host may have been booting at the last look
+	if err != nil {
+		return err
+	}
+	if !runs {
+		return remove(site, n.ID, members)
+	}
+
+	// A removal keeps a node out only if it was a member. So the node gets time to join, and a second attempt follows if it
+	// joins after all, between the removal and the stop.
+	site.AwaitJoin(n.ID)
 	const attempts = 2
 	var unconfirmed error
 	for range attempts {
-		site.Say("making sure that %s has no vote", n.ID)
-		if err := site.Remove(n.ID, members, removalTimeout); err != nil {
-			return refuse(`left %s as it is, because the cluster may need its vote (%v): see "holdfast member list", `+
-				"start or remove the voters that are down, and repeat the command", n.ID, err)
+		if err := remove(site, n.ID, members); err != nil {
+			return err
 		}
-
 		errStop := site.Stop(n.ID) // it may have stopped the node even if it fails
 		unconfirmed = site.Remove(n.ID, members, confirmationTimeout)
 		if unconfirmed == nil {
@@ -98,14 +106,17 @@ func stopStray(site Site, s situation, n Node) error {
 	return fmt.Errorf("no leader has confirmed that %s has no vote, so it keeps its old settings: %w", n.ID, unconfirmed)
 }
 
-// undoStop starts a node again, if that can bring a vote back.
-func undoStop(site Site, n Node) error {
-	if !n.isRunning() {
-		n = nodeList(site.Look()).get(n.ID)
+func remove(site Site, id string, members []string) error {
+	if err := site.Remove(id, members, removalTimeout); err != nil {
+		return refuse(`left %s with its old settings, because the cluster may need its vote (%v): see "holdfast member list", `+
+			"start or remove the voters that are down, and repeat the command", id, err)
 	}
-	neverRan := n.data(n.inUse()).Incarnation == "" // it has no vote, and would join without the pause
-	wasPushed := n.inUse() != n.installed()         // it would start from another directory
-	if neverRan || wasPushed {
+	return nil
+}
+
+// undoStop starts a node again, unless an earlier push would make it start from another directory, without its vote.
+func undoStop(site Site, n Node) error {
+	if n.inUse() != n.installed() {
 		return nil
 	}
 	return site.StartUnchanged(n.ID)

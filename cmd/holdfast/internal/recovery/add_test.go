@@ -48,6 +48,10 @@ var returns = map[string]func(s *fakeSite, id string){
 	"booting":  (*fakeSite).returnEmpty,
 	"joining":  (*fakeSite).returnJoining,
 	"voting":   (*fakeSite).returnAsStray,
+	"slow to join": func(s *fakeSite, id string) {
+		s.returnJoining(id)
+		s.host(id).slowToJoin = true
+	},
 	"leading": func(s *fakeSite, id string) {
 		s.returnAsStray(id)
 		s.leader = id
@@ -70,7 +74,9 @@ type order struct {
 	how    failure
 }
 
-func joinsLater(state string) bool { return state == "booting" || state == "joining" }
+func joinsLater(state string) bool {
+	return state == "booting" || state == "joining" || state == "slow to join"
+}
 
 var advisedStart = regexp.MustCompile(`on (n\d) systemctl restart`)
 
@@ -87,9 +93,13 @@ func (o order) try(t *testing.T) (changes int) {
 	s.changes = nil
 	s.failAt = o.failAt
 	s.failure = o.how
+	isSlow := s.host("n2").slowToJoin || s.host("n3").slowToJoin
 	s.beforeChange = func() {
+		if !isSlow && !s.hasLeader(s.host("n1")) {
+			t.Fatalf("the service is interrupted after %q", s.changes)
+		}
 		for id, state := range map[string]string{"n2": o.n2, "n3": o.n3} {
-			isDisabled := slices.Contains(s.changes, "stop "+id)
+			isDisabled := slices.Contains(s.changes, "disable "+id) && !s.host(id).Running
 			if joinsLater(state) && len(s.changes)+1 == o.joinAt && !isDisabled {
 				s.boot(id)
 			}
@@ -168,10 +178,10 @@ func TestRefusedRemovalStopsNothing(t *testing.T) {
 	s.returnAsStray("n2")
 	s.returnAsStray("n3")
 	s.turnOff("n3")
-	if err := s.run(Request{}, "left n2 as it is"); !errors.As(err, new(Refusal)) {
+	if err := s.run(Request{}, "left n2 with its old settings"); !errors.As(err, new(Refusal)) {
 		t.Error(err)
 	}
-	s.wantChanges("save, start n1, remove n2")
+	s.wantChanges("save, start n1, disable n2, remove n2")
 
 	s.host("n3").noSSH = false // stopped, but still a voter
 	_ = s.run(Request{}, "voters: n1 n2 n3\n.*OK$")
@@ -180,9 +190,10 @@ func TestRefusedRemovalStopsNothing(t *testing.T) {
 func TestDisabledNodeIsNotStartedWithoutThePause(t *testing.T) {
 	s := recoveredAlone(t)
 	s.returnEmpty("n2")
-	s.failAt = 4 // the confirmation
+	s.failAt = 3
+	_ = s.run(Request{}, "left n2 with its old settings")
+	s.wantChanges("save, disable n2, remove n2")
 	_ = s.run(Request{}, "service disabled, or else run that command right away.*OK$")
-	s.wantChanges("save, remove n2, stop n2, remove n2, remove n2, stop n2, remove n2, push n2, start n2, start n1")
 }
 
 func TestStrayDataIsNoOldCluster(t *testing.T) {

@@ -19,6 +19,10 @@ type Site interface {
 	Rescue(ids []string) ([]Backup, error)
 	// Stop stops a node, and keeps it from starting at boot.
 	Stop(id string) error
+	// DisableUnlessRunning is Stop for a node that the host itself finds stopped. It leaves a running one alone.
+	DisableUnlessRunning(id string) (runs bool, err error)
+	// AwaitJoin waits until a running node has been added to a cluster, but only for a few seconds.
+	AwaitJoin(id string)
 	// MarkReverted sets Data.Reverted.
 	MarkReverted(id, dir string) error
 	// Recover creates newDir, unless it exists.

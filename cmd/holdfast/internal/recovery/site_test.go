@@ -39,7 +39,7 @@ type fakeHost struct {
 	skew        time.Duration
 	copy        Comparison
 
-	noSSH, noAdmin, oldRelease, filesMissing, ignoresPush bool
+	noSSH, noAdmin, oldRelease, filesMissing, ignoresPush, slowToJoin bool
 }
 
 // fakeSite simulates hosts, and fails the test if a step is unsafe.
@@ -307,4 +307,15 @@ func (s *fakeSite) Remove(id string, members []string, _ time.Duration) error {
 		}
 	})
 	return cmp.Or(err, refusal)
+}
+
+func (s *fakeSite) DisableUnlessRunning(id string) (runs bool, err error) {
+	err = s.change("disable "+id, func() { runs = s.host(id).Running })
+	return runs, err
+}
+
+func (s *fakeSite) AwaitJoin(id string) {
+	if !s.host(id).slowToJoin {
+		s.boot(id)
+	}
 }

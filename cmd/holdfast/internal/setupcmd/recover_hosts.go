@@ -30,6 +30,7 @@ const (
 	sshFailed = 255      // the exit code of ssh itself
 
 	statusTimeout = 2 * time.Second
+	joinTimeout   = 10 * time.Second
 	startTimeout  = 5 * time.Minute
 )
 
@@ -102,6 +103,10 @@ func (s *sshSite) adminClient(ids ...string) *adminclient.Client {
 	return c
 }
 
+func (s *sshSite) status(id string) adminclient.NodeStatus {
+	return s.adminClient(id).Statuses(s.ctx, statusTimeout)[0]
+}
+
 // Remove is a proof even for a node that is no member, because the leader makes one change at a time: it answers only
 // after any promotion that it has begun.
 func (s *sshSite) Remove(id string, members []string, timeout time.Duration) error {
@@ -159,6 +164,23 @@ func (s *sshSite) Stop(id string) error {
 	return s.step("stopping", id, "systemctl disable --now holdfast")
 }
 
+func (s *sshSite) DisableUnlessRunning(id string) (bool, error) {
+	const running = 100 // no exit code of systemctl
+	_, err := s.on(id, fmt.Sprintf("systemctl is-active --quiet holdfast && exit %d; systemctl disable --now holdfast", running))
+	if err != nil && exitCode(err) != running {
+		return false, fmt.Errorf("disabling %s: %w", id, err)
+	}
+	return err != nil, nil
+}
+
+func (s *sshSite) AwaitJoin(id string) {
+	for end := time.Now().Add(joinTimeout); time.Now().Before(end); time.Sleep(adminclient.RetryInterval) {
+		if st := s.status(id); st.Responded() && st.ClusterID != "" {
+			return
+		}
+	}
+}
+
 func (s *sshSite) MarkReverted(id, dir string) error {
 	return s.step("marking the reverted data of", id, `touch "$1"`, path.Join(dir, revertedFile))
 }
@@ -192,7 +214,7 @@ func (s *sshSite) Start(id string) error {
 	started := time.Now()
 	reported := started
 	for {
-		why := notReadyVoter(s.adminClient(id).Statuses(s.ctx, statusTimeout)[0])
+		why := notReadyVoter(s.status(id))
 		switch {
 		case why == "":
 			return nil

@@ -3,6 +3,7 @@ package setupcmd
 import (
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
 const lineage = "/recovered-from-n1-0123456789"
@@ -88,6 +90,23 @@ func TestInstallKeepsARecovery(t *testing.T) {
 	} {
 		if err := check(next); (err != nil) != refused {
 			t.Errorf("data-dir %q: %v", next, err)
+		}
+	}
+}
+
+// The fixture has /var/lib/holdfast of n1 and n3 after release 0.10 has run "recover --lost n2 --reverted n3" with one lock.
+func TestReleasedRecoveryIsRecognized(t *testing.T) {
+	dir := bubble.TempDir(t)
+	site{t}.check(exec.Command("tar", "-xzf", "testdata/07b3dad-recovered.tar.gz", "-C", dir).Run())
+
+	for _, id := range []string{"n1", "n3"} {
+		base, l := recovery.SplitDir(filepath.Join(dir, id, "recovered-from-n1-ea89ec1c33"))
+		found := examineTree(base)
+		if old := found[""]; len(found) != 2 || old.Reverted != (id == "n3") || old.Locks != 1 {
+			t.Errorf("%s has the directories %+v", id, found)
+		}
+		if d := found[l]; d.Reverted || d.Locks != 1 || d.Voters[id] != d.Incarnation || d.ClusterID == found[""].ClusterID {
+			t.Errorf("%s has the recovered data %+v", id, d)
 		}
 	}
 }
