@@ -31,7 +31,7 @@ func addHostsThatHaveJoined(r *recoveryRun) {
 	r.bootEmpty("10.0.0.2", "2")
 	r.run("holdfast leader transfer n2")
 	defer r.startJobs()()
-	r.expect(0, "(?s)n2 leads without the pause.*voters: n1 n2\n", addHosts)
+	r.expect(0, "(?s)n2 runs without the pause.*voters: n1 n2\n", addHosts)
 
 	r.bootEmpty("10.0.0.3", "3")
 	r.run("holdfast leader transfer n1; ssh 10.0.0.2 systemctl stop holdfast")

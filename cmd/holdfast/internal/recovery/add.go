@@ -45,7 +45,6 @@ func addNode(site Site, s situation, settings Settings, id string) error {
 	case n.Absent:
 		err = refuse("%s: %s; repeat the command", id, n.HostError)
 	case s.mayBeStray(n):
-		warnOfStrayLeader(site, n, settings)
 		err = stopStray(site, s, n)
 	case n.runsFrom(s.current): // it has started since the first look
 	case n.isRunning() || n.installed() != s.current:
@@ -63,13 +62,6 @@ func (s situation) mayBeStray(n Node) bool {
 	canJoin := !d.hasServed() || d.ClusterID == s.clusterID()
 	isInstalled := n.Host.DataDir != ""
 	return isInstalled && canJoin && n.inUse() != s.current
-}
-
-func warnOfStrayLeader(site Site, n Node, settings Settings) {
-	leads := n.hasLeader() && n.Status.Leader.Node == n.ID
-	if leads && n.PausedUntil.Before(settings.NoGrantsUntil) {
-		site.Say(`warning: %s leads without the pause, so it may have granted keys that lost grants still hold: see "holdfast history"`, n.ID)
-	}
 }
 
 // stopStray succeeds only if the node is stopped, and a leader has confirmed since that it has no vote.
@@ -117,7 +109,7 @@ func remove(site Site, id string, members []string) error {
 // undoStop starts a node again, unless an earlier push would make it start from another directory, without its vote.
 func undoStop(site Site, n Node) error {
 	if n.inUse() != n.installed() {
-		return nil
+		return refuse("stopped %s, whose vote the cluster may need: repeat the command now, which says what to do", n.ID)
 	}
 	return site.StartUnchanged(n.ID)
 }

@@ -39,7 +39,8 @@ func (s *fakeSite) returnJoining(id string) {
 	s.host(id).Data[""] = Data{Incarnation: id}
 }
 
-// returns are the states in which the command can find a host that was absent.
+// returns are the states in which the command can find a host that was absent. A voter that leads differs only within
+// Site.Remove, which TestRecoverySlips covers with real nodes.
 var returns = map[string]func(s *fakeSite, id string){
 	"absent":   func(*fakeSite, string) {},
 	"old data": func(s *fakeSite, id string) { s.host(id).noSSH = false },
@@ -52,12 +53,12 @@ var returns = map[string]func(s *fakeSite, id string){
 		s.returnJoining(id)
 		s.host(id).slowToJoin = true
 	},
-	"leading": func(s *fakeSite, id string) {
-		s.returnAsStray(id)
-		s.leader = id
-	},
 	"voting and pushed": func(s *fakeSite, id string) {
 		s.returnAsStray(id)
+		_ = s.Push(id)
+	},
+	"pushed and booting": func(s *fakeSite, id string) {
+		s.returnEmpty(id)
 		_ = s.Push(id)
 	},
 	"not installed": func(s *fakeSite, id string) {
@@ -75,7 +76,7 @@ type order struct {
 }
 
 func joinsLater(state string) bool {
-	return state == "booting" || state == "joining" || state == "slow to join"
+	return strings.HasSuffix(state, "booting") || state == "joining" || state == "slow to join"
 }
 
 var advisedStart = regexp.MustCompile(`on (n\d) systemctl restart`)
@@ -145,15 +146,15 @@ func TestAddingHostsKeepsTheQuorum(t *testing.T) {
 			if n2 == "old node" && n3 == "old node" {
 				continue // two clusters, as in TestAfterARecovery
 			}
+			if testing.Short() && n3 != "absent" {
+				continue
+			}
 			lastJoin := 1
 			if joinsLater(n2) || joinsLater(n3) {
 				lastJoin = order{n2, n3, never, never, failsBefore}.try(t)
 			}
 			for joinAt := 1; joinAt <= lastJoin; joinAt++ {
 				changes := order{n2, n3, joinAt, never, failsBefore}.try(t)
-				if testing.Short() && n3 != "absent" {
-					continue
-				}
 				for failAt := 1; failAt <= changes; failAt++ {
 					for _, how := range []failure{failsBefore, failsAfter, killed} {
 						order{n2, n3, joinAt, failAt, how}.try(t)
@@ -197,17 +198,45 @@ func TestDisabledNodeIsNotStartedWithoutThePause(t *testing.T) {
 }
 
 func TestStrayDataIsNoOldCluster(t *testing.T) {
-	for leader, warnings := range map[string]int{"n1": 0, "n2": 1} {
+	s := recoveredAlone(t)
+	s.returnAsStray("n2")
+	s.edit("n2", "", func(d *Data) { d.LastWrite = s.now.Add(time.Hour) })
+	_ = s.run(Request{}, "warning: n2 runs without the pause.*OK$")
+	if out := s.output.String(); strings.Count(out, "warning") != 1 {
+		t.Errorf("want no other warning:\n%s", out)
+	}
+}
+
+func TestStrayWithoutSSH(t *testing.T) {
+	s := recoveredAlone(t)
+	s.returnAsStray("n2")
+	s.host("n2").noSSH = true
+	_ = s.run(Request{}, "n2 runs without the pause.*n2 runs as a member.*leave it on.*Still missing: n3.*OK$")
+}
+
+func TestHostChangesAfterTheFirstLook(t *testing.T) {
+	for want, event := range map[string]func(*fakeSite){
+		"voters: n1 n2\n.*OK$":  func(s *fakeSite) { s.boot("n2") },
+		"n2: no report; repeat": func(s *fakeSite) { s.turnOff("n2") },
+	} {
 		s := recoveredAlone(t)
-		s.returnAsStray("n2")
-		s.leader = leader
-		s.edit("n2", "", func(d *Data) { d.LastWrite = s.now.Add(time.Hour) })
-		_ = s.run(Request{}, "OK$")
-		out := s.output.String()
-		if strings.Contains(out, "old data") || strings.Count(out, "n2 leads without the pause") != warnings {
-			t.Errorf("under %s:\n%s", leader, out)
+		s.returnEmpty("n2")
+		_ = s.Push("n2")
+		s.onSave = func() { event(s) }
+		_ = s.run(Request{}, want)
+		if slices.Contains(s.changes, "stop n2") || slices.Contains(s.changes, "push n2") {
+			t.Errorf("changes: %q", s.changes)
 		}
 	}
+}
+
+func TestSecondLossWhileAHostIsAdded(t *testing.T) {
+	s := recoveredAlone(t)
+	s.boot("n2")
+	_ = s.run(Request{}, "OK$")
+	s.returnEmpty("n3")
+	s.onSave = func() { s.wipe("n2") }
+	_ = s.run(Request{Lost: []string{"n2", "n3"}}, "has lost its leader")
 }
 
 // A push and a restart of a stray take the quorum away, but its data still has the vote.
@@ -248,6 +277,8 @@ func TestRepeatWithAShorterPause(t *testing.T) {
 			_ = s.run(r, refusal)
 			_ = s.Push("n2")
 			_ = s.run(r, refusal) // a push does not end it
+			_ = s.run(Request{}, "themselves at "+formatTime(pause))
+			_ = s.run(r, refusal)
 			s.turnOff("n1", "n2")
 			s.boot("n1", "n2")
 			_ = s.run(r, "OK$")
@@ -257,8 +288,10 @@ func TestRepeatWithAShorterPause(t *testing.T) {
 
 func TestOlderCopyAddsNoHost(t *testing.T) {
 	s := recoveredAlone(t)
-	s.boot("n2")
 	s.host("n1").copy.StepsBack = []string{"is older"}
+	_ = s.run(Request{}, "OK$") // there is no host to add
+	_ = s.run(Request{NoPause: true}, "is older")
+	s.boot("n2")
 	_ = s.run(Request{}, "compared with n1, this directory is older")
 	s.wantChanges("")
 

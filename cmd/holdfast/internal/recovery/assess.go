@@ -100,21 +100,25 @@ func (s situation) checkLeaders() error {
 	return nil
 }
 
-// checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host that was lost or
-// reverted may itself be the outdated side, so there only a revocation counts, which has a date.
+// checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host may itself be the
+// outdated side, so a difference counts only if all members show one, or if it is a revocation, which has a date.
 func (s situation) checkCopy() error {
-	const remedy = `use the current copy of the setup directory. If that is lost, see "Recover with an older copy" in the manual`
-	for _, n := range s.nodes {
-		isMember := s.data(n).hasServed() && !s.isReverted(n)
-		switch {
-		case n.Copy.UndoesRevocation:
-			return refuse("this directory lacks a revocation that %s has: %s", n.ID, remedy)
-		case isMember && len(n.Copy.StepsBack) > 0:
-			return refuse(`compared with %s, this directory %s: %s. If you mean that change, first run "cluster.sh push %[1]s"`,
-				n.ID, strings.Join(n.Copy.StepsBack, ", and "), remedy)
-		}
+	allRun := len(s.nodes.reached().where(func(n Node) bool { return !n.runsFrom(s.current) })) == 0
+	if s.isCommitted() && allRun && !s.choosesPause() {
+		return nil // no push follows
 	}
-	return nil
+
+	const remedy = `use the current copy of the setup directory. If you have no newer one, see "Recover with an older copy" in the manual`
+	if revoking := s.nodes.where(func(n Node) bool { return n.Copy.UndoesRevocation }); len(revoking) > 0 {
+		return refuse("this directory lacks a revocation that %s has: %s", revoking[0].ID, remedy)
+	}
+
+	members := s.nodes.where(func(n Node) bool { return s.data(n).hasServed() && !s.isReverted(n) })
+	newer := members.where(func(n Node) bool { return len(n.Copy.StepsBack) > 0 })
+	if len(newer) == 0 || len(newer) < len(members) {
+		return nil
+	}
+	return refuse("compared with %s, this directory %s: %s", newer[0].ID, strings.Join(newer[0].Copy.StepsBack, ", and "), remedy)
 }
 
 func (s situation) checkHosts() error {

@@ -49,7 +49,7 @@ type Node struct {
 type Comparison struct {
 	UndoesRevocation bool
 	StepsBack        []string // other signs of an older copy, each as the rest of a sentence that begins with "this directory"
-	OtherRules       bool     // the access rules would change in any way
+	OtherRules       bool     // the access rules differ in any way
 }
 
 // Host is a host's report. It passes between releases as JSON, so fields may only be added.

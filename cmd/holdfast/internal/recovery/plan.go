@@ -104,6 +104,7 @@ func (s situation) earlierPause() (until time.Time) {
 		}
 	}
 	for _, n := range s.survivors {
+		until = later(until, n.PausedUntil)
 		if n.Host.NoGrantsUntil.After(n.Host.Clock) {
 			until = later(until, n.Host.NoGrantsUntil)
 		}

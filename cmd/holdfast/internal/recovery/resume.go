@@ -100,7 +100,7 @@ func checkRequestedPause(site Site, s situation) error {
 	if !s.choosesPause() {
 		return nil
 	}
-	late := nodeList(site.Look()).reached().where(func(n Node) bool { return n.PausedUntil.After(s.Until) })
+	late := nodeList(site.Look()).where(func(n Node) bool { return n.PausedUntil.After(s.Until) })
 	if len(late) == 0 {
 		return nil
 	}

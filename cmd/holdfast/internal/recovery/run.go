@@ -45,6 +45,7 @@ func Run(site Site, r Request) error {
 	site.Say("looking at the nodes")
 	s, verdict := assess(site.Look(), r)
 	showNodes(site, s)
+	warnOfUnpausedMembers(site, s)
 	// Even before a refusal: its remedy may restart a node, which then serves no backup.
 	rescued, err := site.Rescue(s.nodes.where(Node.servesBackups).ids())
 	if err := errors.Join(err, verdict); err != nil {
@@ -89,6 +90,14 @@ func leftStopped(err error) error {
 func showNodes(site Site, s situation) {
 	for _, n := range s.nodes {
 		site.Say("  %s: %s", n.ID, s.describe(n))
+	}
+}
+
+func warnOfUnpausedMembers(site Site, s situation) {
+	until := s.earlierPause()
+	for _, n := range s.nodes.where(func(n Node) bool { return n.hasLeader() && n.PausedUntil.Before(until) }) {
+		site.Say(`warning: %s runs without the pause until %s, so as the leader it grants keys that lost grants may hold; `+
+			`"holdfast history" shows any such grant`, n.ID, formatTime(until))
 	}
 }
 
@@ -266,8 +275,11 @@ func showResult(site Site, voters, absent nodeList, settings Settings) {
 	if !settings.NoGrantsUntil.IsZero() {
 		site.Say("Holders can renew their locks now. New grants resume by themselves at %s.", formatTime(settings.NoGrantsUntil))
 	}
-	if len(absent) > 0 {
-		site.Say(`Still missing: %s. Boot or replace one host at a time, and add it with "cluster.sh recover" before the next.`, absent)
+	for _, n := range absent.where(Node.hasLeader) {
+		site.Say("warning: %s runs as a member, but ssh does not reach it: leave it on, repair ssh, and repeat the command", n.ID)
+	}
+	if missing := absent.where(func(n Node) bool { return !n.hasLeader() }); len(missing) > 0 {
+		site.Say(`Still missing: %s. Boot or replace one host at a time, and add it with "cluster.sh recover" before the next.`, missing)
 		site.Say("Boot it with its service disabled, or else run that command right away: with an empty disk and its old settings,")
 		site.Say("its node joins without the pause, and grants locks if it becomes the leader.")
 	}

@@ -72,7 +72,10 @@ func TestRefusalsThatStopNothing(t *testing.T) {
 			s.boot("n2")
 			r.Lost = append(r.Lost, "n1", "n2")
 		}},
-		"older copy":    {"compared with n2", func(s *fakeSite, _ *Request) { s.host("n2").copy.StepsBack = []string{"is older"} }},
+		"older copy": {"compared with n1", func(s *fakeSite, _ *Request) {
+			s.host("n1").copy.StepsBack = []string{"is older"}
+			s.host("n2").copy = s.host("n1").copy
+		}},
 		"revocation":    {"revocation that n3 has", func(s *fakeSite, _ *Request) { s.host("n3").copy.UndoesRevocation = true }},
 		"no survivor":   {"Rebuild", func(_ *fakeSite, r *Request) { r.Reverted = []string{"n1", "n2"} }},
 		"past time":     {"has passed", func(s *fakeSite, r *Request) { r.Until = s.now }},
@@ -126,7 +129,9 @@ func TestPlans(t *testing.T) {
 		"term before index": {"survivor +n2", onN2(func(d *Data) { d.Term++ })},
 		"another's lease":   {"01T02:01:00Z", onN2(func(d *Data) { d.LongestLease = 2 * time.Hour })},
 		"diverged":          {"02T00:01:00Z", onN2(func(d *Data) { d.Diverged = true })},
-		"other rules":       {"warning: access.yaml differs .* n2,", func(s *fakeSite, _ *Request) { s.host("n2").copy.OtherRules = true }},
+		"other rules": {"warning: access.yaml differs .* n2,", func(s *fakeSite, _ *Request) {
+			s.host("n2").copy = Comparison{OtherRules: true, StepsBack: []string{"has another secret"}}
+		}},
 		"latest clock":      {"01T01:06:00Z", func(s *fakeSite, _ *Request) { s.host("n4").skew = time.Hour }},
 		"earlier pause":     {"01T03:00:00Z", func(s *fakeSite, _ *Request) { s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour) }},
 		"backup's lease":    {"01T01:01:00Z", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 100, s.now) }},

@@ -49,7 +49,6 @@ type fakeSite struct {
 	now     time.Time
 	saved   Settings // cluster.yaml
 	rescued []Backup
-	leader  string
 
 	output       strings.Builder
 	changes      []string
@@ -223,7 +222,7 @@ func (s *fakeSite) status(h *fakeHost) *admin.Status {
 		st.Members = append(st.Members, admin.Member{Node: id, Incarnation: incarnation, Voter: true})
 	}
 	if s.hasLeader(h) {
-		st.Leader.Node = cmp.Or(s.leader, "n1")
+		st.Leader.Node = h.id
 	}
 	if h.filesMissing {
 		st.Problems = []problem.Problem{{Kind: problem.FilesMissing}}

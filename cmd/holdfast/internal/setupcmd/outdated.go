@@ -58,7 +58,7 @@ func (s source) compare(installed map[string][]byte) recovery.Comparison {
 	maps.DeleteFunc(replaced, func(name string, text []byte) bool { return checksum(text) != sums[name] }) // a push keeps edited files
 
 	_, revocation, _ := s.undoneRevocation(replaced)
-	old, next, ok := s.bothRules(replaced)
+	old, next, ok := s.bothRules(installed)
 	return recovery.Comparison{
 		UndoesRevocation: revocation != "",
 		StepsBack:        s.stepsBack(replaced),

@@ -142,6 +142,6 @@ func TestComparisonBeforeARecovery(t *testing.T) {
 		}
 
 		s.edit("node/access.yaml", "new:", "local:")
-		compare(current, harmless) // a push keeps an edited file
+		compare(current, `false \[\] true`) // a push keeps an edited file, but a new host would differ
 	})
 }
