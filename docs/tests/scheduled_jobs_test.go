@@ -24,7 +24,7 @@ func TestPrimaryUnit(t *testing.T) {
 	script := fmt.Sprintf("PATH=%s:$PATH; . %s; exec %s",
 		filepath.Dir(clustertest.Binary(t)), setting("EnvironmentFile"), setting("ExecStart"))
 	names := strings.NewReplacer("/etc/holdfast/clients/db", startSecured(t)+"/clients/billing",
-		"db/primary", "billing/primary", "/app/primary.sh", "echo elected")
+		"db/primary", "billing/primary", "/app/primary.sh", "/bin/echo elected")
 
 	p := clustertest.StartProcess(t, nil, "env", "-i", "sh", "-c", names.Replace(script))
 	code := p.Wait(clustertest.Patience)
