@@ -38,7 +38,7 @@ test:
 test-race:
 	$(RACE) $(TEST) -short -race -cpu 1 -timeout 30m -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd)$$')
 test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
-test-nightly: test-releases test-slips test-drill test-conformance-suite test-jobs test-mutants test-seeds
+test-nightly: test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds
 test-all: test test-race test-integration test-nightly
 
 # The parts of test-integration. Their tests mostly wait, so more of them run at once than there are cores.
@@ -61,7 +61,8 @@ test-java: build
 	client/java/conformance/run
 	$(INTEGRATION) -run 'TestConformance$$' ./client/conformance -adapter client/java/conformance/adapter
 test-deploy: build
-	for module in deploy deploy/bench client/examples client/gocronlock cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
+	cd deploy && $(INTEGRATION) -skip '$(SCALING_TESTS)' ./...
+	for module in client/examples client/gocronlock cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
 # The parts of test-nightly.
 test-releases: build
@@ -75,6 +76,11 @@ test-conformance-suite: build
 	$(INTEGRATION) -run '$(SELF_TESTS)' ./client/conformance
 test-jobs: build
 	$(INTEGRATION) -v -run TestJobs ./client/conformance -all-faults
+test-bench: build
+	cd deploy/bench && $(INTEGRATION) ./...
+SCALING_TESTS = ^Test(StatefulSet|Chart)Scales$$
+test-scaling: build
+	cd deploy && $(INTEGRATION) -run '$(SCALING_TESTS)' ./tests
 test-mutants:
 	$(TEST),integration -timeout 40m -run TestMutants ./cluster/clustertest/mutants
 test-seeds:
@@ -102,7 +108,7 @@ vulncheck:
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
-lint test-deploy test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+lint test-deploy test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
 # Microbenchmarks in benchstat's format (make bench COUNT=10 > new.txt), and the cluster benchmarks.
 bench:

@@ -42,6 +42,7 @@ jobs:
       matrix:
         targets:
           - test-releases test-slips test-drill test-conformance-suite
+          - test-bench test-scaling
           - test-mutants
           - test-seeds
           - test-jobs
