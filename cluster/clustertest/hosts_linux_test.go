@@ -38,7 +38,10 @@ exec console "$@"`,
 	"sudo": `exec "$@"`,
 	"systemctl": `cd
 case $1 in
-is-active) flock -n service.log true && exit 3; exit 0 ;;
+is-active)
+	[ "$2" != --quiet ] || exec >/dev/null
+	flock -n service.log echo inactive && exit 3
+	echo active; exit ;;
 kill) kill -s "$3" "$(cat service.pid)"; exit ;;
 esac
 case $1 in stop | disable | restart) kill "$(cat service.pid)" 2>/dev/null && flock service.log true ;; show) exit 1 ;; esac

@@ -286,6 +286,20 @@ func TestRepeatWithAShorterPause(t *testing.T) {
 	}
 }
 
+func TestPauseOfAMemberWithoutSSH(t *testing.T) {
+	s := recoveredAlone(t)
+	s.boot("n2")
+	_ = s.run(Request{}, "OK$")
+	s.host("n2").noSSH = true
+	_ = s.run(Request{NoPause: true}, "choice: n1 n2.* restart n1$")
+
+	_ = s.Push("n1")
+	s.turnOff("n1")
+	s.boot("n1")
+	s.safeFrom = time.Time{}
+	_ = s.run(Request{NoPause: true}, "choice: n2.*Repair ssh")
+}
+
 func TestOlderCopyAddsNoHost(t *testing.T) {
 	s := recoveredAlone(t)
 	s.host("n1").copy.StepsBack = []string{"is older"}

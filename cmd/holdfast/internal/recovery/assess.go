@@ -100,8 +100,8 @@ func (s situation) checkLeaders() error {
 	return nil
 }
 
-// checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host may itself be the
-// outdated side, so a difference counts only if all members show one, or if it is a revocation, which has a date.
+// checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host that was lost or
+// reverted may itself be the outdated side, so there only a revocation counts.
 func (s situation) checkCopy() error {
 	allRun := len(s.nodes.reached().where(func(n Node) bool { return !n.runsFrom(s.current) })) == 0
 	if s.isCommitted() && allRun && !s.choosesPause() {
@@ -114,11 +114,18 @@ func (s situation) checkCopy() error {
 	}
 
 	members := s.nodes.where(func(n Node) bool { return s.data(n).hasServed() && !s.isReverted(n) })
-	newer := members.where(func(n Node) bool { return len(n.Copy.StepsBack) > 0 })
-	if len(newer) == 0 || len(newer) < len(members) {
-		return nil
+	// If the members differ in their secrets, no copy could agree with all of them.
+	secretsMatch := slices.ContainsFunc(members, func(n Node) bool { return len(n.Copy.OtherSecrets) == 0 })
+	for _, n := range members {
+		signs := n.Copy.StepsBack
+		if !secretsMatch {
+			signs = slices.Concat(signs, n.Copy.OtherSecrets)
+		}
+		if len(signs) > 0 {
+			return refuse("compared with %s, this directory %s: %s", n.ID, strings.Join(signs, ", and "), remedy)
+		}
 	}
-	return refuse("compared with %s, this directory %s: %s", newer[0].ID, strings.Join(newer[0].Copy.StepsBack, ", and "), remedy)
+	return nil
 }
 
 func (s situation) checkHosts() error {

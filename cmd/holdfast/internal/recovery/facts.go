@@ -49,6 +49,7 @@ type Node struct {
 type Comparison struct {
 	UndoesRevocation bool
 	StepsBack        []string // other signs of an older copy, each as the rest of a sentence that begins with "this directory"
+	OtherSecrets     []string // in the same form; either side may be the older one
 	OtherRules       bool     // the access rules differ in any way
 }
 

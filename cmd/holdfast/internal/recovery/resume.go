@@ -115,5 +115,8 @@ func checkRequestedPause(site Site, s situation) error {
 
 // restartAdvice names the nodes, because a command for all of them would fail at an absent host.
 func (s situation) restartAdvice(nodes nodeList) string {
-	return fmt.Sprintf("To apply cluster.yaml, run: %s push %s && %[1]s restart %[2]s", s.Script, nodes)
+	if len(nodes.reached()) == 0 {
+		return "Repair ssh to their hosts, and repeat the command"
+	}
+	return fmt.Sprintf("To apply cluster.yaml, run: %s push %s && %[1]s restart %[2]s", s.Script, nodes.reached())
 }

@@ -96,8 +96,7 @@ func showNodes(site Site, s situation) {
 func warnOfUnpausedMembers(site Site, s situation) {
 	until := s.earlierPause()
 	for _, n := range s.nodes.where(func(n Node) bool { return n.hasLeader() && n.PausedUntil.Before(until) }) {
-		site.Say(`warning: %s runs without the pause until %s, so as the leader it grants keys that lost grants may hold; `+
-			`"holdfast history" shows any such grant`, n.ID, formatTime(until))
+		site.Say(`warning: %s runs without the pause until %s, so as the leader it grants keys that lost grants may hold`, n.ID, formatTime(until))
 	}
 }
 

@@ -72,8 +72,9 @@ func TestRefusalsThatStopNothing(t *testing.T) {
 			s.boot("n2")
 			r.Lost = append(r.Lost, "n1", "n2")
 		}},
-		"older copy": {"compared with n1", func(s *fakeSite, _ *Request) {
-			s.host("n1").copy.StepsBack = []string{"is older"}
+		"older copy": {"compared with n2", func(s *fakeSite, _ *Request) { s.host("n2").copy.StepsBack = []string{"is older"} }},
+		"other secret": {"compared with n1", func(s *fakeSite, _ *Request) {
+			s.host("n1").copy.OtherSecrets = []string{"has another secret"}
 			s.host("n2").copy = s.host("n1").copy
 		}},
 		"revocation":    {"revocation that n3 has", func(s *fakeSite, _ *Request) { s.host("n3").copy.UndoesRevocation = true }},
@@ -130,7 +131,7 @@ func TestPlans(t *testing.T) {
 		"another's lease":   {"01T02:01:00Z", onN2(func(d *Data) { d.LongestLease = 2 * time.Hour })},
 		"diverged":          {"02T00:01:00Z", onN2(func(d *Data) { d.Diverged = true })},
 		"other rules": {"warning: access.yaml differs .* n2,", func(s *fakeSite, _ *Request) {
-			s.host("n2").copy = Comparison{OtherRules: true, StepsBack: []string{"has another secret"}}
+			s.host("n2").copy = Comparison{OtherRules: true, OtherSecrets: []string{"has another secret"}}
 		}},
 		"latest clock":      {"01T01:06:00Z", func(s *fakeSite, _ *Request) { s.host("n4").skew = time.Hour }},
 		"earlier pause":     {"01T03:00:00Z", func(s *fakeSite, _ *Request) { s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour) }},

@@ -43,7 +43,7 @@ func (s source) checkOutdated(env *cli.Env, to bundle, allowRevoked bool) error 
 		}
 		env.Warnf("warning: %s", problem)
 	}
-	for _, step := range s.stepsBack(installed) {
+	for _, step := range slices.Concat(s.stepsBack(installed), s.otherSecrets(installed)) {
 		env.Warnf("warning: this directory %s; check that it comes from the current copy of the setup directory", step)
 	}
 	return nil
@@ -62,6 +62,7 @@ func (s source) compare(installed map[string][]byte) recovery.Comparison {
 	return recovery.Comparison{
 		UndoesRevocation: revocation != "",
 		StepsBack:        s.stepsBack(replaced),
+		OtherSecrets:     s.otherSecrets(replaced),
 		OtherRules:       ok && old.Digest() != next.Digest(),
 	}
 }
@@ -118,13 +119,8 @@ func (s source) replaces(installed map[string][]byte, name string) bool {
 	return len(text) > 0 && !bytes.Equal(text, bytes.TrimSpace(s.files[name]))
 }
 
-// stepsBack describes the changes that suggest an older copy. A secret has no date, so one that comes without a
-// revocation counts even if it is new.
+// stepsBack describes the changes that suggest an older copy.
 func (s source) stepsBack(installed map[string][]byte) (steps []string) {
-	const otherSecrets = "changes the secrets of %q without a revocation, which may bring a replaced one back"
-	if s.replaces(installed, secretFile) && !s.replaces(installed, certFile) {
-		steps = append(steps, fmt.Sprintf(otherSecrets, s.identity))
-	}
 	if predates(s.cert, installed[certFile]) {
 		steps = append(steps, "has an older certificate than this host")
 	}
@@ -143,12 +139,27 @@ func (s source) stepsBack(installed map[string][]byte) (steps []string) {
 		if !next.Knows(name) && next.RevokedBefore(name).IsZero() {
 			steps = append(steps, fmt.Sprintf("takes all access from %q", name))
 		}
-		sameRevocation := next.RevokedBefore(name).Equal(old.RevokedBefore(name))
-		if next.Knows(name) && sameRevocation && !maps.Equal(proofSet(old, name), proofSet(next, name)) {
-			steps = append(steps, fmt.Sprintf(otherSecrets, name))
-		}
 	}
 	return steps
+}
+
+// otherSecrets describes the secrets that change without a revocation. A secret has no date, so it may also be a new one.
+func (s source) otherSecrets(installed map[string][]byte) (changes []string) {
+	const format = "changes the secrets of %q without a revocation, which may bring a replaced one back"
+	if s.replaces(installed, secretFile) && !s.replaces(installed, certFile) {
+		changes = append(changes, fmt.Sprintf(format, s.identity))
+	}
+	old, next, ok := s.bothRules(installed)
+	if !ok {
+		return changes
+	}
+	for _, name := range old.Identities() {
+		sameRevocation := next.RevokedBefore(name).Equal(old.RevokedBefore(name))
+		if next.Knows(name) && sameRevocation && !maps.Equal(proofSet(old, name), proofSet(next, name)) {
+			changes = append(changes, fmt.Sprintf(format, name))
+		}
+	}
+	return changes
 }
 
 // lacksNewestCA reports whether an installed CA became valid after all those in next.

@@ -122,26 +122,30 @@ func TestComparisonBeforeARecovery(t *testing.T) {
 				s.Errorf("%s: got %s, want %s", dir, got, pattern)
 			}
 		}
-		const current, harmless = "prod/nodes/n1", `false \[\] false`
+		const current, harmless = "prod/nodes/n1", `false \[\] \[\] false`
 		s.setup(0, "", "")
 		s.install(0, current+" --to node", "")
 		for _, c := range []struct{ flags, older string }{
 			{"--reissue n1", harmless},
 			{"--reissue ca", "lacks the newest CA"},
-			{"--clients new", `false \[takes all access from "new"\] true`},
+			{"--clients new", `false \[takes all access from "new"\] \[\] true`},
 			{"--revoke ops", "^{true"},
 		} {
 			s.check(os.RemoveAll("older"))
 			s.copyDir(current, "older")
 			time.Sleep(time.Minute)
 			s.setup(0, c.flags, "")
-			compare(current, `false \[\]`) // a change that was not pushed yet
+			compare(current, `false \[\] \[\]`) // a change that was not pushed yet
 			s.install(0, current+" --to node", "")
 			compare(current, harmless)
 			compare("older", c.older)
 		}
 
+		s.check(os.Remove(keyStore("prod/certs").secretPath("ops")))
+		s.setup(0, "", "ops has a new secret")
+		compare(current, `false \[\] \[changes the secrets of "ops"`)
+
 		s.edit("node/access.yaml", "new:", "local:")
-		compare(current, `false \[\] true`) // a push keeps an edited file, but a new host would differ
+		compare(current, `false \[\] \[\] true`) // a push keeps an edited file, but a new host would differ
 	})
 }

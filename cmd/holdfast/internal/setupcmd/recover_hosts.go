@@ -166,7 +166,11 @@ func (s *sshSite) Stop(id string) error {
 
 func (s *sshSite) DisableUnlessRunning(id string) (bool, error) {
 	const running = 100 // no exit code of systemctl
-	_, err := s.on(id, fmt.Sprintf("systemctl is-active --quiet holdfast && exit %d; systemctl disable --now holdfast", running))
+	// A unit that is still activating counts as running. The stop cancels a queued start, and comes first because
+	// "disable --now" reloads systemd before it stops anything.
+	const line = "case $(systemctl is-active holdfast) in " +
+		"inactive | failed) systemctl stop holdfast && systemctl disable holdfast ;; *) exit %d ;; esac"
+	_, err := s.on(id, fmt.Sprintf(line, running))
 	if err != nil && exitCode(err) != running {
 		return false, fmt.Errorf("disabling %s: %w", id, err)
 	}
