@@ -21,6 +21,10 @@ const scheduledJobsPage = "docs/scheduled-jobs.md"
 func TestPrimaryUnit(t *testing.T) {
 	page := read(t, "docs/guide.md")
 	setting := func(name string) string { return strings.Join(matches("(?m)^"+name+"=(.*)$", page), "\n") }
+	if setting("StartLimitIntervalSec") != "0" || setting("Restart") != "always" {
+		t.Error("systemd would give up on the unit")
+	}
+
 	script := fmt.Sprintf("PATH=%s:$PATH; . %s; exec %s",
 		filepath.Dir(clustertest.Binary(t)), setting("EnvironmentFile"), setting("ExecStart"))
 	names := strings.NewReplacer("/etc/holdfast/clients/db", startSecured(t)+"/clients/billing",

@@ -149,7 +149,7 @@ The StatefulSet may hold the mistake that this upgrade undoes, so no guard relie
 {{- end -}}
 
 {{- if $pause.refused -}}
-{{- fail (printf "these values lack the current pause, so the nodes could grant a key that a job still holds: %s. To end the pause early, make sure that no job works under a lost grant, and set settings.no-grants-until to the current time" $remedy) -}}
+{{- fail (printf "these values lack the current pause, so the nodes could grant a key that a job still holds: %s. To end the pause early, make sure that no job works under a lost grant, and set settings.no-grants-until to the current time. To shorten it, use a time that this release has not had" $remedy) -}}
 {{- end -}}
 
 {{- /* A ready pod is a member. One that is not ready may be too, which only the Job in check.yaml can tell. */ -}}
