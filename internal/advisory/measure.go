@@ -15,7 +15,7 @@ func MeasureDisk(dir string) Disk {
 
 // diskOf leaves out what a file system does not count. Btrfs reports a total of 0 inodes, and CephFS -1 free ones.
 func diskOf(fs *unix.Statfs_t) (d Disk) {
-	bytes := int64(fs.Bavail) * int64(fs.Bsize)
+	bytes := int64(fs.Bavail) * blockSize(fs)
 	if fs.Blocks > 0 && bytes >= 0 {
 		d.Bytes = &bytes
 	}

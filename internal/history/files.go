@@ -229,8 +229,8 @@ func (r *Recorder) withRemedy(err error) error {
 // budget returns how many bytes the files may take now. The history yields to the log on a disk that is filling
 // up, because a node that cannot write its log stops.
 func (w *writer) budget() int64 {
-	if free, known := w.cfg.freeSpace(filepath.Dir(w.cfg.Dir)); known {
-		return min(w.cfg.MaxBytes, (free+w.Stats().Bytes)/2)
+	if free := w.cfg.measureDisk(filepath.Dir(w.cfg.Dir)).Bytes; free != nil {
+		return min(w.cfg.MaxBytes, (*free+w.Stats().Bytes)/2)
 	}
 	return w.cfg.MaxBytes
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/advisory"
 )
 
 var update = flag.Bool("update", false, "write the fixture of a format that has none")
@@ -293,7 +294,7 @@ func TestHungDiskBlocksNothing(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.stop()
 		hung := make(chan struct{})
-		n.cfg.MaxBytes, n.cfg.freeSpace = MaxBytes, func(string) (int64, bool) { <-hung; return 0, false }
+		n.cfg.MaxBytes, n.cfg.measureDisk = MaxBytes, func(string) advisory.Disk { <-hung; return advisory.Disk{} }
 		n.start()
 		n.flood(170)
 		n.hold("expired", time.Minute)
@@ -316,12 +317,12 @@ func TestLowerLimitsShrinkTheFiles(t *testing.T) {
 		restart := func(maxBytes, disk int64) int64 {
 			n.takeSnapshot()
 			n.stop()
-			n.cfg.MaxBytes, n.cfg.freeSpace = maxBytes, func(string) (int64, bool) {
+			n.cfg.MaxBytes, n.cfg.measureDisk = maxBytes, func(string) advisory.Disk {
 				free := disk
 				for _, data := range readFiles(t, n.cfg.Dir) {
 					free -= int64(len(data))
 				}
-				return free, true
+				return advisory.Disk{Bytes: &free}
 			}
 			n.start()
 			synctest.Wait()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/advisory"
 )
 
 // Limits of Config.MaxBytes.
@@ -52,7 +53,7 @@ type Config struct {
 	MaxBytes int64  // MinBytes to MaxBytes
 	Logger   *slog.Logger
 
-	freeSpace func(dir string) (bytes int64, known bool) // nil outside tests
+	measureDisk func(dir string) advisory.Disk // nil outside tests
 }
 
 // stream is the state of one stream, from the newest rows to the oldest.
@@ -93,8 +94,8 @@ type Recorder struct {
 // Open starts to record the grants that end in table, which must not have been used yet. It does not fail: what it
 // cannot read is a gap.
 func Open(cfg Config, table *fsm.Table) *Recorder {
-	if cfg.freeSpace == nil {
-		cfg.freeSpace = freeSpace
+	if cfg.measureDisk == nil {
+		cfg.measureDisk = advisory.MeasureDisk
 	}
 
 	r := &Recorder{

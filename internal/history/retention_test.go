@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/advisory"
 )
 
 // endTogether ends grants of the identities loud and quiet in one entry of a stream.
@@ -55,7 +56,7 @@ func TestFullQueueSparesOtherIdentities(t *testing.T) {
 		withNode(t, func(n *node) {
 			n.stop()
 			hung := make(chan struct{})
-			n.cfg.MaxBytes, n.cfg.freeSpace = MinBytes*2, func(string) (int64, bool) { <-hung; return 0, false }
+			n.cfg.MaxBytes, n.cfg.measureDisk = MinBytes*2, func(string) advisory.Disk { <-hung; return advisory.Disk{} }
 			n.start()
 			for range rounds {
 				n.endTogether(stream, loud, 1)

@@ -1,5 +1,3 @@
-//go:build linux || darwin
-
 package advisory
 
 import (
@@ -25,7 +23,7 @@ func TestDisks(t *testing.T) {
 		"inodes are not counted": {256, 0, 0, "", ""},
 		"inodes have no limit":   {256, 5, math.MaxUint64, "", ""},
 	} {
-		disk := diskOf(&unix.Statfs_t{Bsize: 1 << 20, Blocks: 1e6, Bavail: c.mib, Files: c.inodes, Ffree: c.freeInodes})
+		disk := diskOf(&unix.Statfs_t{Frsize: 1 << 20, Bsize: 1 << 24, Blocks: 1e6, Bavail: c.mib, Files: c.inodes, Ffree: c.freeInodes})
 		got := append(Find([]Report{{Node: "n1", Disk: disk}}), Advisory{})[0]
 		if got.Kind != c.kind || !strings.Contains(got.Text, c.text) {
 			t.Errorf("%s: %+v", name, got)

@@ -1,0 +1,6 @@
+package advisory
+
+import "golang.org/x/sys/unix"
+
+// blockSize returns the unit of the block counts.
+func blockSize(fs *unix.Statfs_t) int64 { return int64(fs.Bsize) }
