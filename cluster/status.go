@@ -68,6 +68,10 @@ type Status struct {
 	Handovers    uint64 // how often this process has given up leadership because it was slow
 	LastHandover string // describes the last such handover by any node; empty if none is known
 
+	// The last outage that a job with the default lease may not have survived. Both are zero if none is known.
+	LastOutage    time.Duration
+	LastOutageEnd time.Time // by the leader's wall clock
+
 	Origin origin.Origin // what the cluster descends from
 
 	Problems []problem.Problem // what needs an operator although the node keeps running
@@ -81,11 +85,13 @@ func (n *Node) Status() Status {
 	// Check the replay before reading the table. In the other order the replay could end in between, and the values
 	// of an incomplete table would be reported as complete.
 	replaying := !n.replay.Check()
+	outage := n.replica.LastOutage()
 	s := Status{
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
 		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(),
 		LastContact: neverContacted, HTTPAddr: n.cfg.AdvertiseHTTPAddr,
 		Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(), Origin: n.origin.Get(),
+		LastOutage: outage.Length, LastOutageEnd: outage.End,
 	}
 	if replaying {
 		s.Replaying = true

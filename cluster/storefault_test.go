@@ -79,8 +79,8 @@ func (f *faultRun) fail(nth int, leader, after bool) {
 	}
 	what := fmt.Sprintf("operation %d of %s (leader %v, after %v)", nth, tn.cfg.NodeID, leader, after)
 	var calls atomic.Int64
-	f.hooks[tn].arm(func(_ storage.Op, _ uint64, isAfter bool) error {
-		if isAfter == after && calls.Add(1) == int64(nth) {
+	f.hooks[tn].arm(func(op storage.Op, _ uint64, isAfter bool) error {
+		if op != storage.OpDateSnapshot && isAfter == after && calls.Add(1) == int64(nth) {
 			return errors.New("input/output error")
 		}
 		return nil

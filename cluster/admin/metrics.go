@@ -79,6 +79,8 @@ var nodeMetrics = []metric{
 	{"holdfast_commit_index", "Highest log index that the node knows to be committed.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.CommitIndex) }},
 	{"holdfast_last_index", "Last index in this node's log.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.LastIndex) }},
 	{"holdfast_cluster_clock_seconds", "Cluster clock, on which leases are measured, as applied on this node.", gauge, "", func(r *scrapeSample) float64 { return r.node.Clock.Seconds() }},
+	{"holdfast_last_outage_seconds", "Length of the last outage that a job with the default lease may not have survived; 0 if none is known.", gauge, "", func(r *scrapeSample) float64 { return r.node.LastOutage.Seconds() }},
+	{"holdfast_last_outage_timestamp_seconds", "Unix time at which the last outage ended, by the leader's clock; 0 if none is known.", gauge, "", (*scrapeSample).lastOutageTimestamp},
 	{"holdfast_leader_contact_age_seconds", "Time since the last contact with the leader; 0 on the leader, -1 if never.", gauge, "", func(r *scrapeSample) float64 {
 		if r.node.LastContact < 0 {
 			return -1

@@ -83,10 +83,13 @@ func (c *fakeClients) BusyReplies() map[string]uint64 {
 func TestMetricValues(t *testing.T) {
 	s := newSite(t)
 	s.apply(0, fsm.Op{Kind: fsm.KindGrant, Key: "a", Owner: 1, Lease: time.Hour, Value: "seven b"})
+	s.node.status.LastOutage = 11500 * time.Millisecond
+	s.node.status.LastOutageEnd = time.Unix(1234, 0)
 	body := s.get("/metrics?collect[]=x", http.StatusOK)
 	for _, line := range []string{
 		"holdfast_ready 1", "holdfast_leader 1", "holdfast_term 3", "holdfast_epoch 7",
 		`holdfast_disk_low{resource="bytes"} 0`, `holdfast_disk_low{resource="inodes"} 1`,
+		"holdfast_last_outage_seconds 11.5", "holdfast_last_outage_timestamp_seconds 1234",
 		"holdfast_applied_index 41", "holdfast_commit_index 42", "holdfast_last_index 43",
 		"holdfast_cluster_clock_seconds 90.5", "holdfast_leader_contact_age_seconds 0",
 		`holdfast_members{suffrage="voter"} 1`, `holdfast_members{suffrage="nonvoter"} 1`, "holdfast_grants 1",

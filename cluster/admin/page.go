@@ -77,6 +77,7 @@ func (h *handler) newFrame(r *http.Request, tab string) frame {
 type overviewData struct {
 	frame
 	Health                Health
+	Outage                *outageNotice
 	Members               Members
 	Grants, Waits, Failed sparkline
 	Rows                  []memberRow
@@ -101,6 +102,7 @@ func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
 	data := overviewData{
 		frame: f, QueuesKnown: queuesKnown, Health: o.Health, Members: o.Members, Rows: memberRows(o),
 		Grants: newSparkline(o.Rates.Grants), Waits: newSparkline(o.Rates.Waits), Failed: newSparkline(o.Rates.Failed),
+		Outage:     h.recentOutage(h.cfg.Node.Status(), f.Now),
 		Stuck:      newSection(h.stuckLocks(r, hot, queuesKnown && f.Restriction == "")),
 		Tenants:    slices.DeleteFunc(h.listTenants(r), func(t activity.Tenant) bool { return t.Percent() < 90 }),
 		Contention: newSection(h.listContention(r, listQuery{limit: stuckRows})),

@@ -59,6 +59,17 @@ func TestPageWithoutALeader(t *testing.T) {
 	}
 }
 
+func TestPageShowsAnOutageForADay(t *testing.T) {
+	s := newSite(t)
+	s.node.status.LastOutage = 11 * time.Second
+	for ago, want := range map[time.Duration]bool{-time.Minute: true, 23 * time.Hour: true, 25 * time.Hour: false} {
+		s.node.status.LastOutageEnd = time.Now().Add(-ago)
+		if shown := strings.Contains(s.get("/", http.StatusOK), "held up for about 11s"); shown != want {
+			t.Errorf("after %v, the outage is shown: %v", ago, shown)
+		}
+	}
+}
+
 // The locks after the previous page may have been released by the time the next page is requested.
 func TestPageAfterTheLastLock(t *testing.T) {
 	s := newSite(t)

@@ -87,6 +87,38 @@ tests:
               description: Locks cannot be acquired, renewed or released. Held locks stay held.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
 
+  - name: an outage between two scrapes
+    interval: 30s
+    input_series:
+      # n1 restarts once more before the next scrape, and n2 catches up from a snapshot.
+      - {series: 'holdfast_last_outage_seconds{job="holdfast", instance="n1"}', values: '0x3 11x32'}
+      - {series: 'holdfast_last_outage_timestamp_seconds{job="holdfast", instance="n1"}', values: '0x3 105x32'}
+      - {series: 'holdfast_start_time_seconds{job="holdfast", instance="n1"}', values: '0x3 115x32'}
+      - {series: 'holdfast_last_outage_seconds{job="holdfast", instance="n2"}', values: '0x36'}
+      - {series: 'holdfast_last_outage_timestamp_seconds{job="holdfast", instance="n2"}', values: '0x36'}
+      - {series: 'holdfast_start_time_seconds{job="holdfast", instance="n2"}', values: '0x36'}
+      # This node restarts, and replays a step of the clock.
+      - {series: 'holdfast_last_outage_seconds{job="stepped", instance="n1"}', values: '0x3 20x32'}
+      - {series: 'holdfast_last_outage_timestamp_seconds{job="stepped", instance="n1"}', values: '0x3 40x32'}
+      - {series: 'holdfast_start_time_seconds{job="stepped", instance="n1"}', values: '0x3 115x32'}
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count(ALERTS{alertname="HoldfastRecentOutage"})
+        exp_samples: [{labels: '{}', value: 1}]
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: HoldfastRecentOutage
+      - eval_time: 2m
+        alertname: HoldfastRecentOutage
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: Cluster holdfast had an outage that may have stopped jobs
+              description: Renewals were held up for about 11s. The default lease survives 6.5s.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastrecentoutage
+      - eval_time: 17m
+        alertname: HoldfastRecentOutage
+
   - name: all nodes are gone
     interval: 5s
     input_series:

@@ -27,6 +27,11 @@
 // like a stop of the cluster clock, in an outage or a pause of lease expiry. A node that applies the entry late, or
 // replays it, assumes such a stop, and counts the time as held.
 //
+// # Outages
+//
+// What the wall clock gains on the cluster clock while grants are held, other than by a step, is a stop. Outages adds
+// up consecutive stops (outages.go). It only reports, stores nothing, and also runs on a node that keeps no history.
+//
 // # Invariants
 //
 //  1. The goroutine that applies the log does no I/O here, and waits for no goroutine that does.

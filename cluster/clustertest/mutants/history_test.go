@@ -18,6 +18,10 @@ var historyMutants = []mutant{
 	{"a replayed pause is a clock step", "internal/history/steps.go",
 		"case !d.following || jump < minStep:", "case jump < minStep:",
 		"./cluster/systemtest", "TestPausedExpiryCountsAsHeld"},
+	// A node that caught up from a snapshot reports the cluster's idle time as an outage.
+	{"an outage spans an installed snapshot", "cluster/internal/replica/recordingfsm.go",
+		"rp.outages.Reset()", "",
+		"./cluster/systemtest", "TestRoutineEventsAreNoOutage"},
 	// A client reads the history of another team's keys.
 	{"the history ignores the access rules", "internal/history/query.go",
 		"return s.Visible == nil || s.Visible(string(r.key))", "return true",

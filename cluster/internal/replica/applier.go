@@ -26,6 +26,9 @@ type Applier struct {
 	last       atomic.Uint64      // index of the latest entry applied, or of the snapshot restored
 	term       atomic.Uint64      // term of that entry or snapshot
 
+	// restored is called when a snapshot was restored, on raft's FSM goroutine.
+	restored func(*raft.SnapshotMeta)
+
 	// snapshotting is held while this node takes a snapshot and compacts its log, or installs the leader's.
 	snapshotting chan struct{}
 
@@ -129,6 +132,7 @@ func (a *Applier) Restore(rc io.ReadCloser) error {
 	a.last.Store(meta.Index)
 	a.term.Store(meta.Term)
 	a.snapshotAt(meta.Index)
+	a.restored(meta)
 	a.applied()
 	return nil
 }

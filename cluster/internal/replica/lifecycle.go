@@ -69,21 +69,21 @@ func (rp *Replica) OpenStateMachine(applied func()) {
 		self:         rp.self,
 		applied:      applied,
 		snapshotAt:   rp.store.SetSnapshotIndex,
+		restored:     rp.resumeOutages,
 		snapshotting: make(chan struct{}, 1),
 	}
 }
 
-// openHistory returns the state machine for raft, which records the history if that is enabled.
+// openHistory returns the state machine for raft, which records outages, and the history if that is enabled.
 func (rp *Replica) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
 	dir := filepath.Join(rp.cfg.Storage.Dir, historyDir)
 	if !rp.hadState { // a history that is left in the directory may have the log indexes of another cluster
 		history.Discard(dir)
 	}
 
-	if rp.cfg.HistoryBytes == 0 {
-		return adapter
+	if rp.cfg.HistoryBytes > 0 {
+		rp.history = history.Open(history.Config{Dir: dir, MaxBytes: int64(rp.cfg.HistoryBytes), Logger: rp.log}, rp.table)
 	}
-	rp.history = history.Open(history.Config{Dir: dir, MaxBytes: int64(rp.cfg.HistoryBytes), Logger: rp.log}, rp.table)
 	return recordingFSM{adapter, rp.history, rp}
 }
 

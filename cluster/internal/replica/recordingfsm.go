@@ -12,10 +12,10 @@ import (
 // historyDir is the directory of the lock history, within the data directory.
 const historyDir = "history"
 
-// recordingFSM tells the history about entries and snapshots.
+// recordingFSM tells the history and the outage detector about entries and snapshots.
 type recordingFSM struct {
 	adapter *fsm.Adapter
-	history *history.Recorder
+	history *history.Recorder // nil if it is turned off
 	replica *Replica
 }
 
@@ -23,7 +23,20 @@ func (f recordingFSM) Apply(l *raft.Log) any {
 	r := f.replica.Raft()
 	inCurrentTerm := r != nil && r.CurrentTerm() == l.Term
 	e := history.Entry{Index: l.Index, Appended: l.AppendedAt, Current: inCurrentTerm}
-	return history.ApplyEntry(f.history, e, func() fsm.Result { return f.adapter.Apply(l).(fsm.Result) })
+
+	res := f.applyAndRecord(l, e)
+	if res.Err == nil && !res.Stale {
+		f.replica.outages.Observe(e, res.Clock, f.adapter.Table.Len() > 0)
+	}
+	return res
+}
+
+func (f recordingFSM) applyAndRecord(l *raft.Log, e history.Entry) fsm.Result {
+	apply := func() fsm.Result { return f.adapter.Apply(l).(fsm.Result) }
+	if f.history == nil {
+		return apply()
+	}
+	return history.ApplyEntry(f.history, e, apply)
 }
 
 func (f recordingFSM) ApplyBatch(logs []*raft.Log) []any {
@@ -38,7 +51,7 @@ func (f recordingFSM) ApplyBatch(logs []*raft.Log) []any {
 
 func (f recordingFSM) Snapshot() (raft.FSMSnapshot, error) {
 	snap, err := f.adapter.Snapshot()
-	if err == nil {
+	if err == nil && f.history != nil {
 		f.history.Checkpoint()
 	}
 	return snap, err
@@ -46,8 +59,17 @@ func (f recordingFSM) Snapshot() (raft.FSMSnapshot, error) {
 
 func (f recordingFSM) Restore(r io.ReadCloser) error {
 	err := f.adapter.Restore(r)
-	if err == nil {
+	if err == nil && f.history != nil {
 		f.history.Restored()
 	}
 	return err
+}
+
+// resumeOutages lets the outage detector go on from a restored snapshot. A snapshot has no wall time, so the detector is
+// given its last entry. Otherwise it would miss a restart of all nodes that directly follows their snapshots.
+func (rp *Replica) resumeOutages(meta *raft.SnapshotMeta) {
+	rp.outages.Reset()
+	if appended, known := rp.store.LastAppendOf(meta); known {
+		rp.outages.Observe(history.Entry{Index: meta.Index, Appended: appended}, rp.table.Clock(), rp.table.Len() > 0)
+	}
 }

@@ -54,6 +54,7 @@ type Replica struct {
 
 	raft    atomic.Pointer[raft.Raft] // nil before Publish
 	appends AppendGate
+	outages history.Outages
 }
 
 // Files returns the watch over the data directory, which the node must run.
@@ -73,6 +74,9 @@ func (rp *Replica) Table() *fsm.Table { return rp.table }
 
 // History returns the lock history, or nil if it is turned off.
 func (rp *Replica) History() *history.Recorder { return rp.history }
+
+// LastOutage returns the last outage in the entries that this process has applied.
+func (rp *Replica) LastOutage() history.Outage { return rp.outages.Last() }
 
 // Transport returns the transport that Connect has set.
 func (rp *Replica) Transport() *transport.Transport { return rp.transport }

@@ -24,6 +24,9 @@ const (
 // OpProbe is the operation of [Store.ProbeFsync].
 const OpProbe Op = "test the disk's speed"
 
+// OpDateSnapshot is the operation of [Store.LastAppendOf]. Its failure does not stop the node.
+const OpDateSnapshot Op = "read the last entry of a snapshot"
+
 // The operations that the store starts by itself.
 const (
 	opOpenBolt       Op = "open raft.db"

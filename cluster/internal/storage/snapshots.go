@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -161,6 +162,14 @@ func SnapshotMeta(rc io.ReadCloser) (*raft.SnapshotMeta, error) {
 		return nil, fmt.Errorf("restore snapshot: %T has no metadata", rc)
 	}
 	return s.meta, nil
+}
+
+// LastAppendOf returns when the leader appended the last entry of a snapshot, if the log has that entry. The snapshot
+// covers it, so an unreadable one is no reason to fail the node.
+func (s *Store) LastAppendOf(meta *raft.SnapshotMeta) (at time.Time, known bool) {
+	var entry raft.Log
+	err := s.guard.try(OpDateSnapshot, func() error { return s.metered.GetLog(meta.Index, &entry) })
+	return entry.AppendedAt, err == nil && entry.Term == meta.Term
 }
 
 // superseded reports whether enough newer snapshots exist for the store to have deleted this one. Raft lists

@@ -15,6 +15,21 @@ groups:
           description: Locks cannot be acquired, renewed or released. Held locks stay held.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
 
+      - alert: HoldfastRecentOutage
+        # The nodes export only outages that the default lease may not survive. A node that replays its log mistakes a
+        # step of the wall clock for one, so it counts only if it started before the outage could have been scraped.
+        expr: |
+          max by (job) (
+            holdfast_last_outage_seconds > 0
+              and holdfast_last_outage_timestamp_seconds > time() - 15 * 60
+              and holdfast_last_outage_timestamp_seconds > holdfast_start_time_seconds - 60
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} had an outage that may have stopped jobs
+          description: "Renewals were held up for about {{ $value | humanizeDuration }}. The default lease survives 6.5s."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastrecentoutage
+
       - alert: HoldfastNotWatched
         # A pod without an IP address is not in DNS and so is not a target: no other alert would fire.
         expr: absent(up{job=~"holdfast.*"})
