@@ -97,6 +97,7 @@ func (h *Handovers) handOver(ctx context.Context, tr transfer, reason, details s
 	if transferred {
 		action = "handed over to " + serverid.NodeOf(tr.to.ID)
 	}
+	// Released commands parse this text. See TestEventTextsThatCommandsParse.
 	text := fmt.Sprintf("%s %s in term %d and %s%s", h.env.Self.Node, reason, tr.term, action, details)
 	h.count.Add(1)
 	h.SetLatest(text)

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -76,5 +77,35 @@ func TestHandoverCountsOncePerTerm(t *testing.T) {
 		if h.Count() != 1 || !slices.Equal(n.announced, want) {
 			t.Errorf("counted %d, announced %q", h.Count(), n.announced)
 		}
+	})
+}
+
+// "holdfast leader transfer --each" parses these texts, in released versions too, so they must not change.
+// See cmd/holdfast/internal/rotation/handover.go.
+func TestEventTextsThatCommandsParse(t *testing.T) {
+	expect := func(t *testing.T, h *Handovers, start string) {
+		if !strings.HasPrefix(h.Latest(), start) {
+			t.Errorf("the event reads %q, want %q", h.Latest(), start)
+		}
+	}
+
+	simulate(t, "slow", func(t *testing.T, n *fakeNode) {
+		h := newHandovers(n)
+		h.ForSpeed(t.Context(), firstTerm, slowVerdict())
+		expect(t, h, "n1 was slow in term 7 and handed over")
+	})
+	simulate(t, "stalled", func(t *testing.T, n *fakeNode) {
+		n.n2.noPings = true
+		h := newHandovers(n)
+		h.ForProgress(t.Context(), firstTerm, stalledVerdict(n))
+		expect(t, h, "n1 committed nothing in term 7 and stepped down")
+	})
+	watchProgress(t, "stranded", func(l watchedLeader) {
+		n := newNode()
+		v := stalledVerdict(n)
+		v.reason = l.goesAfter(health.StallStep, stranded, holdsLocks).reason
+		h := newHandovers(n)
+		h.ForProgress(l.t.Context(), firstTerm, v)
+		expect(l.t, h, "n1 was unreachable for its clients in term 7 and handed over")
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
-// Released nodes tell why they have handed over only in the text of an event. See cluster/internal/failover.
+// Released nodes tell why they have handed over only in the text of an event. A test in cluster/internal/failover pins it.
 const (
 	reasonSlow     = "was slow"
 	reasonStranded = "was unreachable for its clients"
