@@ -42,14 +42,38 @@ var drillMutants = []mutant{
 	{"an overdue renewal is noticed late", "cmd/holdfast/internal/renewals/grant.go",
 		"MaxDelay = 2 * time.Second", "MaxDelay = 7 * time.Second",
 		"./cmd/holdfast/internal/rotation", "TestVoterThatOneClientCannotReachFails"},
-	// The same happens to a job that has just started.
-	{"a new grant is not watched", "cmd/holdfast/internal/renewals/sample.go",
-		"likelyJob := g.hasDefaultLease()", "likelyJob := false",
-		"./cmd/holdfast/internal/rotation", "TestJobIsProtectedBeforeItsFirstRenewal"},
+	// Short jobs that cannot reach a voter go unnoticed.
+	{"a new grant is not waited for", "cmd/holdfast/internal/renewals/sample.go",
+		"likelyJob := g.isNewDefault()", "likelyJob := false",
+		"./cmd/holdfast/internal/rotation", "TestReleasesThatAVoterDelaysAreNoHabit"},
 	// A healthy voter fails because a job has crashed.
-	{"every overdue grant counts against the voter", "cmd/holdfast/internal/rotation/turn.go",
-		"known.Released()...", "t.overdue...",
+	{"every overdue grant counts against the voter", "cmd/holdfast/internal/rotation/judge.go",
+		"t.proof(confirmed)", "append(confirmed, t.late...)",
 		"./cmd/holdfast/internal/rotation", "TestCrashedJobIsNotBlamedOnTheVoter"},
+	// A healthy voter fails because a work item took longer.
+	{"a late holder needs no confirmed schedule", "cmd/holdfast/internal/renewals/learn.go",
+		"sameSchedule && g.matches > before.matches && g.matches >= certainMatches", "sameSchedule",
+		"./cmd/holdfast/internal/rotation", "TestWorkerThatOnlySeemsSteadyFailsNoVoter"},
+	// The same happens among equal work items.
+	{"a late holder is proof the first time", "cmd/holdfast/internal/rotation/judge.go",
+		"g.KeepsUsualInterval()", "true",
+		"./cmd/holdfast/internal/rotation", "TestWorkerThatOnlySeemsSteadyFailsNoVoter"},
+	// The test of a voter stops a worker that cannot reach it.
+	{"a late holder without a schedule is ignored", "cmd/holdfast/internal/rotation/trial.go",
+		"t.guarded.NearlyOver()", "nil",
+		"./cmd/holdfast/internal/rotation", "TestUnsteadyWorkerIsSpared"},
+	// The same happens while an address does not answer.
+	{"a late holder is ignored during the address check", "cmd/holdfast/internal/rotation/trial.go",
+		"t.guarded.Leeway()", "time.Minute",
+		"./cmd/holdfast/internal/rotation", "TestUnsteadyWorkerIsGuardedWhileAddressesAreChecked"},
+	// A voter passes although short jobs cannot reach it.
+	{"a late holder is learned under the voter", "cmd/holdfast/internal/renewals/learn.go",
+		"if s.OnTrial {", "if false {",
+		"./cmd/holdfast/internal/rotation", "TestReleasesThatAVoterDelaysAreNoHabit"},
+	// The test of a voter takes the HTTP API down.
+	{"an unfit voter leads", "cmd/holdfast/internal/rotation/settings.go",
+		"v.unfit = true", "v.unfit = false",
+		"./cmd/holdfast/internal/rotation", "TestVoterThatWouldRefuseRequestsNeverLeads"},
 	// The leadership cannot be taken back from a faulty voter.
 	{"transfers go to nodes that refuse them", "cmd/holdfast/internal/adminclient/client.go",
 		"if refusal == nil {", "if true {",

@@ -3,12 +3,12 @@ package drill
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/renewals"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -21,7 +21,9 @@ type bystanders struct {
 	cfg       *Config
 	clusterID string
 	since     time.Time
-	sample    *renewals.Sample // nil before the first fault
+	sample    renewals.Sample // the test of the voters starts it
+	faulted   bool            // the wait before the first fault is over
+	expired   int             // the highest count so far
 }
 
 // held returns the number of grants that other clients are known to hold.
@@ -43,6 +45,7 @@ func (b *bystanders) awaitRecovery(ctx context.Context) error {
 	}
 
 	expired, _ := b.cfg.Inspector.OtherExpiries(ctx, keyPrefix, b.since) // a lower bound is enough to stop
+	b.expired = max(b.expired, expired)
 	if expired > *b.cfg.MaxExpired {
 		return &expiredError{expired, *b.cfg.MaxExpired}
 	}
@@ -56,23 +59,27 @@ func (b *bystanders) awaitRenewals(ctx context.Context) error {
 		return nil
 	}
 
-	first := b.sample == nil
-	if first {
-		b.sample = &renewals.Sample{Admin: admin}
-	}
+	first := !b.faulted
+	b.faulted = true
+	learned := b.sample.Leader != ""
+	b.sample.Admin = admin
+	b.sample.ExcuseAll() // for the last fault
 	if err := b.sample.Read(ctx, b.cfg.Patience); err != nil {
 		return err
 	}
 
-	if first {
-		return b.sample.Unknown().Await(ctx, renewalHorizon)
+	switch {
+	case !learned:
+		return b.sample.Learn(ctx, renewalHorizon)
+	case first:
+		return nil
 	}
 
 	due := b.sample.Due(renewalHorizon)
 	if err := due.Await(ctx, due.Expected()+renewals.MaxDelay+time.Second); err != nil {
 		return err
 	}
-	overdue := slices.DeleteFunc(due.Overdue(), func(g *renewals.Grant) bool { return !g.Renews() })
+	overdue := renewals.Select(due.Overdue(), (*renewals.Grant).Steady)
 	if len(overdue) > 0 {
 		b.cfg.printf("  warning: while %s leads, a renewal is overdue: %s", b.sample.Leader, renewals.Describe(overdue))
 	}
@@ -84,7 +91,7 @@ func (b *bystanders) countExpiries(ctx context.Context, heldBefore int) *otherCl
 	if b.held(ctx) > 0 {
 		b.cfg.printf("waiting at least %v, in which a grant with the default lease expires if its holder has lost the cluster", client.DefaultLease)
 		end := time.Now().Add(client.DefaultLease)
-		if b.sample != nil {
+		if b.faulted {
 			_ = b.awaitRenewals(ctx) // for longer leases; an outage shows in the history's error
 		}
 		sleep.For(ctx, time.Until(end))
@@ -92,6 +99,7 @@ func (b *bystanders) countExpiries(ctx context.Context, heldBefore int) *otherCl
 
 	others := &otherClients{Held: heldBefore}
 	expired, err := b.cfg.Inspector.OtherExpiries(context.WithoutCancel(ctx), keyPrefix, b.since)
+	expired = max(expired, b.expired)
 	switch {
 	case err != nil:
 		others.Incomplete = err.Error()
@@ -110,7 +118,7 @@ func (b *bystanders) countExpiries(ctx context.Context, heldBefore int) *otherCl
 type expiredError struct{ expired, limit int }
 
 func (e *expiredError) Error() string {
-	return fmt.Sprintf("%s of other clients expired, and --max-expired is %d", plural(e.expired, "grant"), e.limit)
+	return fmt.Sprintf("%s of other clients expired, and --max-expired is %d", plural.Count(e.expired, "grant"), e.limit)
 }
 
 // otherClients says how the cluster's other clients fared in a production drill.
@@ -137,11 +145,11 @@ func (o *otherClients) Headline() string {
 	if o.Expired == nil || *o.Expired == 0 {
 		return ""
 	}
-	return plural(*o.Expired, "grant") + " of other clients expired"
+	return plural.Count(*o.Expired, "grant") + " of other clients expired"
 }
 
 func (o *otherClients) String() string {
-	held := "other clients held " + plural(o.Held, "grant") + " before the drill"
+	held := "other clients held " + plural.Count(o.Held, "grant") + " before the drill"
 	switch {
 	case o.Expired == nil:
 		return fmt.Sprintf("%s; how many expired during it is unknown: %s", held, o.Incomplete)

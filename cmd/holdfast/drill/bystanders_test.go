@@ -123,6 +123,20 @@ func TestMaxExpired(t *testing.T) {
 	}
 }
 
+func TestMaxExpiredFailsNoScenarioThatHasNotRun(t *testing.T) {
+	inProduction(t, "kill-follower kill-leader", func(s *site) {
+		s.cfg.SkipTransfers = true
+		s.cfg.MaxExpired = new(0)
+		s.startJob("app")
+		s.after(sigKill, func(*virtual.Node) { s.Net.Host("app").Crash() })
+		rep, _ := s.expect(Unavailable, "was not reached", "1 grant of other clients expired, and")
+		s.expectOutput("did not run kill-leader")
+		if len(rep.Scenarios) != 1 || !rep.Scenarios[0].OK {
+			s.t.Errorf("scenarios: %+v", rep.Scenarios)
+		}
+	})
+}
+
 func TestMaxExpiredCountsLongerLeaseAfterLastFault(t *testing.T) {
 	inProduction(t, "kill-follower", func(s *site) {
 		s.cfg.SkipTransfers = true
@@ -195,7 +209,7 @@ func TestProductionReportsWarningsAndChangedVersions(t *testing.T) {
 		s.Nodes[2].Config.FrontEnd.MaxWaiters++
 		s.reconfigure(func(cfg *node.Config) { cfg.Cluster.Version = "v1.old" })
 		s.Nodes[1].Config.Cluster.Version = "v2.new"
-		rep, _ := s.expect(Passed, "v1.old", "v2.new")
+		rep, _ := s.expect(Passed, "v1.old", "v2.new", " differs")
 		s.expectOutput("warning: a restart has changed the version of n2 from v1.old to v2.new")
 		if len(rep.versionChanges) != 1 || strings.Count(s.output.String(), "warning: --max-waiters differs") != 1 {
 			s.t.Errorf("want one change and one warning of the setting: %v", rep.versionChanges)

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 // Config describes the cluster and the scenarios to run.
@@ -101,7 +102,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	held := r.others.held(ctx)
 	if held > 0 && !cfg.Production {
 		cfg.printf("warning: other clients hold %s, and this drill may stop their jobs; for a cluster in use, press Ctrl-C and add --production",
-			plural(held, "grant"))
+			plural.Count(held, "grant"))
 	}
 
 	if err := r.prepareFaults(ctx, rep); err != nil {
@@ -121,7 +122,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 // prepareFaults tests the voters and, unless that fails the report, starts the clients that last for the whole drill.
 func (r *runner) prepareFaults(ctx context.Context, rep *Report) error {
 	if r.voters != nil {
-		err := r.voters.transferToEach(ctx, rep)
+		err := r.voters.transferToEach(ctx, rep, &r.others.sample)
 		if err != nil || !rep.OK {
 			return err
 		}
@@ -167,6 +168,10 @@ func (r *runner) runAll(ctx context.Context, list []scenario, rep *Report) error
 	for _, s := range list {
 		r.cfg.printf("%s: %s", s.name, s.about)
 		res, err := r.run(ctx, s)
+		if res.preventedByExpiries() { // finish reports them
+			break
+		}
+
 		rep.Scenarios = append(rep.Scenarios, res)
 		rep.OK = rep.OK && res.OK
 		r.cfg.printf("  %s", res.progress())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -236,7 +237,7 @@ func (t outageTally) warning() string {
 	}
 	return fmt.Sprintf("long-outage did not test its outage in %s: the cluster granted locks before the %v were over; "+
 		"turn off automatic restarts for the drill (systemd: Restart=no)",
-		plural(t.CutShort, "round"), outageLength)
+		plural.Count(t.CutShort, "round"), outageLength)
 }
 
 // violations judges the tally. An overlap breaks no safety guarantee, because the job was told of its loss.

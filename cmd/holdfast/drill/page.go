@@ -15,6 +15,7 @@ var pageText string
 
 var page = template.Must(template.New("report").Funcs(template.FuncMap{
 	"warnings":  (*Report).warnings,
+	"findings":  func(r *Report) []string { return r.findings },
 	"options":   func(r *Report) *options { return r.options },
 	"skipped":   func(r *Report) []skipped { return r.skipped },
 	"others":    func(r *Report) *otherClients { return r.others },

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 // Report is the result of a drill.
@@ -27,6 +28,7 @@ type Report struct {
 	// Only in production:
 	others         *otherClients
 	transfers      *transfers
+	findings       []string // the warnings from before the first transfer
 	versionChanges []versionChange
 	violations     []verify.Violation // that belong to no scenario
 }
@@ -76,7 +78,7 @@ type Round struct {
 }
 
 func (r Round) String() string {
-	text := fmt.Sprintf("%s: %v without a grant, %s", r.Fault, r.Gap, plural(r.Failures, "failed acquire"))
+	text := fmt.Sprintf("%s: %v without a grant, %s", r.Fault, r.Gap, plural.Count(r.Failures, "failed acquire"))
 	if r.Recovery > 0 {
 		text += fmt.Sprintf(", slow for %v", r.Recovery)
 	}
@@ -216,7 +218,7 @@ func (r *Result) evaluate(h *verify.History, stopped time.Duration) {
 	r.checkBudget("median", r.MedianGap, r.Limits.MedianGap)
 	r.checkBudget("longest", r.MaxGap, r.Limits.MaxGap)
 	if r.Limits.NoFailures && r.Failures > 0 {
-		text := plural(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"
+		text := plural.Count(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"
 		r.Violations = append(r.Violations, verify.Violation{Check: checkFailures, Text: text})
 	}
 	r.Violations = append(r.Violations, r.jobs.violations(r.Limits.KeysFree)...)
@@ -293,13 +295,6 @@ func latencyOf(took []Millis) Latency {
 		P99:      verify.Percentile(took, 99),
 		Max:      verify.Percentile(took, 100),
 	}
-}
-
-func plural(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }
 
 // WriteJSON writes the report to a file.

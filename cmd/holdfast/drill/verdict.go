@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 // Verdict classifies the outcome of a scenario or a drill by its most severe violation.
@@ -171,6 +172,11 @@ func (r *Result) tested() bool {
 	return faulted && !r.violates(checkFinished) && r.jobs.CutShort == 0
 }
 
+// preventedByExpiries reports a scenario that Config.MaxExpired has ended before its first fault, with nothing else to tell.
+func (r *Result) preventedByExpiries() bool {
+	return len(r.Rounds) == 0 && len(r.Violations) == 1 && r.violates(checkExpired)
+}
+
 // passedUntested reports an outage that was cut short. Its verdict stays Passed, because scripts rely on the exit code.
 func (r *Result) passedUntested() bool { return r.Verdict() == Passed && r.jobs.CutShort > 0 }
 
@@ -262,7 +268,7 @@ func (r *Result) progress() string {
 	}
 
 	text := fmt.Sprintf("%s: median gap %v, longest gap %v; %s; %s checked; %v",
-		verdict, r.MedianGap, r.MaxGap, plural(r.Failures, "failed acquire"), plural(r.Coverage.Ops, "request"), r.holders)
+		verdict, r.MedianGap, r.MaxGap, plural.Count(r.Failures, "failed acquire"), plural.Count(r.Coverage.Ops, "request"), r.holders)
 	text += r.jobs.clause()
 
 	const maxShown = 5
@@ -306,8 +312,9 @@ func (r Report) MarshalJSON() ([]byte, error) {
 		Transfers  *transfers         `json:"transfers,omitempty"`
 		Versions   []versionChange    `json:"version_changes,omitempty"`
 		Violations []verify.Violation `json:"violations,omitempty"`
+		Warnings   []string           `json:"warnings,omitempty"`
 	}{
 		r.Verdict(), r.passingAllow(), r.LockKinds(), r.holders(), r.jobs(), r.options, r.skipped, r.others, r.down(), fields(r),
-		r.transfers, r.versionChanges, r.violations,
+		r.transfers, r.versionChanges, r.violations, r.findings,
 	})
 }

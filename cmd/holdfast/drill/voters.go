@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/renewals"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rotation"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
 )
@@ -32,7 +33,7 @@ type voterCheck struct {
 	cfg      *Config
 	admin    *adminclient.Client
 	versions map[string]string // by node, before the drill
-	printed  map[warnings.Warning]bool
+	printed  []warnings.Warning
 }
 
 // newVoterCheck prints the warnings of "holdfast status". It returns nil outside production.
@@ -43,7 +44,7 @@ func newVoterCheck(ctx context.Context, cfg *Config) *voterCheck {
 	}
 
 	statuses := admin.Statuses(ctx, warnings.Timeout)
-	v := &voterCheck{cfg: cfg, admin: admin, versions: versionsOf(statuses), printed: map[warnings.Warning]bool{}}
+	v := &voterCheck{cfg: cfg, admin: admin, versions: versionsOf(statuses)}
 	found, _ := warnings.CheckFailover(ctx, admin, statuses) // awaitSafeFailover acts on the error
 	for _, w := range found {
 		v.warn(w)
@@ -62,15 +63,15 @@ func versionsOf(statuses []adminclient.NodeStatus) map[string]string {
 }
 
 func (v *voterCheck) warn(w warnings.Warning) {
-	if !v.printed[w] {
-		v.printed[w] = true
+	if !slices.Contains(v.printed, w) {
+		v.printed = append(v.printed, w)
 		v.cfg.printf("%v", w)
 	}
 }
 
 // transferToEach adds its outcome to the report. The drill must have no client yet: see package rotation. After an error
 // the leadership has not moved.
-func (v *voterCheck) transferToEach(ctx context.Context, rep *Report) error {
+func (v *voterCheck) transferToEach(ctx context.Context, rep *Report, sample *renewals.Sample) error {
 	if v.cfg.SkipTransfers {
 		v.skip(rep, "--skip-transfers is set")
 		return nil
@@ -78,7 +79,7 @@ func (v *voterCheck) transferToEach(ctx context.Context, rep *Report) error {
 
 	v.cfg.printf("transfers: each voter leads in turn, and other clients' jobs must follow")
 	progress := func(line string) { v.cfg.printf("  %s", line) }
-	res, err := rotation.Run(ctx, rotation.Config{Admin: v.admin, Patience: v.cfg.Patience, Progress: progress, Warn: v.warn})
+	res, err := rotation.Run(ctx, rotation.Config{Admin: v.admin, Patience: v.cfg.Patience, Sample: sample, Progress: progress, Warn: v.warn})
 	switch {
 	case res == nil && errors.Is(err, adminclient.ErrForbidden):
 		v.skip(rep, err.Error())
@@ -112,6 +113,13 @@ func (v *voterCheck) skip(rep *Report, reason string) {
 func (v *voterCheck) finish(ctx context.Context, rep *Report, neverLed []string) {
 	if rep.transfers.Skipped != "" {
 		rep.transfers.NeverLed = neverLed
+	}
+
+	for _, w := range v.printed {
+		listsIt := func(voter *rotation.Voter) bool { return slices.Contains(voter.Warnings, w.Text) }
+		if w.Level != warnings.Note && !slices.ContainsFunc(rep.transfers.Voters, listsIt) {
+			rep.findings = append(rep.findings, w.Text)
+		}
 	}
 
 	after := versionsOf(v.admin.Statuses(context.WithoutCancel(ctx), warnings.Timeout))

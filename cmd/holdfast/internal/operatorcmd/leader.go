@@ -28,9 +28,11 @@ Clients that have not yet reconnected to it may fail to renew their locks in tim
 
 With --each, make every voter the leader in turn, and end at the present one. A
 voter passes if your running jobs renew their locks under it, and none of its
-advertised addresses leads to another node. If a renewal is 2 s overdue, or after
-Ctrl-C, the leadership moves back at once, so that jobs with the default lease
-run on. The exit code is 1 if a voter fails, and 69 if a failover is not safe or
+advertised addresses leads to another node. If a regular renewal is 2 s overdue,
+or after Ctrl-C, the leadership moves back at once, so that jobs with the default
+lease run on. A voter that lacks the leader's --http-addr, or has a lower
+--max-lease, is not made the leader, and fails if clients are known to need that
+setting. The exit code is 1 if a voter fails, and 69 if a failover is not safe or
 the test could not be finished.`,
 		Args: cli.RangeArgs(0, "NODE"),
 	}

@@ -1,12 +1,11 @@
 package renewals
 
 import (
-	"cmp"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
@@ -43,11 +42,11 @@ type Grant struct {
 	client    string // the holder without its port
 	state     state
 	renewedAt time.Duration // or granted
-	interval  time.Duration // before the first renewal that was seen; later ones may be delayed by failovers
+	schedule
 }
 
-// observe returns the grant, which is nil at first, updated from its row in a list.
-func (g *Grant) observe(lock admin.Lock, clock time.Duration) *Grant {
+// observe returns the grant, which is nil at first, updated from its row in a list. sinceRead is the time since the last list.
+func (g *Grant) observe(lock admin.Lock, clock, sinceRead time.Duration) *Grant {
 	lease := millis(lock.LeaseMS)
 	renewedAt := clock + millis(lock.RemainingMS) - lease
 	if g == nil {
@@ -56,7 +55,11 @@ func (g *Grant) observe(lock admin.Lock, clock time.Duration) *Grant {
 	}
 
 	if renewedAt > g.renewedAt+rounding {
-		g.interval = cmp.Or(g.interval, renewedAt-g.renewedAt)
+		mayHaveMissedOne := g.Steady() && sinceRead > g.interval
+		if mayHaveMissedOne {
+			g.Excuse()
+		}
+		g.add(renewedAt-g.renewedAt, g.usualInterval())
 		g.renewedAt = renewedAt
 		g.Lease = lease
 	}
@@ -73,25 +76,34 @@ func Holder(lock admin.Lock) string {
 
 func (g *Grant) String() string { return fmt.Sprintf("%s (%s)", escape.Text(g.Key), g.holder) }
 
-// Renews reports whether the grant has been seen renewing.
-func (g *Grant) Renews() bool { return g.interval > 0 }
+// KeepsUsualInterval reports whether the holder renews just when an official client would.
+func (g *Grant) KeepsUsualInterval() bool { return g.interval == g.usualInterval() }
 
-// Forget makes the next renewal count as the first.
-func (g *Grant) Forget() { g.interval = 0 }
-
-// hasDefaultLease allows for the millisecond that the leader adds to a gateway's lease.
-func (g *Grant) hasDefaultLease() bool { return (g.Lease - client.DefaultLease).Abs() < rounding }
+// HasStopped reports whether a missing renewal means that a timer has stopped, and not that the gaps were equal by chance.
+func (g *Grant) HasStopped() bool {
+	return g.matches >= certainMatches || (g.Steady() && g.state == expired)
+}
 
 // usualInterval is that of an official client.
 func (g *Grant) usualInterval() time.Duration { return min(g.Lease/3, clientInterval) }
 
-// due is never earlier than usual, because the first renewal may have been an extra one.
+// due is never earlier than usual, because an earlier renewal is not needed.
 func (g *Grant) due() time.Duration { return g.renewedAt + max(g.interval, g.usualInterval()) }
 
 func (g *Grant) deadline() time.Duration { return g.renewedAt + g.Lease }
 
+// maxSilence is the time without a renewal after which a lease is nearly over.
+func (g *Grant) maxSilence() time.Duration { return g.Lease * 2 / 3 }
+
+func (g *Grant) nearlyOverAt() time.Duration { return g.renewedAt + g.maxSilence() }
+
 // abandonedAt is when a renewal is no longer worth waiting for.
 func (g *Grant) abandonedAt() time.Duration { return g.renewedAt + min(g.Lease, MaxInterval) }
+
+// Select returns the grants that match.
+func Select(grants []*Grant, matches func(*Grant) bool) []*Grant {
+	return slices.DeleteFunc(slices.Clone(grants), func(g *Grant) bool { return !matches(g) })
+}
 
 // Describe names the first of some grants, and counts the rest.
 func Describe(grants []*Grant) string {

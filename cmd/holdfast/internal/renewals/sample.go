@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -24,6 +23,8 @@ const DrillPrefix = "drill/"
 
 const (
 	pollInterval = 250 * time.Millisecond
+	// electionTime is how long a wait does without a leader.
+	electionTime = 10 * time.Second
 
 	// Each page costs the leader a scan of its lock table.
 	maxPages = 4
@@ -33,6 +34,8 @@ const (
 // Sample follows the grants of a cluster, or some of them if there are many. Set Admin before the first call.
 type Sample struct {
 	Admin *adminclient.Client
+	// OnTrial says that the leader may be keeping holders from renewing.
+	OnTrial bool
 
 	// As of the last read:
 	Leader  string
@@ -41,8 +44,11 @@ type Sample struct {
 	clock    time.Duration
 	grants   map[string]*Grant // by token
 	readTime time.Duration     // how long the last read took
+	longest  *Grant            // of all that were listed
 
-	neverRenews map[string]bool // the clients that have left a default lease to expire
+	// See noteSilence.
+	silence      map[string]time.Duration // the longest, by client
+	trustedSince time.Duration
 }
 
 // Read updates the sample from the leader. It retries until the limit, because an election may be in progress.
@@ -70,6 +76,17 @@ func (s *Sample) Next(ctx context.Context, limit time.Duration) error {
 		return ctx.Err()
 	}
 	return s.Read(ctx, limit)
+}
+
+// readWhile reads the sample until the condition is false, or the limit has passed.
+func (s *Sample) readWhile(ctx context.Context, limit time.Duration, condition func() bool) error {
+	end := time.Now().Add(limit)
+	for time.Now().Before(end) && condition() {
+		if err := s.Next(ctx, electionTime); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *Sample) readPages(ctx context.Context) (pages []admin.LockList, err error) {
@@ -120,11 +137,17 @@ func (s *Sample) update(pages []admin.LockList) {
 	current := map[string]*Grant{}
 	for _, page := range pages {
 		listed += len(page.Locks)
+		clock := millis(page.ClusterClockMS)
 		for _, lock := range page.Locks {
 			if lock.Released || strings.HasPrefix(lock.Key, DrillPrefix) {
 				continue
 			}
-			current[lock.Token] = s.grants[lock.Token].observe(lock, millis(page.ClusterClockMS))
+
+			g := s.grants[lock.Token].observe(lock, clock, clock-s.clock)
+			current[lock.Token] = g
+			if s.longest == nil || g.Lease > s.longest.Lease {
+				s.longest = g
+			}
 		}
 	}
 	s.Leader = pages[0].Node
@@ -137,7 +160,6 @@ func (s *Sample) update(pages []admin.LockList) {
 		case current[token] != nil:
 		case latest >= g.deadline():
 			g.state = expired
-			s.noteExpiry(g)
 		case s.Partial:
 			g.state = unlisted
 		default:
@@ -145,16 +167,15 @@ func (s *Sample) update(pages []admin.LockList) {
 		}
 	}
 	s.grants = current
+	s.noteSilence()
 }
 
-func (s *Sample) noteExpiry(g *Grant) {
-	if g.Renews() || !g.hasDefaultLease() {
-		return
+// LeaseAbove returns a grant that was listed with a lease above the limit, or nil.
+func (s *Sample) LeaseAbove(limit time.Duration) *Grant {
+	if s.longest == nil || s.longest.Lease <= limit+rounding {
+		return nil
 	}
-	if s.neverRenews == nil {
-		s.neverRenews = map[string]bool{}
-	}
-	s.neverRenews[g.client] = true
+	return s.longest
 }
 
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
@@ -164,21 +185,32 @@ func (s *Sample) Unknown() *Watch {
 	return s.watch(func(g *Grant) bool { return !g.Renews() && s.clock < g.abandonedAt() })
 }
 
-// Due returns a watch of the grants that should renew within the given time, or should have by now. It includes
-// new grants with the default lease, whose jobs must be protected before their first renewal too.
+// HasSchedule reports whether the grant's next renewal can be predicted. That includes a new grant with the default lease,
+// whose job must be protected before its first renewal too.
+func (s *Sample) HasSchedule(g *Grant) bool {
+	likelyJob := g.isNewDefault() && s.silence[g.client] == 0
+	return likelyJob || (g.Steady() && g.interval <= MaxInterval)
+}
+
+// Due returns a watch of the grants that should renew within the given time, or should have by now.
 func (s *Sample) Due(within time.Duration) *Watch {
 	return s.watch(func(g *Grant) bool {
-		likelyJob := g.hasDefaultLease() && !s.neverRenews[g.client]
-		expected := g.Renews() || likelyJob
-		return expected && g.renewedAt+g.usualInterval() <= s.clock+within
+		return s.HasSchedule(g) && g.renewedAt+g.usualInterval() <= s.clock+within
 	})
 }
 
-// Punctual returns the grants that are expected to renew, and are not overdue.
-func (s *Sample) Punctual() []*Grant {
-	return slices.DeleteFunc(s.Due(MaxInterval).Pending(), func(g *Grant) bool {
-		return g.interval > MaxInterval || s.clock >= g.due()+MaxDelay
-	})
+// Punctual returns the grants that have a schedule, and are not overdue.
+func (s *Sample) Punctual() []*Grant { return s.watch(s.isPunctual).Pending() }
+
+func (s *Sample) isPunctual(g *Grant) bool { return s.HasSchedule(g) && s.clock < g.due()+MaxDelay }
+
+// Unsteady returns the grants that may renew at any time, and whose lease is not yet nearly over.
+func (s *Sample) Unsteady() []*Grant {
+	return s.watch(func(g *Grant) bool {
+		renewsLate := g.isNewDefault() && s.silence[g.client] < g.maxSilence()
+		mayRenew := g.Renews() || renewsLate
+		return mayRenew && !s.isPunctual(g) && s.clock < g.nearlyOverAt()
+	}).Pending()
 }
 
 func (s *Sample) watch(selects func(*Grant) bool) *Watch {
@@ -193,10 +225,10 @@ func (s *Sample) watch(selects func(*Grant) bool) *Watch {
 
 // Watch returns a watch for the next renewal of each of these grants.
 func (s *Sample) Watch(grants []*Grant) *Watch {
-	w := &Watch{sample: s, since: s.clock, before: map[*Grant]time.Duration{}}
+	w := &Watch{sample: s, since: s.clock, before: map[*Grant]Grant{}}
 	for _, g := range grants {
 		if g.state == held {
-			w.before[g] = g.renewedAt
+			w.before[g] = *g
 		}
 	}
 	return w

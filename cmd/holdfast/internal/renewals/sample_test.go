@@ -33,6 +33,7 @@ func TestOnlyTheClientThatLetsLocksExpireIsIgnored(t *testing.T) {
 	}
 	var s Sample
 	s.update([]admin.LockList{{Locks: []admin.Lock{lock("1", "http", "a:1")}}})
+	s.update([]admin.LockList{{ClusterClockMS: 12_000, Locks: []admin.Lock{{Token: "1", LeaseMS: 15_000, RemainingMS: 3_000}}}})
 	s.update([]admin.LockList{{ClusterClockMS: 16_000, Locks: []admin.Lock{
 		lock("2", "http", "a:2"), lock("3", "job", "a:3"), lock("4", "http", "b:1"),
 	}}})

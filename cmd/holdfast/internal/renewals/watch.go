@@ -7,14 +7,11 @@ import (
 	"time"
 )
 
-// electionTime is how long Await does without a leader.
-const electionTime = 10 * time.Second
-
 // Watch says what some grants have done between its creation and the last read of their Sample. Its lists are sorted by key.
 type Watch struct {
 	sample *Sample
 	since  time.Duration
-	before map[*Grant]time.Duration // each grant's last renewal until then
+	before map[*Grant]Grant // as it was then
 }
 
 func (w *Watch) where(matches func(*Grant) bool) (found []*Grant) {
@@ -27,7 +24,7 @@ func (w *Watch) where(matches func(*Grant) bool) (found []*Grant) {
 	return found
 }
 
-func (w *Watch) hasRenewed(g *Grant) bool { return g.renewedAt > w.before[g] }
+func (w *Watch) hasRenewed(g *Grant) bool { return g.renewedAt > w.before[g].renewedAt }
 
 func (w *Watch) unrenewed(wanted state) []*Grant {
 	return w.where(func(g *Grant) bool { return !w.hasRenewed(g) && g.state == wanted })
@@ -50,6 +47,20 @@ func (w *Watch) Overdue() []*Grant {
 	return slices.DeleteFunc(w.Pending(), func(g *Grant) bool { return w.sample.clock < max(g.due(), w.since)+MaxDelay })
 }
 
+// NearlyOver returns the pending grants whose lease is nearly over.
+func (w *Watch) NearlyOver() []*Grant {
+	return Select(w.Pending(), func(g *Grant) bool { return w.sample.clock >= g.nearlyOverAt() })
+}
+
+// Leeway returns how long the sample can go unread before NearlyOver may find a grant.
+func (w *Watch) Leeway() time.Duration {
+	shortest := MaxInterval
+	for _, g := range w.Pending() {
+		shortest = min(shortest, g.nearlyOverAt()-w.sample.clock)
+	}
+	return max(shortest, pollInterval)
+}
+
 // Expected returns the time until the last pending grant is due, in whole seconds.
 func (w *Watch) Expected() time.Duration {
 	longest := time.Second
@@ -62,11 +73,5 @@ func (w *Watch) Expected() time.Duration {
 // Await reads the sample until no pending grant is worth waiting for, or the limit has passed.
 func (w *Watch) Await(ctx context.Context, limit time.Duration) error {
 	mayRenew := func(g *Grant) bool { return w.sample.clock < g.abandonedAt() }
-	end := time.Now().Add(limit)
-	for time.Now().Before(end) && slices.ContainsFunc(w.Pending(), mayRenew) {
-		if err := w.sample.Next(ctx, electionTime); err != nil {
-			return err
-		}
-	}
-	return nil
+	return w.sample.readWhile(ctx, limit, func() bool { return slices.ContainsFunc(w.Pending(), mayRenew) })
 }

@@ -217,16 +217,6 @@ func TestLocksThatAreLeftToExpireEndNoTest(t *testing.T) {
 	}
 }
 
-func TestJobThatCannotReleaseFailsTheVoter(t *testing.T) {
-	onSite(t, withoutHandovers, func(s *site) {
-		s.block("a", 2)
-		job := s.startJob("a")
-		delete(s.jobs, "a")
-		s.triggers["n2 leads"] = func() { time.AfterFunc(4*time.Second, func() { _ = job.Release(s.t.Context()) }) }
-		s.expect(n2Fails, "the holder of a ")
-	})
-}
-
 func TestFailoverThatBecomesUnsafeEndsAtTheFirstLeader(t *testing.T) {
 	var free atomic.Int64
 	free.Store(1 << 30)

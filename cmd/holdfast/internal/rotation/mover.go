@@ -14,15 +14,19 @@ const transferTimeout = 4 * time.Second
 
 // mover moves the leadership.
 type mover struct {
-	admin  *adminclient.Client
-	voters []*Voter // the first leader is last
+	admin   *adminclient.Client
+	voters  []*Voter // the first leader is last
+	mayMove bool     // a transfer has been accepted
 }
+
+func (m *mover) firstLeader() *Voter { return m.voters[len(m.voters)-1] }
 
 // transfer outlasts an interrupt, because an abandoned request could take effect after the retreat.
 func (m *mover) transfer(ctx context.Context, to *Voter) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transferTimeout)
 	defer cancel()
 	_, err := m.admin.TransferLeadership(ctx, to.Node)
+	m.mayMove = m.mayMove || err == nil
 	return err
 }
 
@@ -35,22 +39,29 @@ func (m *mover) retreat(ctx context.Context, suspect *Voter) (leader string, err
 		}
 	}
 	return "", fmt.Errorf(`transfer the leadership back: %w; check "holdfast status", and run "holdfast leader transfer %s"`,
-		err, m.voters[len(m.voters)-1].Node)
+		err, m.firstLeader().Node)
 }
 
-// refuges lists the first leader, then the voters that have passed, and both again in case an election was lost. The
+// refuges lists the first leader, then the voters that serve all holders, and both again in case an election was lost. The
 // others come last: one that is slow or untested is still better than one that stops jobs.
 func (m *mover) refuges(suspect *Voter) []*Voter {
-	var trusted, others []*Voter
-	for i, v := range slices.Backward(m.voters) {
-		hasServed := i == len(m.voters)-1 && v.Outcome == NotTested
+	var trusted, passed, others []*Voter
+	for _, v := range slices.Backward(m.voters) {
+		hasServed := v == m.firstLeader() && v.Outcome != HandedOver
 		switch {
-		case v == suspect || v.Outcome == Failed:
-		case hasServed || v.Outcome == Passed:
+		case v == suspect || v.Outcome == Failed || v.unfit:
+		case hasServed || v.servesAll():
 			trusted = append(trusted, v)
+		case v.Outcome == Passed:
+			passed = append(passed, v)
 		default:
 			others = append(others, v)
 		}
 	}
-	return slices.Concat(trusted, trusted, others)
+
+	all := slices.Concat(trusted, trusted, passed, others)
+	if len(all) == 0 { // the other voters are unfit
+		return []*Voter{m.firstLeader()}
+	}
+	return all
 }

@@ -24,17 +24,25 @@ const (
 type Voter struct {
 	Node      string   `json:"node"`
 	Outcome   Outcome  `json:"outcome"`
-	Reason    string   `json:"reason,omitempty"` // why it has failed or handed over
+	Reason    string   `json:"reason,omitempty"` // why it has failed, has handed over or was not tested
 	Renewed   int      `json:"renewed"`          // grants, while it led
 	Released  int      `json:"released"`
 	Abandoned int      `json:"abandoned"` // their renewals have ended
+	Unknown   int      `json:"unknown"`   // they were not waited for
 	Warnings  []string `json:"warnings,omitempty"`
+
+	unfit bool // see excludeUnfit
 }
+
+// servesAll reports whether every watched holder is known to reach the voter.
+func (v *Voter) servesAll() bool { return v.Outcome == Passed && v.Unknown == 0 }
 
 func (v *Voter) clientsTested() bool { return v.Outcome == Passed && v.Renewed+v.Released > 0 }
 
 func (v *Voter) String() string {
 	switch {
+	case v.Outcome == NotTested && v.Reason != "":
+		return v.Node + ": clients not tested, because " + v.Reason
 	case v.Outcome == NotTested:
 		return v.Node + " was not tested"
 	case v.Outcome == Failed:
@@ -42,12 +50,15 @@ func (v *Voter) String() string {
 	case v.Outcome == HandedOver:
 		return fmt.Sprintf("%s handed over by itself; clients not tested (%s)", v.Node, v.Reason)
 	case !v.clientsTested():
-		return v.Node + " can lead; clients not tested, because no grant was seen renewing"
+		return v.Node + " can lead; clients not tested, because no grant was seen renewing at equal intervals"
 	}
 
 	text := fmt.Sprintf("%s passed; grants renewed under it: %d, released: %d", v.Node, v.Renewed, v.Released)
 	if v.Abandoned > 0 {
 		text += fmt.Sprint(", no longer renewed: ", v.Abandoned)
+	}
+	if v.Unknown > 0 {
+		text += fmt.Sprint(", not waited for: ", v.Unknown)
 	}
 	return text
 }

@@ -1,16 +1,17 @@
 package rotation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/renewals"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -20,7 +21,8 @@ const noticeTime = 5 * time.Second
 // Config describes a rotation.
 type Config struct {
 	Admin    *adminclient.Client
-	Patience time.Duration // for the cluster to become safe for each transfer
+	Patience time.Duration    // for the cluster to become safe for each transfer
+	Sample   *renewals.Sample // if not nil, it keeps what is learned about the grants
 
 	Progress func(line string)
 	Warn     func(warnings.Warning)
@@ -44,27 +46,36 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 
 	res := newResult(voters, r.sample.Leader)
 	r.mover = &mover{admin: r.Admin, voters: res.Voters}
-	for i, voter := range res.Voters {
-		t := &turn{rotation: r, voter: voter, watched: map[*renewals.Grant]bool{}}
-		err = t.run(ctx)
-		if i == 0 && errors.Is(err, adminclient.ErrForbidden) {
-			return nil, err
-		}
-		if err != nil {
-			err = fmt.Errorf("%s could not be tested: %w", voter.Node, err)
-			break
-		}
-
-		r.Progress(voter.String())
-		if voter.Outcome == Failed {
-			break
-		}
-	}
+	r.excludeUnfit(ctx, res.Voters, voters)
+	err = r.takeTurns(ctx, res)
 
 	// Even if a failover has become unsafe: the reason may be the voter that leads now.
 	leader, stuck := r.mover.retreat(ctx, nil)
+	if !r.mover.mayMove && errors.Is(stuck, adminclient.ErrForbidden) {
+		return nil, errors.Unwrap(stuck)
+	}
 	res.Leader = leader
 	return res, errors.Join(err, stuck)
+}
+
+// takeTurns tests the voters until one fails.
+func (r *rotation) takeTurns(ctx context.Context, res *Result) error {
+	for _, voter := range res.Voters {
+		if voter.unfit {
+			r.Progress(voter.String())
+		}
+	}
+
+	for _, voter := range res.Voters {
+		if voter.unfit || res.Failure() != nil {
+			continue
+		}
+		if err := newTurn(r, voter).run(ctx); err != nil {
+			return fmt.Errorf("%s could not be tested: %w", voter.Node, err)
+		}
+		r.Progress(voter.String())
+	}
+	return nil
 }
 
 // prepare does all that precedes the first transfer, and returns the statuses of the voters.
@@ -82,7 +93,8 @@ func (r *rotation) prepare(ctx context.Context) (voters []adminclient.NodeStatus
 		return nil, err
 	}
 
-	r.sample = &renewals.Sample{Admin: r.Admin}
+	r.sample = cmp.Or(r.Sample, new(renewals.Sample))
+	r.sample.Admin = r.Admin
 	return voters, r.learn(ctx)
 }
 
@@ -115,37 +127,38 @@ func (r *rotation) learn(ctx context.Context) error {
 
 	unknown := r.sample.Unknown()
 	if count := len(unknown.Pending()); count > 0 {
-		r.Progress(fmt.Sprintf("watching %s for about %v, to see which are renewed", countGrants(count), unknown.Expected()))
+		r.Progress(fmt.Sprintf("watching %s for about %v, to see which are renewed", plural.Count(count, "grant"), unknown.Expected()))
 	}
 
 	noticed := time.Now()
 	warnOfRisk := func(jobs string) {
-		r.warn("a voter that fails may stop jobs " + jobs + "; press Ctrl-C to spare them")
+		r.warn("a voter that fails may stop jobs " + jobs)
+		r.Progress("press Ctrl-C to spare them")
 		noticed = time.Now().Add(noticeTime)
 	}
 	if r.sample.Partial {
 		warnOfRisk("that are not watched, because the cluster has too many grants")
 	}
-	short := slices.DeleteFunc(unknown.Pending(), func(g *renewals.Grant) bool { return g.Lease >= client.DefaultLease })
+	short := renewals.Select(unknown.Pending(), func(g *renewals.Grant) bool { return g.Lease < client.DefaultLease })
 	if len(short) > 0 {
 		warnOfRisk(fmt.Sprintf("with a lease below %v, such as %s", client.DefaultLease, renewals.Describe(short)))
 	}
 
-	err := unknown.Await(ctx, renewals.MaxInterval)
-	for err == nil && time.Now().Before(noticed) {
-		err = r.sample.Next(ctx, maxBlindTime)
+	if err := r.sample.Learn(ctx, renewals.MaxInterval); err != nil {
+		return err
 	}
-	return err
+	if r.sample.HasSilentClients() {
+		return r.learnSilentClients(ctx) // this outlasts noticeTime
+	}
+	return r.sample.Observe(ctx, time.Until(noticed))
+}
+
+// learnSilentClients follows the discovery of one such client, because each that stays unknown costs a retreat.
+func (r *rotation) learnSilentClients(ctx context.Context) error {
+	r.Progress(fmt.Sprintf("watching for %v more, because some clients renew late or never", client.DefaultLease))
+	return r.sample.Observe(ctx, client.DefaultLease)
 }
 
 func (r *rotation) warn(text string) {
 	r.Warn(warnings.Warning{Level: warnings.Ordinary, Text: text})
-}
-
-// countGrants does without package cli, which would add the command's dependencies to the public package drill.
-func countGrants(n int) string {
-	if n == 1 {
-		return "1 grant"
-	}
-	return fmt.Sprint(n, " grants")
 }

@@ -27,6 +27,9 @@ type site struct {
 	triggers  map[string]func()       // each runs once, at the first line of output that starts with its key
 	interrupt func()
 	late      sync.Map // the hosts whose jobs have gone without a renewal for too long
+
+	running context.Context // ends the callers
+	callers sync.WaitGroup
 }
 
 func onSite(t *testing.T, cfg virtual.Config, test func(*site)) {
@@ -41,6 +44,11 @@ func onSite(t *testing.T, cfg virtual.Config, test func(*site)) {
 			t.Fatal(err)
 		}
 		c.WaitReady()
+
+		running, stop := context.WithCancel(t.Context())
+		s.running = running
+		defer s.callers.Wait()
+		defer stop()
 
 		test(s)
 		for host, job := range s.jobs {
@@ -123,7 +131,8 @@ func (s *site) expect(outcomes string, patterns ...string) string {
 		progress("error: " + err.Error())
 	}
 
-	if strings.Join(got, " ") != outcomes || len(s.triggers) > 0 {
+	asExpected := regexp.MustCompile("^" + outcomes + "$").MatchString(strings.Join(got, " "))
+	if !asExpected || len(s.triggers) > 0 {
 		s.t.Errorf("the outcomes are %v, want %s; %d triggers are left:\n%s", got, outcomes, len(s.triggers), output)
 	}
 	for _, pattern := range patterns {

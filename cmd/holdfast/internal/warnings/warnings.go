@@ -1,5 +1,5 @@
 // Package warnings finds what an operator should know in the nodes' statuses. "holdfast status" prints the result, and
-// so does every command that is about to cause a failover.
+// so do "holdfast leader transfer --each" and a production drill.
 package warnings
 
 import (
