@@ -30,6 +30,7 @@ func TestOutages(t *testing.T) {
 		"two outages":             {slices.Concat(log{{stopped: 10000}}, ticks, log{{stopped: 7000}}), 8000},
 		"ends with a release":     {log{{ran: 1000, stopped: 9000, empties: true}}, 10000},
 		"outage, leader ahead":    {log{{stopped: 10000, step: 60000}}, 11000},
+		"outage, leader behind":   {log{{stopped: 10000, step: -3000}}, 8000},
 		"outage and snapshot":     {log{{stopped: 10000}, {afterSnapshot: true}}, 11000},
 		"many failovers":          {slices.Repeat(slices.Concat(ticks, log{{stopped: 2000}}), 10), 0},
 		"slow commits":            {slices.Repeat(log{{ran: 1000, stopped: 400}}, 100), 0},
