@@ -5,6 +5,8 @@ import "time"
 const (
 	// maxJitter bounds the difference between gaps that count as equal. Below 12.5 s, the bound is 2 %.
 	maxJitter = 250 * time.Millisecond
+	// usualJitter is allowed to an official client however short its lease, because a busy machine causes that much.
+	usualJitter = 100 * time.Millisecond
 	// maxShift is how far a gap may be off without ending a schedule, as after a failover.
 	maxShift = time.Second
 	// certainMatches is more than a holder with random gaps reaches by chance.
@@ -22,7 +24,14 @@ type schedule struct {
 
 // add takes the next gap. One gap is no schedule: it must equal the one before, or the usual interval of an official client.
 func (s *schedule) add(gap, usual time.Duration) {
-	equals := func(other time.Duration) bool { return (gap - other).Abs() <= min(other/50, maxJitter) }
+	equals := func(other time.Duration) bool {
+		jitter := min(other/50, maxJitter)
+		if other == usual {
+			jitter = max(jitter, usualJitter)
+		}
+		return (gap - other).Abs() <= jitter
+	}
+
 	switch {
 	case equals(s.interval):
 		s.matches++

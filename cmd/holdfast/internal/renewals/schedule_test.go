@@ -34,3 +34,11 @@ func TestSchedule(t *testing.T) {
 		}
 	}
 }
+
+func TestShortLeaseOnABusyMachineIsSteady(t *testing.T) {
+	var s schedule
+	s.add(1080*time.Millisecond, time.Second)
+	if !s.Steady() {
+		t.Errorf("%+v", s)
+	}
+}
