@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 const (
@@ -210,7 +211,7 @@ func (h *handler) preview(m *Matched, s *selection, who string) {
 
 // describe names n of the selected grants, for a message.
 func (s *selection) describe(n int) string {
-	text := plural(n, "lock")
+	text := plural.Count(n, "lock")
 	if s.Prefix != "" {
 		text += " with the prefix " + Visible(s.Prefix)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
@@ -217,14 +218,7 @@ func assessHealth(o Overview, known quorum.View) Health {
 	case tolerated <= 0:
 		return Health{"warn", title, detail + "If one more node fails, the cluster stops."}
 	case len(problems) > 0:
-		return Health{"warn", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural(tolerated, "more node failure"))}
+		return Health{"warn", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "more node failure"))}
 	}
-	return Health{"ok", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural(tolerated, "node failure"))}
-}
-
-func plural(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
+	return Health{"ok", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "node failure"))}
 }

@@ -58,14 +58,6 @@ func WriteLines(w io.Writer, lines []string) error {
 	return err
 }
 
-// Count formats a number of things: "1 lock", "2 locks".
-func Count(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprint(n, " ", noun)
-}
-
 // ShellQuote quotes text as a single shell word.
 func ShellQuote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 // describeData says what a recovery from a directory would yield.
@@ -24,7 +25,7 @@ func describeData(r cluster.Recovered) string {
 		id = "no cluster ID yet"
 	}
 	return fmt.Sprintf("%s, last write %s, term %d, log index %d, %s, longest lease %v",
-		id, r.LastWrite.UTC().Format(time.RFC3339), r.Term, r.Index, cli.Count(r.Locks, "lock"), r.LongestLease)
+		id, r.LastWrite.UTC().Format(time.RFC3339), r.Term, r.Index, plural.Count(r.Locks, "lock"), r.LongestLease)
 }
 
 // printDirectories lists data directories with their contents. Only the operator can know which one is current: a

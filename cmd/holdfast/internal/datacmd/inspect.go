@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 // inspection is what "holdfast inspect" prints.
@@ -137,7 +138,7 @@ func (v *inspection) lines() (lines []string) {
 			lines = append(lines, s.Problem)
 			continue
 		}
-		lines = append(lines, fmt.Sprintf("snapshot %s: log index %d, %s, last token %d, members %s", s.ID, s.Index, cli.Count(s.Locks, "lock"), s.LastToken, strings.Join(s.Members, ", ")))
+		lines = append(lines, fmt.Sprintf("snapshot %s: log index %d, %s, last token %d, members %s", s.ID, s.Index, plural.Count(s.Locks, "lock"), s.LastToken, strings.Join(s.Members, ", ")))
 	}
 	lines = append(lines, fmt.Sprintf("log in %s: entries %d to %d\n", cmp.Or(v.LogStore, "-"), v.First, v.Last))
 	t := table.New("INDEX", "TERM", "WRITTEN", "CLOCK", "OPERATION", "TOKEN", "OUTCOME")

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -82,7 +83,7 @@ Start the node with this directory. Once it is the leader, start the lost nodes 
 directories and --join-only. Never start them with their old data.
 Unless this node was the last leader, grant no new lock until %v after the last old node
 stopped. That is the longest lease it knows of; wait longer if clients may have used a longer one.
-`, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, cli.Count(r.Locks, "lock"),
+`, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, plural.Count(r.Locks, "lock"),
 			escape.Text(args[0]), describeData(r), r.LongestLease)
 		printPause(env, r.LongestLease, isOutdated)
 		reportMembers(cmd.Context(), env, args[0])

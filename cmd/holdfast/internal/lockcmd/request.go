@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -130,7 +131,7 @@ func (r *lockRequest) explainConflict(err error, holders func(key string) client
 	if h := holders(failed.Key); len(h.List) > 0 {
 		held = describeHolders(h.List, namedHolders)
 		if h.Waiters > 0 { // a queue keeps out even a request that fits beside the holders
-			held += ", with " + cli.Count(h.Waiters, "waiter") + " in its queue"
+			held += ", with " + plural.Count(h.Waiters, "waiter") + " in its queue"
 		}
 	}
 	return exit.Errorf(exit.Timeout, "%v: the key is %s; raise --wait, or set --%s to exit quietly", failed, held, conflictFlagName)

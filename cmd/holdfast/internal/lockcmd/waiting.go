@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 const (
@@ -96,7 +97,7 @@ func (w *waiter) announce(ctx context.Context, cl *client.Client) {
 			w.env.Warnf("waiting for %q%s", keys[next], cluster)
 		default:
 			w.env.Warnf("waiting for %q%s: %s%s; %s", keys[next], cluster, describeHolders(holders.List, namedHolders),
-				describeAge(holders.List), cli.Count(holders.Waiters, "waiter"))
+				describeAge(holders.List), plural.Count(holders.Waiters, "waiter"))
 		}
 	}
 }

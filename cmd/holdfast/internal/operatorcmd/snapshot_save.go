@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 func newSnapshotSave(env *cli.Env) *cobra.Command {
@@ -159,7 +160,7 @@ func errKeepNeedsDir(keep int) error {
 }
 
 func backupSummary(m backup.Manifest) string {
-	return fmt.Sprintf("%s from node %s at log index %d (cluster %s)", cli.Count(m.Locks, "lock"), m.Node, m.Index, escape.Text(m.Cluster))
+	return fmt.Sprintf("%s from node %s at log index %d (cluster %s)", plural.Count(m.Locks, "lock"), m.Node, m.Index, escape.Text(m.Cluster))
 }
 
 const backupTime = "20060102T150405Z"
