@@ -58,6 +58,10 @@ var drillMutants = []mutant{
 	{"a late holder is proof the first time", "cmd/holdfast/internal/rotation/judge.go",
 		"g.KeepsUsualInterval()", "true",
 		"./cmd/holdfast/internal/rotation", "TestWorkerThatOnlySeemsSteadyFailsNoVoter"},
+	// A drill makes a voter the leader that short jobs cannot reach.
+	{"short jobs prove nothing", "cmd/holdfast/internal/rotation/judge.go",
+		"if !repeated {", "if !repeated || true {",
+		"./cmd/holdfast/internal/rotation", "TestShortJobsNameTheirVoter"},
 	// The test of a voter stops a worker that cannot reach it.
 	{"a late holder without a schedule is ignored", "cmd/holdfast/internal/rotation/trial.go",
 		"t.guarded.NearlyOver()", "nil",

@@ -40,18 +40,25 @@ type Grant struct {
 
 	holder    string
 	client    string // the holder without its port
+	program   *program
 	state     state
 	renewedAt time.Duration // or granted
 	schedule
 }
 
-// observe returns the grant, which is nil at first, updated from its row in a list. sinceRead is the time since the last list.
-func (g *Grant) observe(lock admin.Lock, clock, sinceRead time.Duration) *Grant {
+// observe returns the grant of a row in a new list, updated from that row.
+func (s *Sample) observe(lock admin.Lock, clock time.Duration) *Grant {
+	g := s.grants[lock.Token]
+	sinceRead := clock - s.clock
 	lease := millis(lock.LeaseMS)
 	renewedAt := clock + millis(lock.RemainingMS) - lease
 	if g == nil {
 		host, _, _ := net.SplitHostPort(lock.HolderAddr)
-		return &Grant{Key: lock.Key, Lease: lease, holder: Holder(lock), client: host + " " + lock.HolderLabel, renewedAt: renewedAt}
+		client := host + " " + lock.HolderLabel
+		return &Grant{
+			Key: lock.Key, Lease: lease, renewedAt: renewedAt,
+			holder: Holder(lock), client: client, program: s.programOf(client),
+		}
 	}
 
 	if renewedAt > g.renewedAt+rounding {
@@ -59,6 +66,7 @@ func (g *Grant) observe(lock admin.Lock, clock, sinceRead time.Duration) *Grant 
 		if mayHaveMissedOne {
 			g.Excuse()
 		}
+		g.program.add(g, renewedAt-g.renewedAt)
 		g.add(renewedAt-g.renewedAt, g.usualInterval())
 		g.renewedAt = renewedAt
 		g.Lease = lease

@@ -43,8 +43,9 @@ type Sample struct {
 
 	clock    time.Duration
 	grants   map[string]*Grant // by token
-	readTime time.Duration     // how long the last read took
-	longest  *Grant            // of all that were listed
+	programs map[string]*program
+	readTime time.Duration // how long the last read took
+	longest  *Grant        // of all that were listed
 
 	// See noteSilence.
 	silence      map[string]time.Duration // the longest, by client
@@ -143,7 +144,7 @@ func (s *Sample) update(pages []admin.LockList) {
 				continue
 			}
 
-			g := s.grants[lock.Token].observe(lock, clock, clock-s.clock)
+			g := s.observe(lock, clock)
 			current[lock.Token] = g
 			if s.longest == nil || g.Lease > s.longest.Lease {
 				s.longest = g

@@ -29,6 +29,14 @@ func TestWatchdogIsSparedAndItsVoterNamed(t *testing.T) {
 	})
 }
 
+func TestShortJobsNameTheirVoter(t *testing.T) {
+	onSite(t, withoutHandovers, func(s *site) {
+		s.block("a", 2)
+		s.startCaller("a", client.DefaultLease, func(c *caller) { c.work(3, func(int) time.Duration { return 5 * time.Second }) })
+		s.expect(n2Fails, "n2 failed: the holder of a ")
+	})
+}
+
 func TestWorkerThatOnlySeemsSteadyFailsNoVoter(t *testing.T) {
 	for name, seconds := range map[string][]float64{
 		"the usual interval by chance": {5, 9, 1, 3, 2, 4, 1, 3, 2, 4, 1, 3, 2, 4},

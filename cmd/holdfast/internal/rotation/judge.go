@@ -26,7 +26,11 @@ func (t *turn) judgeLate(ctx context.Context) error {
 		return err
 	}
 
-	if proof := t.proof(confirmed); len(proof) > 0 {
+	proof := t.proof(confirmed)
+	if len(proof) == 0 {
+		proof = t.proofByPrograms(slices.Concat(late.Renewed(), late.Released()))
+	}
+	if len(proof) > 0 {
 		t.fail(fmt.Sprintf("the holder of %s did not renew until %s took over; %s", renewals.Describe(proof), t.sample.Leader, t.remedy(ctx)))
 		return nil
 	}
@@ -49,6 +53,17 @@ func (t *turn) proof(confirmed []*renewals.Grant) []*renewals.Grant {
 	proof := renewals.Select(confirmed, func(g *renewals.Grant) bool { return g.KeepsUsualInterval() || slices.Contains(t.lateBefore, g) })
 	t.lateBefore = append(t.lateBefore, confirmed...)
 	return proof
+}
+
+// proofByPrograms takes late grants whose holders are alive. Jobs that end too soon to confirm a schedule are proof if their
+// programs are steady, and such jobs were late in an earlier attempt too.
+func (t *turn) proofByPrograms(alive []*renewals.Grant) []*renewals.Grant {
+	repeated := slices.ContainsFunc(t.aliveBefore, (*renewals.Grant).FromSteadyProgram)
+	t.aliveBefore = append(t.aliveBefore, alive...)
+	if !repeated {
+		return nil
+	}
+	return renewals.Select(alive, (*renewals.Grant).FromSteadyProgram)
 }
 
 // judgeDoubtful deals with late holders that are alive, but prove nothing.

@@ -34,12 +34,13 @@ type turn struct {
 	*rotation
 	voter *Voter
 
-	attempt    int
-	doubts     int
-	watched    map[*renewals.Grant]bool // in any attempt
-	finished   map[*renewals.Grant]bool // they have followed, or were dropped
-	late       []*renewals.Grant        // they have ended the last attempt
-	lateBefore []*renewals.Grant        // see proof
+	attempt     int
+	doubts      int
+	watched     map[*renewals.Grant]bool // in any attempt
+	finished    map[*renewals.Grant]bool // they have followed, or were dropped
+	late        []*renewals.Grant        // they have ended the last attempt
+	lateBefore  []*renewals.Grant        // see proof
+	aliveBefore []*renewals.Grant        // see proofByPrograms
 }
 
 func newTurn(r *rotation, voter *Voter) *turn {
