@@ -59,6 +59,31 @@ func TestProductionStopsAtVoterThatJobsCannotReach(t *testing.T) {
 	})
 }
 
+func TestProductionWarnsOfUntestedVoterBeforeAnyFault(t *testing.T) {
+	inProduction(t, "kill-follower", func(s *site) {
+		s.Nodes[2].Config.FrontEnd.MaxLease = 5 * time.Minute
+		s.Nodes[2].Stop()
+		s.Nodes[2].Start()
+		s.WaitReady()
+		s.after(sigKill, func(*virtual.Node) { s.expectOutput("unless you press Ctrl-C") })
+		_, _ = s.expect(Passed)
+		s.expectOutput("with n3: a failover stops the jobs that the new leader cannot serve\n") // again at the end
+	})
+}
+
+func TestWarningNamesVotersThatMayNotServeAll(t *testing.T) {
+	result := transfers{Voters: []*rotation.Voter{
+		{Node: "n2", Outcome: rotation.Passed},
+		{Node: "n3", Outcome: rotation.Passed, Unknown: 1},
+		{Node: "n4", Outcome: rotation.NotTested, Reason: "a lease was running out"},
+		{Node: "n5", Outcome: rotation.NotTested},
+		{Node: "n1", Outcome: rotation.Passed, Unknown: 1},
+	}}
+	if !strings.Contains(result.warning(), "with n3, n4:") {
+		t.Error(result.warning())
+	}
+}
+
 func TestProductionWithoutTransfersNamesNodesThatNeverLed(t *testing.T) {
 	for reason, prepare := range map[string]func(*site){
 		"--skip-transfers":       func(s *site) { s.cfg.SkipTransfers = true },

@@ -207,6 +207,9 @@ func (r *Report) warnings() (all []string) {
 	if t := r.transfers; t != nil && len(t.NeverLed) > 0 {
 		all = append(all, strings.Join(t.NeverLed, ", ")+` never led: run "holdfast leader transfer --each" on a node`)
 	}
+	if t := r.transfers; t != nil && t.warning() != "" {
+		all = append(all, t.warning())
+	}
 	for _, c := range r.versionChanges {
 		all = append(all, fmt.Sprintf("a restart has changed the version of %s from %s to %s", c.Node, c.Before, c.After))
 	}

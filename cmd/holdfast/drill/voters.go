@@ -6,19 +6,42 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/renewals"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rotation"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
+
+// noticeTime is how long an operator has to react to a warning of untested voters.
+const noticeTime = 10 * time.Second
 
 // transfers is the outcome of the step in which each voter leads.
 type transfers struct {
 	Voters   []*rotation.Voter `json:"voters,omitempty"`
 	Skipped  string            `json:"skipped,omitempty"`   // the reason
 	NeverLed []string          `json:"never_led,omitempty"` // in the whole drill, if the step was skipped
+}
+
+// warning names the voters that have not failed, but may not serve all holders. It is empty if there are none.
+func (t *transfers) warning() string {
+	var nodes []string
+	for i, v := range t.Voters {
+		ledAtFirst := i == len(t.Voters)-1
+		givenUp := v.Outcome == rotation.NotTested && v.Reason != ""
+		incomplete := v.Outcome == rotation.Passed && v.Unknown > 0
+		if !ledAtFirst && (givenUp || incomplete) {
+			nodes = append(nodes, v.Node)
+		}
+	}
+	if len(nodes) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("not all clients were tested with %s: a failover stops the jobs that the new leader cannot serve", strings.Join(nodes, ", "))
 }
 
 // versionChange is a node that a restart has upgraded or downgraded.
@@ -92,13 +115,20 @@ func (v *voterCheck) transferToEach(ctx context.Context, rep *Report, sample *re
 	if failed := res.Failure(); failed != nil {
 		rep.addViolations(verify.Violation{Check: checkVoters, Text: failed.String()})
 	}
+	progress(res.String())
+
+	goesOn := rep.OK && err == nil
+	if text := rep.transfers.warning(); text != "" && goesOn {
+		v.cfg.printf("warning: %s; the faults begin in %v, unless you press Ctrl-C", text, noticeTime)
+		sleep.For(ctx, noticeTime)
+	}
+
 	if ctx.Err() != nil && res.Leader != "" {
 		err = errors.New("the drill was interrupted")
 	}
 	if err != nil {
 		rep.addViolations(verify.Violation{Check: checkFinished, Text: err.Error()})
 	}
-	progress(res.String())
 	return nil
 }
 
