@@ -205,12 +205,14 @@ func (s *Sample) Punctual() []*Grant { return s.watch(s.isPunctual).Pending() }
 
 func (s *Sample) isPunctual(g *Grant) bool { return s.HasSchedule(g) && s.clock < g.due()+MaxDelay }
 
-// Unsteady returns the grants that may renew at any time, and whose lease is not yet nearly over.
+// Unsteady returns the grants that may renew at any time.
 func (s *Sample) Unsteady() []*Grant {
 	return s.watch(func(g *Grant) bool {
 		renewsLate := g.isNewDefault() && s.silence[g.client] < g.maxSilence()
 		mayRenew := g.Renews() || renewsLate
-		return mayRenew && !s.isPunctual(g) && s.clock < g.nearlyOverAt()
+		hasTime := s.clock < g.nearlyOverAt()
+		renewedRecently := g.Renews() && s.clock < g.abandonedAt() // a work item may take most of the lease
+		return mayRenew && !s.isPunctual(g) && (hasTime || renewedRecently)
 	}).Pending()
 }
 

@@ -63,6 +63,16 @@ func TestUnsteadyWorkerIsSpared(t *testing.T) {
 	})
 }
 
+func TestWorkerWhoseLeaseIsNearlyOverAtTheTransferIsSpared(t *testing.T) {
+	onSite(t, withoutHandovers, func(s *site) {
+		s.block("a", 2)
+		s.startWorker("a", 1, 3, 12, 1, 3, 2, 4, 1, 3, 2, 4)
+		s.startJob("long", client.WithLease(45*time.Second)) // the first transfer follows its renewal, after 15 s
+		s.triggers["n2: clients not tested, because the lease of a "] = func() { s.interrupt() }
+		s.expect(stopped)
+	})
+}
+
 func TestUnsteadyWorkerIsGuardedWhileAddressesAreChecked(t *testing.T) {
 	tune := func(cfg *node.Config) { cfg.Cluster.AdvertiseAdminAddr = "nowhere:1" }
 	onSite(t, virtual.Config{Tune: tune}, func(s *site) {
