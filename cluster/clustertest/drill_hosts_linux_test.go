@@ -62,6 +62,10 @@ func TestDrillOnHosts(t *testing.T) {
 	const ops = "prod/clients/ops/"
 	drill("With your own commands", "--tls-ca "+ops+"ca.pem --tls-cert "+ops+"cert.pem --tls-key "+ops+"key.pem", unharmed)
 
+	// Only the drills' own locks have expired.
+	h.on("10.0.0.1", 0, "\ndrill/", "holdfast history --ended expired")
+	h.on("10.0.0.1", 0, "^KEY.*\n$", shellBlocks(t, "drills.md", "Other clients' jobs")[0])
+
 	// A firewall keeps the jobs from one follower.
 	h.on("10.0.0.1", 0, "", "holdfast leader transfer n1")
 	h.on("10.0.0.1", 0, "passed: n2, n3, n1;", eachVoter)
