@@ -39,7 +39,8 @@ func checkSettings(t *testing.T, r release) {
 	values := map[string]string{ // for settings without a default, by the end of their name
 		"node-id": "n1", "data-dir": dir + "/data", "peers": "n1=127.0.0.1:7421", "-addr": "127.0.0.1:7421",
 		"tls-cert": dir + "/n1.pem", "tls-key": dir + "/n1-key.pem", "tls-ca": dir + "/ca.pem",
-		"config": write("empty.yaml", ""), "access-file": write("access.yaml", "clients:\n  app: {acquire: ['*']}\n"),
+		"no-grants-until": "2026-01-31T03:15:00Z",
+		"config":          write("empty.yaml", ""), "access-file": write("access.yaml", "clients:\n  app: {acquire: ['*']}\n"),
 	}
 	var env []string
 	var yaml bytes.Buffer
