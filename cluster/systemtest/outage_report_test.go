@@ -95,9 +95,6 @@ func TestOutageAfterASnapshotIsReported(t *testing.T) {
 
 func TestRoutineEventsAreNoOutage(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes many snapshots")
-	}
 	tune := func(cfg *node.Config) {
 		snapshotEagerly(cfg)
 		onBolt(cfg) // the WAL would keep serving the compacted entries of its last segment
@@ -147,8 +144,9 @@ func TestRoutineEventsAreNoOutage(t *testing.T) {
 // The outages are about as long as the default lease survives, and the jobs are in every phase between two renewals.
 func TestNoJobIsStoppedByAnUnreportedOutage(t *testing.T) {
 	t.Parallel()
+	lengths := []time.Duration{7 * time.Second, 6250 * time.Millisecond, 5900 * time.Millisecond}
 	if testing.Short() {
-		t.Skip("runs many clusters")
+		lengths = lengths[:1]
 	}
 	const (
 		jobs = 20
@@ -157,7 +155,7 @@ func TestNoJobIsStoppedByAnUnreportedOutage(t *testing.T) {
 	)
 	for name, fault := range outageFaults {
 		var stoppedInAll int32
-		for _, length := range []time.Duration{5900 * time.Millisecond, 6250 * time.Millisecond, 7 * time.Second} {
+		for _, length := range lengths {
 			t.Run(fmt.Sprint(name, " for ", length), func(t *testing.T) {
 				Run(t, Config{}, func(t *testing.T, c *Cluster) {
 					var stopped atomic.Int32
