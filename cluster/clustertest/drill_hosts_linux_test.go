@@ -64,7 +64,7 @@ func TestDrillOnHosts(t *testing.T) {
 
 	// Only the drills' own locks have expired.
 	h.on("10.0.0.1", 0, "\ndrill/", "holdfast history --ended expired")
-	h.on("10.0.0.1", 0, "^KEY.*\n$", shellBlocks(t, "drills.md", "Other clients' jobs")[0])
+	h.on("10.0.0.1", 0, "^KEY.*\nholdfast: showing", shellBlocks(t, "drills.md", "Other clients' jobs")[0])
 
 	// A firewall keeps the jobs from one follower.
 	h.on("10.0.0.1", 0, "", "holdfast leader transfer n1")
