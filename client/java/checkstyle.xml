@@ -4,7 +4,7 @@
 <module name="Checker">
   <property name="charset" value="UTF-8"/>
   <property name="fileExtensions" value="java"/>
-  <!-- Checkstyle 8 cannot parse a module declaration. -->
+  <!-- Checkstyle cannot parse a module declaration. -->
   <module name="BeforeExecutionExclusionFileFilter">
     <property name="fileNamePattern" value="module-info\.java$"/>
   </module>

@@ -13,15 +13,13 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <surefire.version>2.22.2</surefire.version>
   </properties>
 
-  <!-- These are upstream versions. Where Debian 12 has another, mvn-debian overrides it. -->
   <dependencies>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter-engine</artifactId>
-      <version>5.9.2</version>
+      <version>6.1.3</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -30,11 +28,11 @@
     <plugins>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.0</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.10.1</version>
+        <version>3.16.0</version>
         <configuration>
           <showWarnings>true</showWarnings>
           <compilerArgs>
@@ -58,20 +56,20 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>${surefire.version}</version>
+        <version>3.6.0</version> <!-- Later ones need Maven 3.9. -->
         <configuration>
-          <!-- The tests run with .mvn/jvm.config. With fewer processors, futures would not use the common pool. -->
-          <forkCount>0</forkCount>
-          <trimStackTrace>false</trimStackTrace>
+          <!-- With fewer processors, futures would not use the common pool. -->
+          <argLine>-XX:ActiveProcessorCount=4 -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+          <useModulePath>false</useModulePath>
         </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.3.0</version>
+        <version>3.5.1</version>
       </plugin>
       <plugin>
         <artifactId>maven-source-plugin</artifactId>
-        <version>3.2.1</version>
+        <version>3.4.0</version> <!-- Later ones need Maven 3.9. -->
         <executions>
           <execution>
             <goals>
@@ -82,14 +80,13 @@
       </plugin>
       <plugin>
         <artifactId>maven-javadoc-plugin</artifactId>
-        <version>3.4.1</version>
+        <version>3.12.0</version>
         <configuration>
           <doclint>all,-missing</doclint>
           <notimestamp>true</notimestamp>
           <bottom>${project.name} ${project.version}</bottom>
           <detectJavaApiLink>false</detectJavaApiLink>
           <excludePackageNames>*.internal</excludePackageNames>
-          <javadocExecutable>${java.home}/bin</javadocExecutable>
           <quiet>true</quiet>
         </configuration>
         <executions>
@@ -99,6 +96,10 @@
             </goals>
           </execution>
         </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-install-plugin</artifactId>
+        <version>3.2.0</version>
       </plugin>
     </plugins>
   </build>

@@ -18,7 +18,6 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <surefire.version>2.22.2</surefire.version>
   </properties>
 
   <dependencies>
@@ -30,7 +29,7 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter-engine</artifactId>
-      <version>5.9.2</version>
+      <version>6.1.3</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -39,19 +38,19 @@
     <plugins>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.0</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.10.1</version>
+        <version>3.16.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>${surefire.version}</version>
+        <version>3.6.0</version> <!-- Later ones need Maven 3.9. -->
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.3.0</version>
+        <version>3.5.1</version>
         <configuration>
           <archive>
             <manifestEntries>
@@ -60,6 +59,28 @@
           </archive>
         </configuration>
       </plugin>
+      <plugin>
+        <artifactId>maven-install-plugin</artifactId>
+        <version>3.2.0</version>
+      </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <!-- The tests start a node, so they run only where there is a server. The base directory is a module's. -->
+    <profile>
+      <id>without-server</id>
+      <activation>
+        <file>
+          <missing>${basedir}/../../../../bin/holdfast</missing>
+        </file>
+        <property>
+          <name>!env.HOLDFAST_TEST_BINARY</name>
+        </property>
+      </activation>
+      <properties>
+        <excludedGroups>adapter</excludedGroups>
+      </properties>
+    </profile>
+  </profiles>
 </project>

@@ -12,7 +12,7 @@
 
   <properties>
     <module.name>io.github.holdfastlock.shedlock</module.name>
-    <shedlock.version>7.9.0</shedlock.version>
+    <shedlock.version>7.12.0</shedlock.version>
   </properties>
 
   <dependencies>

@@ -12,7 +12,7 @@
 
   <properties>
     <module.name>io.github.holdfastlock.spring</module.name>
-    <spring-integration.version>7.1.1</spring-integration.version>
+    <spring-integration.version>7.2.1</spring-integration.version>
   </properties>
 
   <dependencies>

@@ -8,7 +8,7 @@ import java.nio.file.Path;
 import java.util.regex.Pattern;
 import org.junit.jupiter.api.Test;
 
-/** Reads the adapters' declarations from their source, because Debian lacks the frameworks to compile them. */
+/** Reads the adapters' declarations from their source, because this project does not depend on their frameworks. */
 class AdapterSourceListingTest {
     private static final Path ADAPTERS = Node.PROJECT.resolve("adapters");
     /** Matches a package, a public top-level class and its public members. */

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.holdfastlock.HoldfastClient;
+import java.io.IOException;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.UUID;
@@ -12,21 +13,38 @@ import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
+import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
 
-@EnabledIfSystemProperty(named = "test.endpoints", matches = ".+")
+@Tag("adapter")
 class HoldfastLockProviderTest {
     private static final Duration WEEK = Duration.ofDays(7);
+    private static Process node;
+    private static String endpoints;
 
     private final String name = UUID.randomUUID().toString();
     private HoldfastClient client;
 
+    @BeforeAll
+    static void startNode() throws IOException {
+        String binary = System.getenv().getOrDefault("HOLDFAST_TEST_BINARY", "../../../../bin/holdfast");
+        node = new ProcessBuilder(binary, "dev", "--throwaway").redirectError(ProcessBuilder.Redirect.INHERIT).start();
+        endpoints = node.inputReader().readLine().split("[= ]")[1];
+    }
+
+    @AfterAll
+    static void stopNode() {
+        node.destroy();
+        node.onExit().join();
+    }
+
     @BeforeEach
     void connect() throws InterruptedException {
-        client = HoldfastClient.connect(System.getProperty("test.endpoints"));
+        client = HoldfastClient.connect(endpoints);
     }
 
     @AfterEach

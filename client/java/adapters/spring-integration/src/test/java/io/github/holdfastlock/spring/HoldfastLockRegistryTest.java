@@ -5,17 +5,35 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.github.holdfastlock.HoldfastClient;
 import io.github.holdfastlock.LockOptions;
+import java.io.IOException;
 import java.util.UUID;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
 import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
 
-@EnabledIfSystemProperty(named = "test.endpoints", matches = ".+")
+@Tag("adapter")
 @Timeout(60)
 class HoldfastLockRegistryTest {
-    private final String endpoints = System.getProperty("test.endpoints");
+    private static Process node;
+    private static String endpoints;
+
     private final String prefix = UUID.randomUUID() + "/";
+
+    @BeforeAll
+    static void startNode() throws IOException {
+        String binary = System.getenv().getOrDefault("HOLDFAST_TEST_BINARY", "../../../../bin/holdfast");
+        node = new ProcessBuilder(binary, "dev", "--throwaway").redirectError(ProcessBuilder.Redirect.INHERIT).start();
+        endpoints = node.inputReader().readLine().split("[= ]")[1];
+    }
+
+    @AfterAll
+    static void stopNode() {
+        node.destroy();
+        node.onExit().join();
+    }
 
     private HoldfastLockRegistry registry(HoldfastClient client) {
         return new HoldfastLockRegistry(client, prefix, LockOptions.defaults());
