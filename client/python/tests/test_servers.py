@@ -1,5 +1,6 @@
 """The README's examples for pytest, Django, FastAPI, Starlette and Celery, in the real servers."""
 
+import importlib.metadata
 import os
 import re
 import signal
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARY, PROJECT, Cluster, finish, until
+from packaging.version import Version
 
 from holdfast import Client
 
@@ -145,20 +147,22 @@ def test_django_in_gunicorn(project: Path, cluster: Cluster, client: Client, key
     assert log.count("Booting worker") == 1 and "Traceback" not in log
 
 
-UWSGI = "uwsgi_python3 --master --http-socket fd://{fd} --module web --need-app "
+UWSGI = f"{Path(sys.executable).with_name('pyuwsgi')} --master --http-socket fd://{{fd}} --module web --need-app "
+# From 2.0.27 on, uWSGI always runs threads. requirements/test.txt gives the oldest Python an earlier version.
+THREADS_ARE_OPTIONAL = Version(importlib.metadata.version("pyuwsgi")) < Version("2.0.27")
 
-
-def test_uwsgi_without_threads_is_reported(project: Path, cluster: Cluster, client: Client, key: str) -> None:
-    with serving(project, UWSGI, cluster.environment()) as get:
-        assert get(f"rebuild/{key}").startswith("rebuilt with token")
-        assert "RuntimeWarning: holdfast: uWSGI runs without --enable-threads" in (project / "log").read_text()
-        get(f"keep/{key}?lease=3")
-        until(lambda: not client.holders(key))
-        assert "add --enable-threads" in get("state")
+if THREADS_ARE_OPTIONAL:
+    def test_uwsgi_without_threads_is_reported(project: Path, cluster: Cluster, client: Client, key: str) -> None:
+        with serving(project, UWSGI, cluster.environment()) as get:
+            assert get(f"rebuild/{key}").startswith("rebuilt with token")
+            assert "RuntimeWarning: holdfast: uWSGI runs without --enable-threads" in (project / "log").read_text()
+            get(f"keep/{key}?lease=3")
+            until(lambda: not client.holders(key))
+            assert "add --enable-threads" in get("state")
 
 
 def test_uwsgi_with_threads_renews_between_requests(project: Path, cluster: Cluster, client: Client, key: str) -> None:
-    with serving(project, UWSGI + "--enable-threads", cluster.environment()) as get:
+    with serving(project, UWSGI + ("--enable-threads" if THREADS_ARE_OPTIONAL else ""), cluster.environment()) as get:
         get(f"keep/{key}?lease=6")
         until(lambda: client.holders(key)[0].remaining < 5)
         until(lambda: client.holders(key)[0].remaining > 5)
