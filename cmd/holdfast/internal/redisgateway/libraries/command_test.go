@@ -39,7 +39,7 @@ func TestShieldedReleaseSurvivesCancellation(t *testing.T) {
 	g := startGateway(t, clustertest.Start(t, 1))
 	script, err := filepath.Abs("testdata/cancel.py")
 	check(t, err)
-	p := clustertest.StartProcess(t, nil, "/usr/bin/python3", script,
+	p := clustertest.StartProcess(t, nil, python(t), script,
 		pythonExample(t, 1), "redis://"+g.addr, strconv.Itoa(g.PID()))
 	if p.Wait(time.Minute) != 0 {
 		t.Error(p.Err)
@@ -57,7 +57,7 @@ func TestManualsExample(t *testing.T) {
 		return nil
 	})
 	program := strings.ReplaceAll(pythonExample(t, 0), "127.0.0.1:7424", testport.Addr(base+4))
-	if out, err := exec.Command("/usr/bin/python3", "-c", program).CombinedOutput(); err != nil || string(out) != "holding\n" {
+	if out, err := exec.Command(python(t), "-c", program).CombinedOutput(); err != nil || string(out) != "holding\n" {
 		t.Errorf("%v: %s", err, out)
 	}
 	if dev.Signal(syscall.SIGTERM); dev.Wait(time.Minute) != 0 || !dev.Out.Has("Redis gateway at redis://"+testport.Addr(base+4)) {

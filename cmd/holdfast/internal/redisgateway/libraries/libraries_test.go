@@ -28,6 +28,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
+	"github.com/holdfast-lock/holdfast/internal/testutil/venv"
 )
 
 func check(t *testing.T, err error) {
@@ -36,6 +37,9 @@ func check(t *testing.T, err error) {
 		t.Fatal(err)
 	}
 }
+
+// python returns an interpreter that has redis-py and django-redis.
+func python(t *testing.T) string { return venv.Python(t, "testdata/requirements.txt") }
 
 type gateway struct {
 	*clustertest.Process
@@ -175,16 +179,15 @@ func count(ctx context.Context, lock locker, dir string, gateways []*gateway, co
 // All five libraries increment one counter under one key. The scripts first check their library's other calls.
 func TestNoUpdateIsLost(t *testing.T) {
 	t.Parallel()
-	if exec.Command("/usr/bin/python3", "-c", "import django_redis").Run() != nil ||
-		exec.Command("php", "-r", "require 'Illuminate/Redis/autoload.php'; new Redis;").Run() != nil {
-		t.Skip("needs python3-django-redis, php-redis and php-illuminate-redis")
+	if exec.Command("php", "-r", "require 'Illuminate/Redis/autoload.php'; new Redis;").Run() != nil {
+		t.Skip("needs php-redis and php-illuminate-redis")
 	}
 	c, dir := clustertest.Start(t, 3), t.TempDir()
 	gateways := []*gateway{startGateway(t, c), startGateway(t, c)}
 	check(t, os.WriteFile(filepath.Join(dir, "counter"), []byte("0"), 0o600))
 	counts, scripts := map[string]func() int{}, map[string]*clustertest.Process{}
 	for name, argv := range map[string][2]string{
-		"redis-py": {"/usr/bin/python3", "count.py"}, "django-redis": {"/usr/bin/python3", "count.py"}, "laravel": {"php", "count.php"},
+		"redis-py": {python(t), "count.py"}, "django-redis": {python(t), "count.py"}, "laravel": {"php", "count.php"},
 	} {
 		script, err := filepath.Abs(filepath.Join("testdata", argv[1]))
 		check(t, err)
