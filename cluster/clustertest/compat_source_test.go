@@ -152,7 +152,7 @@ func walkSource(t *testing.T, root string, visit func(file string, n ast.Node)) 
 			return err
 		}
 		if d.IsDir() {
-			if _, err := os.Stat(filepath.Join(root, path, "go.mod")); err == nil || path == "bin" || path == ".git" {
+			if _, err := os.Stat(filepath.Join(root, path, "go.mod")); err == nil || path == "bin" || path == ".git" || d.Name() == "node_modules" {
 				return fs.SkipDir
 			}
 		}

@@ -35,7 +35,7 @@ func files(t *testing.T, suffix string) (names []string) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (name == "bin" || slices.Contains([]string{"dist", "target", "__pycache__"}, d.Name())):
+		case d.IsDir() && (name == "bin" || slices.Contains([]string{"dist", "target", "node_modules", "__pycache__"}, d.Name())):
 			return fs.SkipDir
 		case d.IsDir() && name != "." && name != ".ci" && strings.HasPrefix(d.Name(), "."):
 			return fs.SkipDir

@@ -30,7 +30,6 @@ func shellExamples(t *testing.T) (all []example) {
 			}
 		}
 		switch ext := path.Ext(name); {
-		case strings.Contains(name, "node_modules/"):
 		case name == "docs/reference/cli.md":
 			add(matches(helpExample.String(), read(t, name))...)
 		case ext == ".md":
