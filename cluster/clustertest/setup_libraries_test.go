@@ -38,7 +38,7 @@ holdfast install "$DIR/nodes/n1" --to "$DIR/etc" --user "$(id -un)"`, testport.A
 		{"command", "sh", "holdfast lock billing/command -- true"},
 		{"go", "go", "go run lock.go"},
 		{"python", "python3", "PYTHONPATH=$client/python/src python3 lock.py"},
-		{"typescript", "tsc", "$client/typescript/build; node lock.mjs"},
+		{"typescript", "node", "$client/typescript/build; node lock.mjs"},
 		{"java", "javac", `javac -encoding UTF-8 -d "$DIR/java" Main.java $(find $client/java/src/main/java/io -name '*.java'); java -cp "$DIR/java" Main`},
 	} {
 		t.Run(c.name, func(t *testing.T) {

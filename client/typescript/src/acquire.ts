@@ -10,6 +10,7 @@ import { isUpgraded } from "./identity";
 import type { LockSettings } from "./input";
 import { leaseDeadline } from "./lease";
 import { Orphans } from "./orphans";
+import { monotonic } from "./realtime";
 import { keep } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
@@ -30,6 +31,8 @@ export interface Grant extends GrantRef {
   /** The earliest time at which the lease can have started. */
   leaseStart: number;
   receivedAt: number;
+  /** The start of a minimum hold, on the plain monotonic clock. */
+  heldSince: number;
 }
 
 export class Acquisition {
@@ -244,6 +247,7 @@ export class Acquisition {
       // The server's clock measures the wait. It may run fast, but no lease starts after its grant has arrived.
       leaseStart: Math.min(sentAt + reply.waitedMs, settledAt),
       receivedAt: settledAt,
+      heldSince: monotonic(),
     };
   }
 

@@ -18,6 +18,7 @@ import type { Callback, LockSettings } from "./input";
 import { JobRunner } from "./job";
 import type { HeldLock } from "./lock";
 import type { HeldLockSet } from "./lockset";
+import { monotonic } from "./realtime";
 import { keep, release } from "./requests";
 import type { GrantRef } from "./requests";
 import { Runtime } from "./runtime";
@@ -190,7 +191,7 @@ export class Client {
       if (lock.token === grant.token && lock.key === key) lock.lose("it was released by its token");
     }
 
-    const holdUntil = delayMs > 0 ? now() + delayMs : 0;
+    const holdUntil = delayMs > 0 ? monotonic() + delayMs : 0;
     const callerSignals = options.signal ? [options.signal] : []; // close waits for a release, and does not cancel it
     await runtime.perform("release", key, () => release(runtime.connector, grant, holdUntil, callerSignals));
   }

@@ -1,6 +1,6 @@
 // The options of a client, validated and with their defaults.
 
-import type { SecureContext } from "node:tls";
+import type { SecureContext, SecureContextOptions } from "node:tls";
 import { parseEndpoints } from "./address";
 import type { Address } from "./address";
 import type { ClientOptions, TlsOptions } from "./api";
@@ -53,7 +53,7 @@ export function configureTls(options: TlsOptions): Security {
       minVersion: "TLSv1.2",
       // Trust an issuing CA without its root, as the other clients do. Node before 20.18 and 22.9 ignores this.
       allowPartialTrustChain: ca !== undefined,
-    });
+    } as SecureContextOptions); // Node accepts any Uint8Array, although its types ask for a Buffer
     return { secureContext, servername };
   } catch (cause) {
     throw new RefusedError(`load the TLS options: ${messageOf(cause)}`, { cause });

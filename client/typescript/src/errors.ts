@@ -56,14 +56,36 @@ export class ClosedError extends HoldfastError {
   readonly code = "closed";
 }
 
-// An error is named after its class, and a minifier renames classes.
 const CLASSES = {
   BusyError, ClosedError, HoldfastError, IndeterminateError, LockLostError, NotHeldError, RefusedError, TimeoutError,
   UnavailableError, UnsupportedError, WrongClusterError,
 };
+
+/** For each class, a property of its prototype that is the same in every copy of the package. */
+const brands = new Map<unknown, symbol>();
+
 for (const [name, kind] of Object.entries(CLASSES)) {
+  // An error is named after its class, and a minifier renames classes.
   Object.defineProperty(kind, "name", { value: name });
+
+  const brand = Symbol.for(`holdfast.${name}`);
+  brands.set(kind, brand);
+  Object.defineProperty(kind.prototype, brand, { value: true });
 }
+
+/**
+ * Makes `instanceof` accept the errors of another copy of the package, as when the bundles of Next.js share a client.
+ * Any other subclass inherits this method, but has no brand, and so gets the usual test.
+ */
+function hasInstance(this: unknown, value: unknown): boolean {
+  const brand = brands.get(this);
+  if (brand === undefined) return Function.prototype[Symbol.hasInstance].call(this, value);
+
+  const prototype: unknown = Object(value) === value ? Object.getPrototypeOf(value) : null;
+  return prototype !== null && brand in (prototype as object);
+}
+
+Object.defineProperty(HoldfastError, Symbol.hasInstance, { value: hasInstance, configurable: true, writable: true });
 
 /** Quotes text for a message, with control and format characters escaped. */
 export function quote(text: string): string {

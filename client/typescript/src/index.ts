@@ -12,6 +12,7 @@
 //   - A request is built immediately before it is written, and is possibly sent from then on (session).
 //   - Only HeldLock.checkExpiry decides whether a lease is valid, and it always reads the clock.
 //   - A promise that no caller awaits never rejects.
+//   - Leases and maximum holds use time.now. Minimum holds and release delays use realtime.monotonic.
 //   - Node's modules come from node, and timers from realtime, so that bundlers and mocks change nothing.
 
 export type {
@@ -19,6 +20,8 @@ export type {
   TlsOptions,
 } from "./api";
 export { Client } from "./client";
+// A caller's declarations must be able to name the result of `acquire`.
+export type { Disposes } from "./dispose";
 export {
   BusyError, ClosedError, HoldfastError, IndeterminateError, LockLostError, NotHeldError, RefusedError, TimeoutError,
   UnavailableError, UnsupportedError, WrongClusterError,

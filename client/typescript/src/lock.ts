@@ -13,6 +13,7 @@ import { LockLostError, messageOf, NotHeldError, quote, RefusedError, Unavailabl
 import { checkDuration, checkOptions } from "./input";
 import type { LockSettings } from "./input";
 import { leaseDeadline, renewalAttemptTimeout, renewalInterval, renewalRetryPause, warningLead } from "./lease";
+import { monotonic } from "./realtime";
 import { keep } from "./requests";
 import type { Runtime } from "./runtime";
 import { CheckedSignal } from "./signal";
@@ -49,7 +50,7 @@ export class HeldLock implements Lock {
   #inJeopardy = false;
 
   // The minimum and the maximum hold.
-  /** The key stays taken until this time, however soon it is released. */
+  /** The key stays taken until this time of the plain monotonic clock, however soon it is released. */
   #holdUntil = 0;
   /** Set while a renewal that reaches #holdUntil is due. It receives the outcome. */
   #minimumDue?: (refusal?: RefusedError) => void;
@@ -135,7 +136,7 @@ export class HeldLock implements Lock {
   start(last: HeldLock): Promise<RefusedError | undefined> | undefined {
     const { atLeastMs, atMostMs, leaseMs, autoRenew } = this.#settings;
     this.#autoRenew = autoRenew;
-    if (atLeastMs > 0) this.#holdUntil = last.#grant.receivedAt + atLeastMs;
+    if (atLeastMs > 0) this.#holdUntil = last.#grant.heldSince + atLeastMs;
     if (atMostMs > 0) {
       this.#maximumHoldEnd = last.#grant.receivedAt + atMostMs;
       this.#arm();
@@ -373,7 +374,7 @@ export class HeldLock implements Lock {
   /** Returns a lease that reaches #holdUntil: the rest in whole seconds, but no more than the minimum itself. */
   #leaseForMinimum(): number {
     const { atLeastMs, leaseMs } = this.#settings;
-    const restSeconds = Math.ceil((this.#holdUntil - now()) / 1000);
+    const restSeconds = Math.ceil((this.#holdUntil - monotonic()) / 1000);
     const restMs = Math.min(restSeconds * 1000, atLeastMs);
     return Math.max(leaseMs, restMs);
   }
@@ -438,7 +439,7 @@ export class HeldLock implements Lock {
     this.checkExpiry();
     // A lock whose holder was only warned of its expiry is still held, and is released as usual.
     const lost = this.#ended ? this.#lost : undefined;
-    const delayEnd = delayMs > 0 ? now() + delayMs : 0;
+    const delayEnd = delayMs > 0 ? monotonic() + delayMs : 0;
     const holdUntil = Math.max(delayEnd, this.#holdUntil);
     this.#finish();
 

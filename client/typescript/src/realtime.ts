@@ -1,16 +1,33 @@
 // Timers and clocks that a test's mocks do not affect. The cluster's leases run in real time, so the client's must too.
 // Saving the functions here is enough for mocks that are installed later; the rest of the file deals with earlier ones.
 
-import type { Timer } from "node:timers";
-import { loadVm, performance, scheduler, Socket, timers } from "./node";
+import { loadVm, os, performance, scheduler, Socket, timers } from "./node";
 
+export type Timer = NodeJS.Timeout;
 type StartTimer = (callback: () => void, ms: number) => Timer;
 type TimerClass = new (callback: () => void, ms: number, args: undefined, repeats: boolean, hasRef: boolean) => Timer;
 
 const { setTimeout, clearTimeout, setImmediate } = timers;
 const { nextTick } = process;
 
-export const monotonic = performance.now.bind(performance);
+function isNative(fn: () => number): boolean {
+  return /^function \w+\(\) \{\s*\[native code\]/.test(Function.prototype.toString.call(fn));
+}
+
+/**
+ * Sinon replaces performance.now and process.hrtime, but not process.uptime. Deno computes that from performance.now,
+ * whose original is still on the prototype there.
+ */
+function chooseMonotonic(): () => number {
+  const { uptime } = process;
+  if (isNative(uptime)) return () => uptime() * 1000;
+
+  const { now = performance.now } = Object.getPrototypeOf(performance) as Partial<typeof performance>;
+  return now.bind(performance);
+}
+
+/** Returns a time in milliseconds that never runs ahead, and may stop while the machine is suspended. */
+export const monotonic = chooseMonotonic();
 
 /** Returns the class of Node's own timers, if it can be found. A socket's idle timer is created without setTimeout. */
 function findTimerClass(): TimerClass | undefined {
@@ -25,10 +42,13 @@ function findTimerClass(): TimerClass | undefined {
 /** Relies on Node's internals only if setTimeout is a mock. */
 function chooseTimers(): StartTimer {
   const Timeout = findTimerClass();
-  const sample: unknown = setTimeout(() => undefined, 1);
+  // Bun's sockets do not reveal the class, but Sinon's clock keeps the function that it has replaced.
+  if (!Timeout) return (setTimeout as { clock?: { _setTimeout?: StartTimer } }).clock?._setTimeout ?? setTimeout;
+
+  const sample = setTimeout(() => undefined, 1);
   clearTimeout(sample);
 
-  const mocked = Timeout !== undefined && !(sample instanceof Timeout);
+  const mocked = !(sample instanceof Timeout);
   if (!mocked) return setTimeout;
   // The constructor does not schedule the timer, but refresh does.
   return (callback, ms) => new Timeout(callback, ms, undefined, false, true).refresh();
@@ -51,11 +71,22 @@ export function afterInput(callback: () => void): void {
 /** Calls back after the pending microtasks. Jest and Sinon mark their replacement of nextTick with its clock. */
 export const afterMicrotasks = "clock" in nextTick ? afterInput : nextTick;
 
-/** Returns Date.now from a fresh context, which has no mocks. */
+/** Returns Date.now. If that is a mock, it takes the one of a fresh context. */
 export function wallClock(): () => number {
+  if (isNative(Date.now)) return Date.now;
   try {
     return loadVm().runInNewContext("Date.now") as () => number;
   } catch {
     return Date.now; // a runtime without contexts
   }
+}
+
+/** Returns CLOCK_BOOTTIME in milliseconds, if it is available. */
+export function findUptime(): (() => number) | undefined {
+  try {
+    if (process.platform === "linux" && os.uptime() > 0) return () => os.uptime() * 1000;
+  } catch {
+    // A sandbox denies the call.
+  }
+  return undefined;
 }

@@ -4,6 +4,7 @@ import { call, TRANSPORT_TIMEOUT_MS } from "./call";
 import type { Connector } from "./connector";
 import { needsVersion2, NotHeldError, quote } from "./errors";
 import { renewalAttemptTimeout } from "./lease";
+import { monotonic } from "./realtime";
 import type { Session } from "./session";
 import type { Term } from "./term";
 import { now } from "./time";
@@ -28,7 +29,7 @@ function notHeld(name: string, token: bigint): NotHeldError {
   return new NotHeldError(`${name}: token ${token} does not hold the key; it has expired, or was released or broken`);
 }
 
-/** Releases a grant, and keeps its key taken until `holdUntil`. */
+/** Releases a grant, and keeps its key taken until `holdUntil`, which is a time of the plain monotonic clock. */
 export async function release(connector: Connector, grant: GrantRef, holdUntil = 0, signals?: Signals): Promise<void> {
   const { key, token } = grant;
   const name = () => `release ${quote(key)}`;
@@ -39,11 +40,12 @@ export async function release(connector: Connector, grant: GrantRef, holdUntil =
     mutates: true,
     check(session) {
       checkGeneration(grant, session);
-      if (!session.peer && holdUntil > now()) throw needsVersion2("a delayed release");
+      if (!session.peer && holdUntil > monotonic()) throw needsVersion2("a delayed release");
     },
-    build(time) {
-      if (time >= holdUntil) return { op: RequestOp.Release, token, key };
-      return { op: RequestOp.ReleaseAfter, delayMs: Math.ceil(holdUntil - time), token, key };
+    build() {
+      const delayMs = Math.ceil(holdUntil - monotonic());
+      if (delayMs <= 0) return { op: RequestOp.Release, token, key };
+      return { op: RequestOp.ReleaseAfter, delayMs, token, key };
     },
   });
 

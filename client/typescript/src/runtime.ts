@@ -1,12 +1,12 @@
 // What the calls and locks of one client share. Sockets and timers never keep the process alive; keepAlive does.
 
-import type { Timer } from "node:timers";
 import type { Operation } from "./api";
 import type { Config } from "./config";
 import { Connector } from "./connector";
 import { BusyError, ClosedError } from "./errors";
 import type { Observer } from "./observer";
 import { startTimer } from "./realtime";
+import type { Timer } from "./realtime";
 import { Releaser } from "./release";
 import { now, sleep, until } from "./time";
 import type { Signals } from "./time";

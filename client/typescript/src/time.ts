@@ -1,59 +1,21 @@
 // The clock, timers and waits. All times are milliseconds on the clock of now(). No timer here keeps the process
 // alive: the Runtime does that for as long as a caller is waiting.
 
-import { os } from "./node";
-import { afterInput, monotonic, startTimer, wallClock } from "./realtime";
+import { SuspendAwareClock } from "./clock";
+import { afterInput, findUptime, monotonic, startTimer, wallClock } from "./realtime";
 
-const UPTIME_RESOLUTION_MS = 10;
-const REFERENCE_INTERVAL_MS = 250;
 /** A long wait is a series of timers of this length, because timers stop while the machine is suspended. */
 const MAX_TIMER_MS = 1000;
 const FIRST_BACKOFF_MS = 20;
 
-/** Returns a clock that includes suspension: CLOCK_BOOTTIME if it is available, otherwise the wall clock. */
-function chooseReference(): () => number {
-  try {
-    if (process.platform === "linux" && os.uptime() > 0) return () => os.uptime() * 1000;
-  } catch {
-    // A sandbox denies the call.
-  }
-  return wallClock();
-}
-
-const reference = chooseReference();
-let checkedAt = monotonic();
-// How far the reference clock and the wall clock are ahead of the monotonic one.
-let referenceSkew = reference() - checkedAt;
-let wallSkew = Date.now() - checkedAt;
-/** The total time for which the machine was suspended. */
-let suspended = 0;
+const clock = new SuspendAwareClock({ monotonic, wall: wallClock(), uptime: findUptime() });
 
 /**
- * Returns a monotonic time that includes the time for which the machine was suspended. The reference clock is slow
- * to read, so it is consulted only when the wall clock has jumped, and four times a second.
+ * Returns a monotonic time that includes the time for which the machine was suspended. In doubt it runs ahead, which is
+ * safe for what must end in time. What must last long enough, such as a minimum hold, uses realtime.monotonic.
  */
 export function now(): number {
-  const time = monotonic();
-  const skew = Date.now() - time;
-  const wallClockJumped = Math.abs(skew - wallSkew) > UPTIME_RESOLUTION_MS;
-  if (wallClockJumped || time - checkedAt > REFERENCE_INTERVAL_MS) {
-    detectSuspension(time);
-    checkedAt = time;
-    wallSkew = skew;
-  }
-  return time + suspended;
-}
-
-/** Counts what the reference clock has gained on the monotonic one, which has just read `time`, as a suspension. */
-function detectSuspension(time: number): void {
-  // The reading lies between the two monotonic ones, so a pause in between is not taken for a suspension.
-  const reading = reference();
-  const gained = reading - monotonic() - referenceSkew;
-
-  const significant = Math.abs(gained) > 2 * UPTIME_RESOLUTION_MS;
-  if (!significant) return;
-  if (gained > 0) suspended += gained;
-  referenceSkew = reading - time;
+  return clock.now();
 }
 
 export type Cancel = () => void;

@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, it } from "node:test";
-import { packageDir, run, startCluster } from "./harness.mjs";
+import { packageDir, run, startCluster, tool } from "./harness.mjs";
 
 const dir = mkdtempSync(join(tmpdir(), "holdfast-ts-"));
 const cwd = join(dir, "project");
@@ -45,7 +45,7 @@ let outputs = 0;
 
 async function build(format, flags) {
   const output = join(dir, `${outputs++}.${format === "esm" ? "mjs" : "cjs"}`);
-  const { stderr } = await run("esbuild", [
+  const { stderr } = await run(tool(".bin/esbuild"), [
     "main.mjs", "--bundle", "--platform=node", `--format=${format}`, `--outfile=${output}`, "--log-level=warning", ...flags,
   ], { cwd });
   assert.equal(stderr, "");

@@ -13,8 +13,10 @@ import { Client } from "../dist/index.js";
 
 export const packageDir = fileURLToPath(new URL("..", import.meta.url));
 export const root = join(packageDir, "../..");
+export const manual = join(packageDir, "README.md");
 export const binary = process.env.HOLDFAST_TEST_BINARY || join(root, "bin/holdfast");
-export const debianModules = "/usr/share/nodejs";
+/** Returns the path of one of the development dependencies, or of a file among them. */
+export const tool = (name) => join(packageDir, "node_modules", name);
 
 /** Runs a program that must exit by itself with status 0, and resolves to its output. */
 export async function run(program, args, options = {}) {

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { IndeterminateError, LockLostError, RefusedError } from "../dist/index.js";
-import { eventually, packageDir, run, runScript } from "./harness.mjs";
+import { eventually, packageDir, run, runScript, tool } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
 
 /** With a limit and these lengths, every acquire is an `X` and every renewal an `L`. */
@@ -25,7 +25,7 @@ async function start(t) {
 /** Returns the package as one script that defines `holdfast`, because a snapshot cannot load files. */
 async function bundle() {
   const flags = ["--bundle", "--platform=node", "--format=iife", "--global-name=holdfast"];
-  return (await run("esbuild", [join(packageDir, "dist/index.js"), ...flags])).stdout;
+  return (await run(tool(".bin/esbuild"), [join(packageDir, "dist/index.js"), ...flags])).stdout;
 }
 
 const distinctOwners = (leader) => new Set(leader.acquires.map(({ owner }) => owner)).size;

@@ -1,14 +1,13 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createRequire } from "node:module";
 import { connect, createServer } from "node:net";
 import { PassThrough, pipeline } from "node:stream";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import * as Rx from "rxjs";
 import { BusyError, ClosedError, LockLostError, NotHeldError, RefusedError, TimeoutError, WrongClusterError } from "../dist/index.js";
-import { debianModules, eventually, runScript, startCluster, tokens, waiters } from "./harness.mjs";
+import { eventually, runScript, startCluster, tokens, waiters } from "./harness.mjs";
 
-const Rx = createRequire(import.meta.url)(`${debianModules}/rx`);
 const cluster = await startCluster({ flags: ["--max-lease", "1h"] });
 after(() => cluster.stop());
 
@@ -145,11 +144,12 @@ test("a function whose work would run after the release is refused", async (t) =
 });
 
 test("an observable is returned, with one warning", async (t) => {
-  const observable = Rx.Observable.defer(assert.fail);
+  const observable = Rx.defer(assert.fail);
   for (const [method, key] of [["withLock", "rx"], ["withLocks", ["rx"]], ["campaign", "rx"]]) {
     const warnings = [];
     const client = cluster.client(t, { onWarning: (text) => warnings.push(text) });
     await client[method](key, () => new Rx.Subject());
+    await client[method](key, () => ({ subscribe() {}, forEach() {}, onNext() {} })); // a subject of RxJS 4
     assert.deepEqual(warnings, []);
     assert.equal(await client[method](key, () => observable), observable);
     assert.equal(await client[method](key, async () => observable), observable);

@@ -1,109 +1,154 @@
-// The tarball, installed outside the checkout as a user would install it.
+// The package, installed outside the checkout as its manual says, and the manual's recipes.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { delimiter, dirname, join } from "node:path";
-import { after, test } from "node:test";
+import { cpSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { after, describe, it } from "node:test";
 import * as holdfast from "../dist/index.js";
-import { binary, debianModules, packageDir, root, run, startCluster } from "./harness.mjs";
+import { startApp } from "./express.mjs";
+import { startCluster, tokens, tool, waiters } from "./harness.mjs";
+import { Project, recipe } from "./project.mjs";
+import { compileExamples, runExamples } from "./types.mjs";
 
-const cwd = mkdtempSync(join(tmpdir(), "holdfast-ts-"));
-const npm = (...args) => run("npm", [...args, "--offline", "--no-audit", "--no-update-notifier", "--cache", join(cwd, "cache")], { cwd });
-writeFileSync(join(cwd, "package.json"), '{ "private": true }');
-await npm("pack", packageDir);
-await npm("install", `./${readdirSync(cwd).find((name) => name.endsWith(".tgz"))}`);
-
-const cluster = await startCluster();
+const [project, cluster] = await Promise.all([Project.withClient(), startCluster()]);
+const installed = readdirSync(join(project.dir, "node_modules")).filter((name) => !name.startsWith("."));
+project.link("express");
+const env = { HOLDFAST_ENDPOINTS: cluster.endpoints[0] };
 after(async () => {
   await cluster.stop();
-  rmSync(cwd, { recursive: true });
+  project.remove();
 });
 
-async function node(file) {
-  const env = { HOLDFAST_ENDPOINTS: cluster.endpoints[0], NODE_PATH: debianModules, PATH: dirname(binary) + delimiter + process.env.PATH };
-  const { stdout, stderr } = await run(process.execPath, [file], { cwd, env: { ...env, TMPDIR: tmpdir() } });
+async function node(file, code) {
+  project.write(file, code);
+  const { stdout, stderr } = await project.run(process.execPath, [file], env);
   assert.equal(stderr, "");
   return stdout;
 }
 
-const blocks = (page, language = "ts") => [...readFileSync(page, "utf8").matchAll(/```(\w+)\n(.*?)```/gs)]
-  .filter((match) => match[1] === language).map((match) => match[2]);
-const manual = join(packageDir, "README.md");
+describe("the package", { concurrency: true }, () => {
+  it("has no dependencies", () => assert.deepEqual(installed, ["holdfast"]));
 
-test("the package has no dependencies", () => {
-  assert.deepEqual(readdirSync(join(cwd, "node_modules")).filter((name) => !name.startsWith(".")), ["holdfast"]);
+  it("keeps a lock through the leader's crash", async (t) => {
+    const replicated = await startCluster({ replicated: true });
+    t.after(() => replicated.stop());
+    await project.keepsLockThroughCrash(t, replicated, [process.execPath]);
+  });
+
+  it("gives require and import the same classes", async () => {
+    const output = await node("both.cjs", `
+      const required = require("holdfast");
+      import("holdfast").then(async (imported) => {
+        console.log(Object.keys(required).filter((name) => imported[name] === required[name]).sort().join());
+        console.log(await new required.Client("${cluster.endpoints}").withLock("cjs", {}, (lock) => typeof lock.token));
+      });`);
+    const names = Object.keys(holdfast).filter((name) => /^[A-Z]/.test(name));
+    assert.equal(output, `${names}\nbigint\n`);
+  });
+
+  it("recognizes the errors of another copy, and keeps subclasses distinct", async () => {
+    cpSync(join(project.dir, "node_modules/holdfast"), join(project.dir, "copy"), { recursive: true });
+    const copy = await import(join(project.dir, "copy/dist/index.mjs"));
+    const names = Object.keys(holdfast).filter((name) => name.endsWith("Error"));
+    for (const thrown of names) {
+      for (const caught of names) {
+        const expected = thrown === caught || Object.prototype.isPrototypeOf.call(holdfast[caught], holdfast[thrown]);
+        for (const from of [holdfast, copy]) assert.equal(new from[thrown]("") instanceof holdfast[caught], expected, `${thrown} as ${caught}`);
+      }
+    }
+
+    const Mine = class TimeoutError extends holdfast.TimeoutError {};
+    const Theirs = class TimeoutError extends copy.TimeoutError {};
+    assert.ok(new Mine("") instanceof Mine && new Mine("") instanceof copy.TimeoutError);
+    for (const error of [new holdfast.TimeoutError(""), new copy.TimeoutError(""), new Theirs("")]) assert.ok(!(error instanceof Mine));
+    const lookalikes = [null, undefined, "timeout", Object.create(null), holdfast.TimeoutError.prototype, new DOMException("", "TimeoutError"),
+      Object.assign(new Error(), { name: "TimeoutError", code: "timeout" })];
+    for (const value of lookalikes) assert.ok(!(value instanceof holdfast.TimeoutError));
+  });
+
+  it("compiles and runs the manual's examples", async () => {
+    await compileExamples(project, tool("typescript/bin/tsc"));
+    await runExamples(project, cluster, [process.execPath]);
+  });
 });
 
-test("require and import give the same classes", async () => {
-  writeFileSync(join(cwd, "both.cjs"), `
-    const required = require("holdfast");
-    import("holdfast").then(async (imported) => {
-      console.log(Object.keys(required).filter((name) => imported[name] === required[name]).sort().join());
-      console.log(await new required.Client("${cluster.endpoints}").withLock("cjs", {}, (lock) => typeof lock.token));
-    });`);
-  const names = Object.keys(holdfast).filter((name) => /^[A-Z]/.test(name));
-  assert.equal(await node("both.cjs"), `${names}\nbigint\n`);
-});
+const CLIENT = 'import { Client } from "holdfast";\nexport const client = Client.fromEnv();\n';
 
-/** Rewrites `await using` at the start of a block as a compiler would, because tsc and Node may be too old for it. */
-function lowerUsing(code) {
-  const declarations = "declare global { interface SymbolConstructor { readonly asyncDispose: unique symbol } }\n";
-  const lowered = code.replace(/await using (\w+) = (.*?;)(.*?)\n}/s, "const $1 = $2 try {$3\n} finally { await $1[Symbol.asyncDispose](); } }");
-  return lowered === code ? code : declarations + lowered;
-}
+describe("the manual's recipe", () => {
+  it("to skip a job reports the timeout of an inner lock", async () => {
+    const job = recipe("skips it").replaceAll("hourly-job", "outer")
+      .replace(/console.log\(.* runs the job.*/, 'await client.acquire("inner"); await client.acquire("inner", { waitMs: 0 });');
+    await assert.rejects(node("skip.mjs", CLIENT + job), /TimeoutError: acquire "inner"/);
+  });
 
-test("the manual's examples compile against the declarations, and run", async () => {
-  const [first, ...rest] = blocks(manual).map(lowerUsing);
-  const setup = 'import { Client } from "holdfast";\nconst client = new Client("127.0.0.1:7420");\n';
-  const examples = [first, ...rest.map((code) => setup + code), ...blocks(join(root, "README.md"))];
-  assert.ok(examples.length >= 7);
-  examples.forEach((code, i) => writeFileSync(join(cwd, `example${i}.mts`), code.replace(/127\.0\.0\.1:74[234]0/g, cluster.endpoints[0])));
-  writeFileSync(join(cwd, "mistakes.cts"), `${setup}
-    // @ts-expect-error: a duration must name its unit
-    client.acquire("k", { wait: 30 });
-    // @ts-expect-error: a token is not a number
-    client.acquire("k").then((lock): number => lock.token);
-    // A test double need not be disposable.
-    const double: Awaited<ReturnType<Client["acquire"]>> = {} as import("holdfast").Lock;`);
-  const sources = readdirSync(cwd).filter((name) => /\.[cm]ts$/.test(name));
-  await run("tsc", ["--strict", "--target", "es2022", "--module", "node16", ...sources], { cwd });
-  for (const [i, code] of examples.entries()) {
-    const output = await node(`example${i}.mjs`);
-    const expected = [...code.matchAll(/\/\/ prints: (.*)/g)].map((match) => match[1]);
-    assert.ok(expected.length > 0, `no expected output in:\n${code}`);
-    for (const line of expected) assert.ok(output.includes(line.replace(/…$/, "")), `${code}\nprinted:\n${output}`);
+  const endings = [
+    ["polls its signal", "sleep(10)", 0],
+    ["passes its signal to timers/promises", "sleep(600_000, undefined, { signal })", 0],
+    ["throws the signal's reason", 'once(signal, "abort").then(() => signal.throwIfAborted())', 0],
+    ["fails while it stops", 'once(signal, "abort").then(() => Promise.reject(new Error("disk full")))', 1],
+  ];
+  function campaign(t, work) {
+    project.write("campaign.mjs", `${CLIENT}
+      import { once } from "node:events";
+      import { setTimeout as sleep } from "node:timers/promises";
+      const schedule = (signal) => console.log("leading") ?? ${work};
+      ${recipe('"scheduler"')}`);
+    return project.start(t, [process.execPath, "campaign.mjs"], env);
   }
-});
 
-test("the manual's test passes against a throwaway node", async () => {
-  writeFileSync(join(cwd, "report.test.mjs"), blocks(manual, "js").find((code) => code.includes("node:test")));
-  assert.match(await node("report.test.mjs"), /pass 1\n.* fail 0\n/);
-});
-
-test("the manual's Express handler answers a conflict, and leaves the queue with its caller", async () => {
-  symlinkSync(join(debianModules, "express"), join(cwd, "node_modules/express"));
-  writeFileSync(join(cwd, "app.mjs"), `${blocks(manual, "js").find((code) => code.includes("express()")).replace("5000", "WAIT_MS")}
-    import assert from "node:assert/strict";
-    import { once } from "node:events";
-    let WAIT_MS = 0;
-    const charge = async (id, { token }) => ({ id, token: String(token) });
-    const server = app.listen(0, "127.0.0.1");
-    await once(server, "listening");
-    const pay = (signal) => fetch("http://127.0.0.1:" + server.address().port + "/orders/7/pay", { method: "POST", signal });
-    const waiters = async (n) => { while ((await client.holders("order/7")).waiters !== n); };
-
-    assert.equal((await (await pay()).json()).id, "7");
-    await client.withLock("order/7", async () => {
-      assert.equal((await pay()).status, 409);
-      WAIT_MS = 3_600_000;
-      const caller = new AbortController();
-      const left = assert.rejects(pay(caller.signal));
-      await waiters(1);
-      caller.abort();
-      await Promise.all([left, waiters(0)]);
+  for (const [name, work, code] of endings) {
+    it(`for SIGTERM exits with ${code} if the work ${name}`, async (t) => {
+      const leader = campaign(t, work);
+      await leader.prints(/leading/);
+      leader.child.kill();
+      assert.equal(await leader.exited, code, leader.output());
+      assert.deepEqual(await tokens(cluster.client(t), "scheduler"), []);
     });
-    server.close();
-    server.closeAllConnections();`);
-  await node("app.mjs");
+  }
+
+  it("for SIGTERM stops a candidate, and hides no earlier failure", async (t) => {
+    const client = cluster.client(t);
+    await client.withLock("scheduler", async () => {
+      const candidate = campaign(t, "undefined");
+      await waiters(client, "scheduler", 1);
+      candidate.child.kill();
+      assert.equal(await candidate.exited, 0, candidate.output());
+    });
+    assert.equal(await campaign(t, 'Promise.reject(new Error("disk full"))').exited, 1);
+  });
+
+  it("for node:test leaves the shell's cluster alone", async (t) => {
+    for (const file of ["throwaway.mjs", "report.test.mjs"]) project.copy(file);
+    project.write("app.mjs", CLIENT);
+    await project.sparesCluster(t, cluster, [process.execPath, "--test", "report.test.mjs"], /pass 1\n.* fail 0\n/);
+  });
+});
+
+describe("the manual's Express handler", () => {
+  it("answers a conflict, but not for the timeout of an inner lock", async (t) => {
+    const { pay } = await startApp(t, project, cluster, 0);
+    assert.equal((await (await pay(7)).json()).id, "7");
+    await cluster.client(t).withLock("order/7", async () => assert.equal((await pay(7)).status, 409));
+    assert.equal((await pay("inner")).status, 500);
+  });
+
+  it("leaves the queue with its caller, and finishes a payment through a disconnect and SIGTERM", async (t) => {
+    const app = await startApp(t, project, cluster, 3_600_000);
+    const client = cluster.client(t);
+    const callers = new AbortController();
+    const paying = assert.rejects(app.pay("slow", callers.signal));
+    await app.prints(/start slow/);
+    const waiting = assert.rejects(app.pay("slow", callers.signal));
+    await waiters(client, "order/slow", 1);
+    callers.abort();
+    await Promise.all([paying, waiting, waiters(client, "order/slow", 0), app.prints(/left\nleft/)]);
+
+    app.child.kill();
+    await app.prints(/stopping/);
+    assert.equal((await tokens(client, "order/slow")).length, 1);
+    app.child.stdin.end();
+    assert.equal(await app.exited, 0);
+    assert.match(app.output(), /^port \d+\nstart slow\nleft\nleft\nstopping\nend slow\n$/);
+    assert.deepEqual(await tokens(client, "order/slow"), []);
+  });
 });

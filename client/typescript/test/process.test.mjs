@@ -56,16 +56,6 @@ describe("a process", { concurrency: 3 }, () => {
     }), holdfast.LockLostError);
     assert.ok(held)`));
 
-  it("notices a suspension, but not a step of the wall clock", { skip: process.platform !== "linux" }, () => passes(`
-    const { default: os } = await import("node:os");
-    const [wall, uptime] = [Date.now, os.uptime];
-    const lock = await client.acquire("suspended", { leaseMs: 600_000 });
-    Date.now = () => wall() + 3_600_000;
-    assert.ok(lock.held);
-    Date.now = () => wall() + 7_200_000;
-    os.uptime = () => uptime() + 3600;
-    assert.ok(!lock.held)`));
-
   it("renews a lock to which nothing refers, and warns once", () => passes(`
     const warnings = [];
     const open = () => new holdfast.Client(${JSON.stringify(cluster.endpoints)}, { onWarning: (text) => warnings.push(text) });

@@ -2,14 +2,12 @@
 //
 //     ./build && node test/api/facts.mjs . > test/api/VERSION.txt
 
-import { existsSync, realpathSync } from "node:fs";
 import { createRequire } from "node:module";
-import { delimiter, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
-const tsc = process.env.PATH.split(delimiter).map((dir) => join(dir, "tsc")).find(existsSync);
-const require = createRequire(realpathSync(tsc));
-const ts = require("../lib/typescript.js");
+const require = createRequire(import.meta.url);
+const ts = require("typescript");
 
 function* signatureFacts(checker, signature, spell) {
   const parameters = signature.parameters.map((parameter) => parameter.valueDeclaration);
@@ -23,7 +21,8 @@ function* declaredFacts(entry) {
   const program = ts.createProgram([entry], { strict: true, types: [], lib: ["lib.es2022.d.ts", "lib.webworker.d.ts"] });
   const checker = program.getTypeChecker();
   const file = program.getSourceFile(entry);
-  const spell = (type) => checker.typeToString(type, undefined, ts.TypeFormatFlags.NoTruncation);
+  // Older compilers, which recorded some releases, have no type argument for Uint8Array.
+  const spell = (type) => checker.typeToString(type, undefined, ts.TypeFormatFlags.NoTruncation).replaceAll("<ArrayBufferLike>", "");
   for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(file))) {
     const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
     const { name } = exported;
