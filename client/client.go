@@ -57,6 +57,7 @@ type Client struct {
 	closeDone     chan struct{}    // made by the first Close, and closed when later ones may return
 	orphans       map[*orphan]bool // those being searched for
 	releasing     int              // unfinished background releases
+	opening       bool             // with WithLazyConnect, until the first session with a leader
 	closed        bool             // Close has begun: only releases and the renewals for running jobs continue
 	terminated    bool             // Close has stopped waiting for those too
 	deferred      []func()         // calls into external code, run by unlock
@@ -83,11 +84,17 @@ type Client struct {
 //
 // Host names are resolved for each connection, and every address of a name counts as an endpoint. If DNS is
 // slow or does not respond, the client falls back to the last known addresses.
+//
+// With [WithLazyConnect], Open returns without connecting.
 func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, error) {
 	c, err := newClient(endpoints, opts)
 	if err != nil {
 		return nil, err
 	}
+	if c.cfg.lazyConnect {
+		return c, nil
+	}
+
 	if err := c.connector.awaitLeader(ctx); err != nil {
 		c.Close()
 		return nil, err
@@ -123,6 +130,7 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		orphans:    make(map[*orphan]bool),
 		scratch:    make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen),
 		generation: 1,
+		opening:    cfg.lazyConnect,
 	}
 	c.connector = newConnector(c, names)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -138,8 +146,8 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 	return c, nil
 }
 
-// Cluster returns the identity of the cluster to which the client last connected. It is empty if that leader
-// speaks only protocol version 1.
+// Cluster returns the identity of the cluster to which the client last connected. It is empty before the first
+// connection, or if that leader speaks only protocol version 1.
 func (c *Client) Cluster() ClusterInfo {
 	c.lock()
 	defer c.unlock()

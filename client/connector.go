@@ -648,8 +648,13 @@ func (n *connector) failIfMisconfigured() {
 		return
 	}
 
-	// Calls on behalf of a grant keep trying, because they have nothing to gain from failing.
-	if kind, why := n.diagnosis.misconfiguration(n.verifier.cluster.hasID()); why != nil {
+	kind, why := n.diagnosis.misconfiguration(n.verifier.cluster.hasID())
+	switch {
+	case why == nil:
+	case n.c.opening:
+		n.c.settleWaiting(kind, openFailure{why}, func(*call) bool { return true })
+	default:
+		// Calls on behalf of a grant keep trying, because they have nothing to gain from failing.
 		n.c.settleWaiting(kind, why, func(k *call) bool { return k.op == wire.OpAcquire || k.op == wire.OpPing })
 	}
 }

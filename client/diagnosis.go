@@ -52,6 +52,13 @@ func (e dialError) Unwrap() error { return e.error }
 
 func isDialError(err error) bool { return errors.As(err, &dialError{}) }
 
+// openFailure is the verdict with which Open would have failed, had WithLazyConnect not deferred the connection.
+type openFailure struct{ error }
+
+func (e openFailure) Unwrap() error { return e.error }
+
+func isOpenFailure(err error) bool { return errors.As(err, &openFailure{}) }
+
 func hasCode(err error, code wire.Code) bool {
 	var why *wire.Refusal
 	return errors.As(err, &why) && why.Code == code

@@ -42,7 +42,7 @@ func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context)
 // discards the result and campaigns again.
 //
 // Campaign keeps trying while the cluster is unavailable or busy, and logs that. Between terms it returns only
-// ctx.Err(), [ErrRefused] or [ErrClosed]. [WithWait] has no effect.
+// ctx.Err(), [ErrRefused], [ErrClosed], or an error that [WithLazyConnect] has deferred. [WithWait] has no effect.
 //
 // Pass [WithValue] to publish the leader's address, which others read with [Client.Holders] or [Client.Watch].
 func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context.Context, token uint64) error, opts ...AcquireOption) error {
@@ -69,7 +69,7 @@ func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context
 			c.logUnlocked(slog.LevelWarn, "lost leadership, campaigning again", "key", key, "token", l.token, "err", err)
 		case ctx.Err() != nil:
 			return &Error{Op: "campaign", Key: key, Kind: ctx.Err(), Cause: opaque{err}}
-		case errors.Is(err, ErrRefused) || errors.Is(err, ErrClosed):
+		case errors.Is(err, ErrRefused) || errors.Is(err, ErrClosed) || isOpenFailure(err):
 			return err
 		default:
 			c.logUnlocked(slog.LevelDebug, "not elected yet", "key", key, "err", err)

@@ -49,6 +49,7 @@ type config struct {
 	hasLogger      bool                 // WithLogger was given
 	now            func() time.Duration // the clock of all deadlines
 	releaseOnClose bool
+	lazyConnect    bool
 	hooks          Hooks
 	hookSem        chan struct{} // held while a hook runs; shared by the clients of a Sharded
 }
@@ -63,6 +64,15 @@ func WithSessions(n int) Option { return func(c *config) { c.sessions = n } }
 // WithDialTimeout limits each step of a connection attempt: connecting, the TLS handshake, the hello, and the
 // authentication. Each takes one round trip. The DNS lookup does not count. The default is 1 s.
 func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTimeout = d } }
+
+// WithLazyConnect makes [Open], [OpenFromEnv] and [OpenSharded] return without connecting, so that a program can start
+// during an outage. They still fail if an endpoint, an option or a file is invalid. The first call connects, within its own
+// time limit.
+//
+// Until the client has reached a leader, each call reports what Open would have: [ErrRefused] for a wrong secret,
+// [ErrWrongCluster], [ErrTLS] or [ErrWrongAddress]. That includes [Client.Campaign] and [Client.Watch], which otherwise
+// keep trying.
+func WithLazyConnect() Option { return func(c *config) { c.lazyConnect = true } }
 
 // WithDialer sets the function that opens connections. It is called with network "tcp" and the unresolved
 // host:port, and must honor ctx. Its connections must honor their deadlines; their Close may block. Any

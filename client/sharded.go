@@ -48,7 +48,8 @@ type Sharded struct {
 }
 
 // OpenSharded opens a [Client] for each cluster, all with the same options. It fails only if none of the
-// clusters has a leader within 5 s. A cluster without a leader delays only its own keys.
+// clusters has a leader within 5 s, and with [WithLazyConnect] contacts none. A cluster without a leader delays only its
+// own keys.
 //
 // The names in shards need not be the clusters' own, and are not checked against them. [WithClusterName] would
 // apply to every cluster, so omit it.
@@ -78,6 +79,10 @@ func OpenSharded(ctx context.Context, shards Shards, opts ...Option) (*Sharded, 
 			return nil, fmt.Errorf("cluster %s: %w", name, err)
 		}
 		s.clients[name] = c
+	}
+
+	if s.clients[s.names[0]].cfg.lazyConnect {
+		return s, nil
 	}
 
 	if err := s.ping(ctx); err != nil {

@@ -72,6 +72,7 @@ func (s *session) promote(now time.Duration) {
 		}
 	}
 
+	c.opening = false
 	s.standby = false
 	s.answered = false
 	for _, other := range c.sessions {

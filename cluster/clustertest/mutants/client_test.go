@@ -6,6 +6,13 @@ var clientMutants = []mutant{
 	{"a stale address ends a wait", "client/diagnosis.go",
 		"if knowsCluster && isWrongCluster(why) {", "if false {",
 		"./client", "TestWaiterOutlastsStaleAddress"},
+	// A campaign with a mistyped cluster name waits in silence, or one that has worked ends in an outage.
+	{"a lazy client hides wrong settings", "client/connector.go",
+		"case n.c.opening:", "case false:",
+		"./client", "TestLazyConnectReportsWrongSettingsInTheFirstCall"},
+	{"a lazy client never finishes opening", "client/standby.go",
+		"c.opening = false", "",
+		"./client", "TestLazyConnectWaitsThroughOutages"},
 	// A command with a mistyped cluster name waits instead of failing.
 	{"wrong endpoints count as stale", "client/diagnosis.go",
 		"if confirmed && contradicted {", "if confirmed || contradicted {",
