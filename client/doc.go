@@ -1,7 +1,6 @@
 // Package client is the official Go client for holdfast, a replicated lock service.
 //
-// [Open] connects to the cluster's leader. [Client.Acquire] waits for a key and returns a [Lock], which is
-// renewed in the background until it is released or lost:
+// [Open] connects to the cluster's leader. [Client.Do] waits for a key, and holds it while a function runs:
 //
 //	cl, err := client.Open(ctx, []string{"10.0.0.1:7420", "10.0.0.2:7420", "10.0.0.3:7420"})
 //	if err != nil {
@@ -9,14 +8,12 @@
 //	}
 //	defer cl.Close()
 //
-//	lock, err := cl.Acquire(ctx, "nightly-report", client.WithWait(30*time.Second))
-//	if err != nil {
-//		return err
-//	}
-//	defer lock.Release(ctx)
-//	return report(lock.Context(), lock.Token()) // the context is cancelled if the lock is lost
+//	return cl.Do(ctx, "nightly-report", func(ctx context.Context) error {
+//		return report(ctx, client.Token(ctx)) // ctx is also cancelled if the lock may be lost
+//	}, client.WithWait(30*time.Second))
 //
-// [Client.Do] holds a lock while a function runs, and [Client.Campaign] runs a leader election.
+// [Client.Acquire] returns a [Lock], which is renewed in the background until it is released or lost.
+// [Client.Campaign] runs a leader election.
 // [Client.Submit] starts an acquire without blocking, for programs with thousands in flight. [OpenSharded]
 // distributes keys over several clusters. [Client.AcquireAll] takes several keys without deadlock.
 //

@@ -32,6 +32,8 @@ func TestExamples(t *testing.T) {
 		}
 	})
 	t.Run("Go functions", func(t *testing.T) { runGoFunctions(t, c.Nodes[0]) })
+	t.Run("Go functions at SIGTERM", func(t *testing.T) { cancelGoFunctions(t, c) })
+	t.Run("Go inner timeout", func(t *testing.T) { timeOutInsideGoFunctions(t, c.Nodes[0]) })
 }
 
 // runShellExamples runs each shell block that takes a lock. The user's own programs, such as
@@ -91,18 +93,14 @@ func runReadmeProgram(t *testing.T, node *clustertest.Node) {
 func runGoFunctions(t *testing.T, node *clustertest.Node) {
 	var done []string
 	ctx := context.WithValue(t.Context(), workLog{}, &done)
-	cl, err := client.Open(ctx, []string{node.Client})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cl.Close()
+	cl := openClient(t, node)
 	if _, err := cl.Acquire(ctx, "jobs/held"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := cl.Acquire(ctx, "test-databases", client.WithLimit(8)); err != nil {
 		t.Fatal(err)
 	}
-	err = errors.Join(runReport(ctx, cl), work(ctx, cl, []string{"a", "held", "b"}), runTests(ctx, cl), transfer(ctx, cl, "y", "x"))
+	err := errors.Join(runReport(ctx, cl), work(ctx, cl, []string{"a", "held", "b"}), runTests(ctx, cl), transfer(ctx, cl, "y", "x"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,6 +125,74 @@ func runGoFunctions(t *testing.T, node *clustertest.Node) {
 	}
 }
 
+// exampleJobs are the functions of the manual that run the user's code under a key, and that key.
+var exampleJobs = []struct {
+	key string
+	run func(context.Context, *client.Client) error
+}{
+	{"report", runReport},
+	{"report", runLimitedReport},
+	{"jobs/a", func(ctx context.Context, cl *client.Client) error { return work(ctx, cl, []string{"a"}) }},
+}
+
+// replaceUserCode makes the stand-ins call f until the test ends.
+func replaceUserCode(t *testing.T, f func(context.Context) error) {
+	userCode = f
+	t.Cleanup(func() { userCode = nil })
+}
+
+// cancelGoFunctions cancels each function's context during its work, as signal.NotifyContext does. The work must be told to
+// stop, and the key must be free when the function returns, because the process may exit then.
+func cancelGoFunctions(t *testing.T, c *clustertest.Cluster) {
+	cl := openClient(t, c.Nodes[0])
+	for _, job := range exampleJobs {
+		ctx, terminate := context.WithCancel(context.WithValue(t.Context(), workLog{}, new([]string)))
+		replaceUserCode(t, func(ctx context.Context) error {
+			terminate()
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-time.After(10 * time.Second):
+				return errors.New("the work was not told to stop")
+			}
+		})
+		if err := job.run(ctx, cl); !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v", job.key, err)
+		}
+		if c.Query(job.key).Token != 0 {
+			t.Errorf("%s is still taken", job.key)
+		}
+	}
+}
+
+// timeOutInsideGoFunctions checks that no function takes the timeout of an inner lock for its own key being taken.
+func timeOutInsideGoFunctions(t *testing.T, node *clustertest.Node) {
+	cl := openClient(t, node)
+	if _, err := cl.Acquire(t.Context(), "inner"); err != nil {
+		t.Fatal(err)
+	}
+	replaceUserCode(t, func(ctx context.Context) error {
+		_, err := cl.TryAcquire(ctx, "inner")
+		return err
+	})
+	for _, job := range exampleJobs {
+		ctx := context.WithValue(t.Context(), workLog{}, new([]string))
+		if err := job.run(ctx, cl); !errors.Is(err, client.ErrTimeout) {
+			t.Errorf("%s: got %v, want the inner timeout", job.key, err)
+		}
+	}
+}
+
+func openClient(t *testing.T, node *clustertest.Node) *client.Client {
+	t.Helper()
+	cl, err := client.Open(t.Context(), []string{node.Client})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cl.Close)
+	return cl
+}
+
 func TestFencingExample(t *testing.T) {
 	r := &Resource{store: func([]byte) error { return nil }}
 	for _, w := range []struct {
@@ -143,9 +209,15 @@ func TestFencingExample(t *testing.T) {
 
 type workLog struct{}
 
-func report(_ context.Context, token uint64) error {
+// userCode, unless nil, is the work that every stand-in does.
+var userCode func(context.Context) error
+
+func report(ctx context.Context, token uint64) error {
 	if token == 0 {
 		return errors.New("no token")
+	}
+	if userCode != nil {
+		return userCode(ctx)
 	}
 	return nil
 }
@@ -191,8 +263,14 @@ func runReport(ctx context.Context, cl *client.Client) error {
 	if err != nil {
 		return err
 	}
-	defer lock.Release(ctx)
-	return report(lock.Context(), lock.Token()) // the context is canceled if the lock may be lost
+	defer lock.Release(context.WithoutCancel(ctx))
+
+	// Stop the work if the lock may be lost, and also if ctx is canceled, as by SIGTERM.
+	work, cancel := context.WithCancel(lock.Context())
+	defer cancel()
+	stop := context.AfterFunc(ctx, cancel)
+	defer stop()
+	return report(work, lock.Token())
 }
 
 func runScheduler(ctx context.Context, cl *client.Client, addr string) error {
@@ -233,10 +311,15 @@ func runLimitedReport(ctx context.Context, cl *client.Client) error {
 
 func work(ctx context.Context, cl *client.Client, jobs []string) error {
 	for _, job := range jobs {
+		started := false
 		err := cl.Do(ctx, "jobs/"+job, func(ctx context.Context) error {
+			started = true
 			return processIfPending(ctx, job, client.Token(ctx))
 		}, client.WithWait(0))
-		if err != nil && !errors.Is(err, client.ErrTimeout) {
+
+		// Once the job has started, a timeout is its own, such as that of an inner lock.
+		taken := !started && errors.Is(err, client.ErrTimeout)
+		if err != nil && !taken {
 			return err
 		}
 	}
