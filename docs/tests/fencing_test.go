@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/venv"
 )
 
 // A database is the shell commands and the SQL dialect of one server. The commands run in $DIR.
@@ -210,10 +211,7 @@ func (s sqlServer) isolation(t *testing.T, c *clustertest.Cluster, rank int, lev
 }
 
 func (s sqlServer) drivers(t *testing.T) {
-	const python = "/usr/bin/python3"
-	if exec.Command(python, "-c", "import django, MySQLdb, psycopg, psycopg2, pytest, sqlalchemy").Run() != nil {
-		t.Skip("needs pytest, Django, SQLAlchemy and their database drivers")
-	}
+	python := venv.Python(t, "testdata/fencing-requirements.txt")
 	examples := codeBlocks(read(t, fencingPage), "python")
 	env := append([]string{"DJANGO_EXAMPLE=" + examples[0].code, "SQLALCHEMY_EXAMPLE=" + examples[1].code}, s.env...)
 	p := clustertest.StartProcess(t, env, python, "-B", "-m", "pytest", "-p", "no:cacheprovider", "--tb=short",

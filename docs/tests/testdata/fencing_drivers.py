@@ -31,32 +31,44 @@ else:
 
 settings.configure(DATABASES={"default": DJANGO})
 engine = sqlalchemy.create_engine(URL)
-each_driver = pytest.mark.parametrize("driver", ["DJANGO", "SQLALCHEMY"])
+ENGINES = {"SQLALCHEMY": engine}
+if POSTGRESQL:  # the default driver before SQLAlchemy 2.1
+    ENGINES["PSYCOPG2"] = sqlalchemy.create_engine(engine.url.set(drivername="postgresql+psycopg2"))
+each_engine = pytest.mark.parametrize("driver", ENGINES)
+each_driver = pytest.mark.parametrize("driver", ["DJANGO", *ENGINES])
+
+
+def execute(statement: str, driver: str = "SQLALCHEMY") -> list[Any]:
+    with ENGINES[driver].begin() as conn:
+        result = conn.exec_driver_sql(statement)
+        return list(result) if result.returns_rows else []
 
 
 @pytest.fixture
 def key(request: pytest.FixtureRequest) -> Iterator[str]:
     """A lock's key, and a table of that name for the tokens that have written."""
     name = re.sub(r"\W", "_", request.node.name).lower()[-60:]
-    engine.execute(f"CREATE TABLE {name} (token integer)")
+    execute(f"CREATE TABLE {name} (token integer)")
     yield name
     connection.close()
-    engine.dispose()
+    for each in ENGINES.values():
+        each.dispose()
 
 
 def writers(key: str) -> list[int]:
-    return sorted(token for token, in engine.execute(f"SELECT token FROM {key}"))
+    return sorted(token for token, in execute(f"SELECT token FROM {key}"))
 
 
 def write(driver: str, key: str, token: int, pause: Callable[[], None] = lambda: None, idle_seconds: int = 60) -> None:
     def work(cursor: Any) -> None:
         pause()
-        cursor.execute(f"INSERT INTO {key} VALUES ({token})")
+        insert = f"INSERT INTO {key} VALUES ({token})"
+        cursor.execute(sqlalchemy.text(insert) if driver in ENGINES else insert)
 
-    example = os.environ[driver + "_EXAMPLE"]
+    example = os.environ["SQLALCHEMY_EXAMPLE" if driver in ENGINES else "DJANGO_EXAMPLE"]
     if not POSTGRESQL:
         example = re.sub(r".*LOCK.*\n", "", example).replace("SELECT", "CALL")
-    exec(example, dict(transaction=transaction, connection=connection, engine=engine, text=sqlalchemy.text,
+    exec(example, dict(transaction=transaction, connection=connection, engine=ENGINES.get(driver), text=sqlalchemy.text,
                        key=key, token=token, idle_seconds=idle_seconds, work=work))
 
 
@@ -76,13 +88,14 @@ def test_pause_after_the_call(driver: str, key: str) -> None:
     assert writers(key) == [2]
 
 
-def test_pooled_connection_is_unchanged(key: str) -> None:
-    before = engine.execute(SESSION).fetchall()
-    write("SQLALCHEMY", key, 2)
-    assert engine.execute(SESSION).fetchall() == before
+@each_engine
+def test_pooled_connection_is_unchanged(driver: str, key: str) -> None:
+    before = execute(SESSION, driver)
+    write(driver, key, 2)
+    assert execute(SESSION, driver) == before
     with pytest.raises(Exception, match="stale fencing token"):
-        write("SQLALCHEMY", key, 1)
-    assert engine.execute(SESSION).fetchall() == before
+        write(driver, key, 1)
+    assert execute(SESSION, driver) == before
 
 
 def test_autocommit_is_refused(key: str) -> None:
@@ -94,11 +107,12 @@ def test_autocommit_is_refused(key: str) -> None:
     write("DJANGO", key, 1)
 
 
-def test_engine_execute_needs_the_documented_remedy(key: str) -> None:
-    engine.execute(CALL, (key, 9)).close()
-    write("SQLALCHEMY", key, 1)  # the call has left no trace
-    with pytest.raises(NotImplementedError):
-        sqlalchemy.create_engine(URL, future=True).execute(CALL, (key, 9))
+@each_engine
+def test_autocommit_of_sqlalchemy_is_refused(driver: str, key: str) -> None:
+    with ENGINES[driver].connect().execution_options(isolation_level="AUTOCOMMIT") as conn:
+        with pytest.raises(Exception, match="outside a transaction"):
+            conn.exec_driver_sql(CALL, (key, 9))
+    write(driver, key, 1)
 
 
 if POSTGRESQL:
@@ -117,11 +131,11 @@ if POSTGRESQL:
             remedy = f"SELECT pg_terminate_backend({pid})"
             with pytest.raises(Exception, match=re.escape(remedy)):
                 with engine.begin() as successor:
-                    successor.execute(CALL, (fenced, 2))
-            engine.execute(remedy).close()
+                    successor.exec_driver_sql(CALL, (fenced, 2))
+            execute(remedy)
             with engine.begin() as successor:
-                successor.execute(CALL, (fenced, 2))
-                successor.execute(f"INSERT INTO {key} VALUES (2)")
+                successor.exec_driver_sql(CALL, (fenced, 2))
+                successor.exec_driver_sql(f"INSERT INTO {key} VALUES (2)")
 
         def hold(statement: str) -> None:
             with pytest.raises(psycopg.DatabaseError), psycopg.connect(URL) as conn:
