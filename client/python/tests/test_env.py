@@ -51,19 +51,35 @@ def test_errors_name_their_variable(secured: dict[str, str], name: str, value: s
         Client.from_env({**secured, f"HOLDFAST_{name}": value})
 
 
+@pytest.mark.parametrize("memfd", [True, False])
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
 def test_files_as_editors_save_them(secured: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
-                                    encoding: str) -> None:
+                                    encoding: str, newline: str, memfd: bool) -> None:
     async def ping() -> None:
         async with aio.Client.from_env(variables):
             pass
 
+    if not memfd:
+        monkeypatch.delattr("os.memfd_create", raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
     variables = dict(secured)
     for name in "HOLDFAST_TLS_CA", "HOLDFAST_TLS_CERT", "HOLDFAST_TLS_KEY":
-        (tmp_path / name).write_text(Path(secured[name]).read_text(), encoding, newline="\r\n")
+        (tmp_path / name).write_text(Path(secured[name]).read_text(), encoding, newline=newline)
         variables[name] = f"~/{name}"
     asyncio.run(ping())
+
+
+@pytest.mark.parametrize("encoding, comments", [("utf-16", 0), ("utf-8", 20000), ("utf-8-sig", 20000)])
+def test_one_file_with_certificate_and_key_needs_no_memfd(
+        secured: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, encoding: str, comments: int) -> None:
+    """With the comments, the file is larger than a pipe."""
+    monkeypatch.delattr("os.memfd_create", raising=False)
+    pair = tmp_path / "pair.pem"
+    text = Path(secured["HOLDFAST_TLS_CERT"]).read_text() + Path(secured["HOLDFAST_TLS_KEY"]).read_text()
+    pair.write_text(text + "# a comment\n" * comments, encoding, newline="\r\n")
+    with Client.from_env({**secured, "HOLDFAST_TLS_CERT": str(pair), "HOLDFAST_TLS_KEY": str(pair)}) as client:
+        client.ping()
 
 
 def test_tls_files_are_read_for_each_connection(secured: dict[str, str], tmp_path: Path) -> None:

@@ -1,5 +1,6 @@
 """TLS settings from files, which may change or become unusable (PROTOCOL.md, "last-valid-files")."""
 
+import codecs
 import os
 import re
 import ssl
@@ -167,16 +168,17 @@ def _is_cut_off(pem: bytes) -> bool:
 def _as_file(text: bytes, path: str) -> Iterator[str]:
     """Python takes a key only from a path. Where possible, give it a converted or kept text without using a disk."""
     on_disk = None
-    kept = True
+    path_will_do = False
     with suppress(OSError, ValueError):
         on_disk = read_file(path)
-        kept = text != plain_text(on_disk)
+        # OpenSSL copes with these two by itself, and a file has no limit on its size, unlike a pipe.
+        path_will_do = text == on_disk.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
 
     if text != on_disk and hasattr(os, "memfd_create"):
         with open(os.memfd_create("holdfast"), "wb", buffering=0) as file:
             file.write(text)
             yield f"/proc/self/fd/{file.fileno()}"
-    elif kept and os.name == "posix":
+    elif not path_will_do and os.name == "posix":
         with _as_pipe(text) as pipe:
             yield pipe
     else:
@@ -191,5 +193,5 @@ def _as_pipe(text: bytes) -> Iterator[str]:
             os.set_blocking(write_end, False)  # nothing reads yet, so a full pipe would block for ever
             written = writer.write(text)
         if written != len(text):
-            raise ValueError("their last valid version is too large to load again")
+            raise ValueError("they are too large to load from memory; save valid ones as UTF-8")
         yield f"/dev/fd/{read_end}"
