@@ -10,7 +10,7 @@ import dataclasses
 import inspect
 import types
 import typing
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +20,7 @@ from holdfast._core.options import Spec
 
 PROTOCOLS = {"__init__", "__enter__", "__exit__", "__aenter__", "__aexit__", "__call__", "__bool__", "__iter__",
              "__len__", "__getitem__"}
+ITERATORS = {Generator: Iterator, AsyncGenerator: AsyncIterator}
 
 
 def spell(hint: Any) -> str:
@@ -39,6 +40,8 @@ def supertypes(hint: Any) -> Iterator[str]:
     """A result may become more specific."""
     yield spell(hint)
     origin = typing.get_origin(hint)
+    if origin in ITERATORS:
+        yield spell(ITERATORS[origin][typing.get_args(hint)[0]])
     for base in getattr(origin, "__orig_bases__", ()):
         if getattr(base, "__parameters__", None) == origin.__parameters__ and typing.get_origin(base) != typing.Generic:
             yield spell(base[typing.get_args(hint)])

@@ -2,11 +2,11 @@
 
 import inspect
 import sys
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack
 from functools import wraps
 from types import TracebackType
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from . import _lazy as lazy
 from ._blocks import Blocks, Caller
@@ -20,7 +20,9 @@ class ScopedLock(BaseLock):
 
 
 L = TypeVar("L", bound=ScopedLock, covariant=True)
-F = TypeVar("F", bound=Callable[..., Any])
+P = ParamSpec("P")
+T = TypeVar("T")
+AsyncFunction = TypeVar("AsyncFunction", bound=Callable[..., Awaitable[Any] | AsyncIterable[Any]])
 
 
 class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
@@ -59,13 +61,23 @@ class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
         elif raised is None:
             self._report_loss(candidates)
 
-    def __call__(self, function: F) -> F:
+    @overload
+    def __call__(self, function: AsyncFunction) -> AsyncFunction:  # type: ignore[overload-overlap]
+        ...
+
+    # No AsyncFunction gets this far. Without it here, mypy finds the overloads ambiguous for an argument whose type is
+    # a type variable, as in a program's own decorator, and infers Any.
+    @overload
+    def __call__(self, function: Callable[P, T] | AsyncFunction) -> Callable[P, Coroutine[Any, Any, T]]:
+        ...
+
+    def __call__(self, function: Callable[..., Any]) -> Callable[..., Any]:
         """Hold the lock while each call of function is awaited, or from an async generator's first step to its end."""
         self._used = True
         if lazy.kind(function) == "generator":
             raise TypeError(f"the generator {function!r} cannot await a lock; make it async, or use holdfast.Client")
         if lazy.kind(function, wrapped=True) == "async generator":
-            return cast(F, wraps(function)(_generator_function(self._acquire, function)))
+            return wraps(function)(_generator_function(self._acquire, function))
 
         async def call(*args: Any, **kwargs: Any) -> Any:
             lock = await self._acquire()
@@ -84,7 +96,7 @@ class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
             await lock._leave(None)
             return result
 
-        return cast(F, wraps(function)(call))
+        return wraps(function)(call)
 
 
 async def _hand_over(lock: ScopedLock, result: Any) -> object:

@@ -4,7 +4,7 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Self, TypeVar, Unpack
@@ -297,7 +297,7 @@ class Client(common.BaseClient):
         with self._observe("holders", key):
             return network.wait(Task(list_holders(network.engine, valid.key(key))))
 
-    def watch(self, key: str, *, cancel: CancelToken | None = None) -> Iterator[Holders]:
+    def watch(self, key: str, *, cancel: CancelToken | None = None) -> Generator[Holders, None, None]:
         """Yield the holders of key, and again after each change. A slow consumer skips states."""
         name = valid.key(key)
         known = 0

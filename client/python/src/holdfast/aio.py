@@ -5,7 +5,7 @@ The core runs on the caller's event loop. A blocked loop renews nothing, and fin
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
 from functools import partial
 from typing import Self, TypeVar, Unpack
 
@@ -339,7 +339,7 @@ class Client(common.BaseClient):
         with self._observe("holders", key):
             return await _wait(network, Task(list_holders(network.engine, valid.key(key))))
 
-    async def watch(self, key: str) -> AsyncIterator[Holders]:
+    async def watch(self, key: str) -> AsyncGenerator[Holders, None]:
         """Yield the holders of key, and again after each change. A slow consumer skips states."""
         name = valid.key(key)
         known = 0
