@@ -82,5 +82,5 @@ class Blocks(Generic[T]):
                 self._unpaired = 0
             for block in ended:
                 self._open.remove(block)
-                _pinned.discard(block)  # type: ignore[arg-type]
+                _pinned.discard(block)
         return [block.held for block in ended], [block.held for block in own or explicit]

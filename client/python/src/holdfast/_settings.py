@@ -5,7 +5,7 @@ import re
 import socket
 import ssl
 import sys
-from _ssl import _SSLContext  # type: ignore[import]  # ssl.SSLContext is another class after monkey-patching
+from _ssl import _SSLContext  # ssl.SSLContext is another class after monkey-patching
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, TypedDict
