@@ -27,7 +27,7 @@ Connect = Callable[[Cluster], Any]
 @pytest.fixture(scope="module")
 def coordination() -> Any:
     """Import tooz late: it imports eventlet, which would change how the client starts threads in all other tests."""
-    return pytest.importorskip("tooz.coordination")
+    return importlib.import_module("tooz.coordination")
 
 
 @pytest.fixture(scope="module")
