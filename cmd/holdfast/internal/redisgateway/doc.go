@@ -6,8 +6,8 @@
 // A command runs on a private copy of one key, a view. The difference that it makes there is committed as an acquire,
 // a renewal or a release. If the cluster rejects that, the key has changed, and the command runs again. A grant's
 // value never changes, so its token serves as the version. That also makes it safe to try a guess before reading
-// the key: that it is free, or that it still has the grant that this gateway made last. Type execution has
-// these phases, and command.mayWait and expiryTimer decide how long they may take.
+// the key: that it is free, or that it still has the grant that this gateway made or renewed last.
+// Type execution has these phases, and command.mayWait and expiryTimer decide how long they may take.
 //
 // # Invariants
 //
@@ -24,8 +24,9 @@
 //  6. A refusal commits nothing, even if a script catches it.
 //  7. A command releases at most one grant, however often the release has to be repeated. That grant existed while
 //     the caller still waited for the reply.
-//  8. A grant is renewed before any reply but that to its acquire confirms it. Orphans are released with
-//     wire.OpAbandon, which spares a renewed grant.
+//  8. A grant is renewed before any reply but that to its acquire confirms it, unless a plain read goes to the gateway
+//     that delivered it. Orphans are released with wire.OpAbandon, which spares a renewed grant. So is every other
+//     grant that is not known to be renewed, and wire.OpRelease follows only while the caller waits (release.go).
 //  9. A connection's replies are in order, and so are its commands on one key. A lock that has expired while its
 //     reply waited is not reported.
 //  10. A command's reply comes from a read that began after it arrived, and after its connection's earlier changes.

@@ -196,8 +196,10 @@ func (e *execution) confirmOwnership(ctx context.Context, current *reading) erro
 	}
 
 	// A resent command may adopt the grant of its first attempt, which a gateway could still release as an orphan.
-	mayBeOrphan := current.neverRenewed && !e.conn.srv.recent.delivered(e.key, current.token)
-	if mayBeOrphan {
+	// A command that acquires may also adopt a grant whose release another gateway has sent, and is delayed.
+	mayBeOrphan := !e.conn.srv.recent.delivered(e.key, current.token)
+	retakes := onFree.op == wire.OpAcquire
+	if current.neverRenewed && (mayBeOrphan || retakes) {
 		e.lastRead = nil
 		err := protect(ctx, e.command, current.lock)
 		if isForbidden(err) { // the lock of another identity, which the queued commands cannot adopt either
@@ -276,7 +278,7 @@ func (e *execution) renew(ctx context.Context, v *view) error {
 		result, err := e.send(ctx, r)
 		if err == nil {
 			e.report(v.before.value, result.SentAt.Add(r.Lease))
-			e.conn.srv.recent.renewed(e.key, r.Token, e.expires)
+			e.conn.srv.recent.renewed(e.key, v.before, e.expires)
 		}
 		return err
 	}
@@ -303,66 +305,4 @@ func (e *execution) renew(ctx context.Context, v *view) error {
 		// A renewal came in between, and counts as the later of the two. The one below cannot cut it.
 	}
 	return translate(send(relay.Request{Op: wire.OpKeep}))
-}
-
-// release ends the grant that the view has seen, and repeats that by its token until a leader answers.
-func (e *execution) release(ctx context.Context, v *view) error {
-	op, err := e.admitRelease(v.before.token)
-	if err != nil {
-		return err
-	}
-
-	if !v.sawValue {
-		e.conn.uncheckedRelease.Store(new(time.Now()))
-	}
-	e.conn.srv.recent.forget(e.key)
-	e.conn.srv.reported.forget(e.key, v.before.value)
-
-	result, err := e.send(ctx, relay.Request{Op: op, Token: v.before.token})
-	guessed := v.before.leader == (relay.Leader{})
-	endedSinceRead := errors.Is(err, client.ErrNotHeld) && !guessed && result.Leader == v.before.leader
-
-	// ErrRepeated means that the grant is gone, and that an unanswered attempt may have ended it. That counts as
-	// success for a grant that was read. A guessed one may have ended long before.
-	switch {
-	case op == wire.OpAbandon && errors.Is(err, client.ErrNotHeld):
-		return errGone
-	case errors.Is(err, client.ErrRepeated) && guessed:
-		return e.checkGuess(ctx, v.before)
-	case errors.Is(err, client.ErrRepeated):
-		return nil
-	case endedSinceRead:
-		return e.answerAsFree(v)
-	}
-	return translate(err)
-}
-
-// admitRelease returns the operation with which the command may end a grant. A matching value is not enough: a caller
-// that has given up on its release may have acquired the key again with the same value, as redsync does. So the grant
-// must have existed while the caller still waited, which is why this check comes after the token is known.
-func (e *execution) admitRelease(token uint64) (wire.Op, error) {
-	acquiredHere := e.conn.srv.recent.acquiredBy(e.conn.id, e.key, token)
-	predatesCommand := acquiredHere || token <= e.newestToken
-	left := e.conn.hasLeft()
-	switch {
-	case left && acquiredHere:
-		// A program may exit without waiting for the reply. The leader spares the grant if it was ever renewed,
-		// because that may have happened since.
-		return wire.OpAbandon, nil
-	case left:
-		return 0, errGone
-	case e.overdue() && !predatesCommand:
-		return 0, errLateRelease
-	}
-	return wire.OpRelease, nil
-}
-
-// checkGuess settles a repeated release of a guessed grant. If another grant has the same value, that may be the
-// caller's or the next holder's.
-func (e *execution) checkGuess(ctx context.Context, guess lock) error {
-	current, err := readKey(ctx, e.command, false)
-	if err != nil || (current.held && current.value == guess.value) {
-		return errUnknown
-	}
-	return nil
 }

@@ -44,15 +44,25 @@ type gateway struct {
 	t    *testing.T
 	c    *virtual.Cluster
 	host string
+	wrap func(net.Conn) net.Conn // applies to each new connection to a node
 }
 
 func startGateway(t *testing.T, c *virtual.Cluster, host string, cfg Config) *gateway {
 	ln, err := c.Net.Host(host).Listen(host + ":7424")
 	check(t, err)
-	cfg.Open = func(ctx context.Context, opts ...client.Option) (*client.Client, error) {
-		return client.Open(ctx, c.Endpoints(), c.Options(append(opts, client.WithDialer(c.Net.Host(host).Dial))...)...)
+	g := &gateway{t: t, c: c, host: host}
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := c.Net.Host(host).Dial(ctx, network, addr)
+		if err != nil || g.wrap == nil {
+			return conn, err
+		}
+		return g.wrap(conn), nil
 	}
-	return &gateway{serve(t, ln, cfg), t, c, host}
+	cfg.Open = func(ctx context.Context, opts ...client.Option) (*client.Client, error) {
+		return client.Open(ctx, c.Endpoints(), c.Options(append(opts, client.WithDialer(dial))...)...)
+	}
+	g.Server = serve(t, ln, cfg)
+	return g
 }
 
 // withGateway runs a test with a gateway in front of a cluster of this many nodes.

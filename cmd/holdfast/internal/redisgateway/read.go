@@ -61,6 +61,10 @@ func protect(ctx context.Context, c *command, l lock) error {
 		_, err = c.send(ctx, relay.Request{Op: wire.OpKeep, Token: l.token, Lease: shortestLease})
 	}
 
+	if err == nil {
+		c.conn.srv.recent.renewed(c.key, l, l.expires)
+	}
+
 	err = translate(err)
 	if errors.Is(err, errUnknown) && ctx.Err() == nil {
 		return errConflict // the leader has changed

@@ -2,11 +2,12 @@ package redisgateway
 
 import (
 	"hash/maphash"
+	"strings"
 	"sync/atomic"
 	"time"
 )
 
-// recentGrants remembers some of the grants that this gateway made, which saves most releases a read.
+// recentGrants remembers some of the grants that this gateway made or renewed, which saves most releases a read.
 type recentGrants struct {
 	seed        maphash.Seed
 	slots       [8192]atomic.Pointer[recentGrant]
@@ -16,9 +17,10 @@ type recentGrants struct {
 type recentGrant struct {
 	key, value string
 	token      uint64
-	conn       int64                     // the ID of the connection that acquired it
+	conn       int64                     // the ID of the connection that acquired it; 0 if that is unknown
 	expires    atomic.Pointer[time.Time] // unless another gateway has renewed it
 	delivered  atomic.Bool               // its reply was sent, so it is no orphan
+	renewed    atomic.Bool               // by this gateway
 }
 
 // slot returns the place of a key's grant. Keys can collide, so the grant there may be another key's.
@@ -49,10 +51,21 @@ func (r *recentGrants) guess(key string) lock {
 	return lock{}
 }
 
-func (r *recentGrants) renewed(key string, token uint64, expires time.Time) {
-	if g := r.slot(key).Load(); g != nil && g.token == token {
-		g.expires.Store(&expires)
+// renewed records that this gateway has renewed l, which may be another gateway's grant or have lost its slot.
+func (r *recentGrants) renewed(key string, l lock, expires time.Time) {
+	g := r.slot(key).Load()
+	if g == nil || g.token != l.token {
+		// If these are parts of longer strings, the entry must not keep those alive.
+		g = &recentGrant{key: strings.Clone(key), value: strings.Clone(l.value), token: l.token}
+		r.add(g, expires)
 	}
+	g.expires.Store(&expires)
+	g.renewed.Store(true)
+}
+
+func (r *recentGrants) wasRenewed(key string, token uint64) bool {
+	g := r.slot(key).Load()
+	return g != nil && g.token == token && g.renewed.Load()
 }
 
 func (r *recentGrants) acquiredBy(conn int64, key string, token uint64) bool {

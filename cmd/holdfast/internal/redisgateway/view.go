@@ -61,6 +61,9 @@ type lock struct {
 	leader       relay.Leader // that reported it; zero for a guess
 }
 
+// guessed reports whether l comes from the gateway's memory instead of a read.
+func (l lock) guessed() bool { return l.leader == relay.Leader{} }
+
 // otherHolder is a lock whose value no caller knows.
 var otherHolder = lock{held: true, value: "\x00holdfast\xffstranger\x00", ttl: wire.MaxLeaseMS + 1, token: 1}
 

@@ -1,0 +1,122 @@
+package redisgateway
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/internal/relay"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// A caller that gives up on a release may take the key again with the same value, while the release is still in the
+// gateway or on its way to the leader. The release must not end that lock, which the caller gets in one of two ways:
+//
+//   - It acquires a new grant, as redsync does. So a command releases only a grant that existed while its caller waited.
+//   - It adopts the old grant, as Spring Integration does, which renews it. wire.OpAbandon spares a renewed grant, so
+//     a release tries that first. A grant that was renewed already needs wire.OpRelease, which has no such protection.
+
+// release ends the grant that the view has seen, and repeats that by its token until a leader answers.
+func (e *execution) release(ctx context.Context, v *view) error {
+	op, err := e.admitRelease(v.before)
+	if err != nil {
+		return err
+	}
+
+	if !v.sawValue {
+		e.conn.uncheckedRelease.Store(new(time.Now()))
+	}
+	e.conn.srv.recent.forget(e.key)
+	e.conn.srv.reported.forget(e.key, v.before.value)
+
+	result, err := e.send(ctx, relay.Request{Op: op, Token: v.before.token})
+	if op == wire.OpAbandon && mayBeSpared(err) {
+		ended, failure := e.hasEnded(ctx, v.before.token, err)
+		if failure != nil {
+			return failure
+		}
+
+		switch {
+		case ended && errors.Is(err, client.ErrIndeterminate):
+			err = client.ErrRepeated
+		case ended: // err says whether this command may have ended it
+		case e.conn.hasLeft():
+			return errGone
+		case e.overdue() && errors.Is(err, client.ErrNotHeld): // the renewal may be the caller's adoption
+			return errLateRelease
+		default:
+			result, err = e.send(ctx, relay.Request{Op: wire.OpRelease, Token: v.before.token})
+		}
+	}
+	return e.settleRelease(ctx, v, result.Leader, err)
+}
+
+// admitRelease returns the operation with which the command may first try to end a grant. It must be called after the
+// token is known, so that the grant is older than the check that the caller still waits.
+func (e *execution) admitRelease(l lock) (wire.Op, error) {
+	recent := &e.conn.srv.recent
+	acquiredHere := recent.acquiredBy(e.conn.id, e.key, l.token)
+	predatesCommand := acquiredHere || l.token <= e.newestToken
+	left := e.conn.hasLeft()
+	overdue := e.overdue()
+
+	// A renewal that an overdue command has only read may be its caller's adoption, through another gateway.
+	readAsRenewed := !l.guessed() && !l.neverRenewed && !overdue
+	switch {
+	case left && !acquiredHere: // a program may release its own lock, and exit without waiting for the reply
+		return 0, errGone
+	case overdue && !predatesCommand:
+		return 0, errLateRelease
+	case !left && (readAsRenewed || recent.wasRenewed(e.key, l.token)):
+		return wire.OpRelease, nil
+	}
+	return wire.OpAbandon, nil
+}
+
+// mayBeSpared reports whether the grant may still exist after wire.OpAbandon has returned err: because it was renewed,
+// or because the leader lacks that operation, which the client reports as a timeout.
+func mayBeSpared(err error) bool {
+	return errors.Is(err, client.ErrNotHeld) || errors.Is(err, client.ErrTimeout) || errors.Is(err, client.ErrIndeterminate)
+}
+
+// hasEnded reports whether a grant is gone after wire.OpAbandon has returned abandonErr.
+func (e *execution) hasEnded(ctx context.Context, token uint64, abandonErr error) (bool, error) {
+	current, err := readKey(ctx, e.command, false)
+	unanswered := errors.Is(abandonErr, client.ErrRepeated) || errors.Is(abandonErr, client.ErrIndeterminate)
+	switch {
+	case err != nil && unanswered:
+		return false, errUnknown
+	case err != nil:
+		return false, err
+	}
+	return current.token != token, nil
+}
+
+// settleRelease takes the error of a release, and the leader that answered it, to the result of the commit.
+func (e *execution) settleRelease(ctx context.Context, v *view, leader relay.Leader, err error) error {
+	guessed := v.before.guessed()
+	endedSinceRead := errors.Is(err, client.ErrNotHeld) && !guessed && leader == v.before.leader
+
+	// ErrRepeated means that the grant is gone, and that an unanswered attempt may have ended it. That counts as
+	// success for a grant that was read. A guessed one may have ended long before.
+	switch {
+	case errors.Is(err, client.ErrRepeated) && guessed:
+		return e.checkGuess(ctx, v.before)
+	case errors.Is(err, client.ErrRepeated):
+		return nil
+	case endedSinceRead:
+		return e.answerAsFree(v)
+	}
+	return translate(err)
+}
+
+// checkGuess settles a repeated release of a guessed grant. If another grant has the same value, that may be the
+// caller's or the next holder's.
+func (e *execution) checkGuess(ctx context.Context, guess lock) error {
+	current, err := readKey(ctx, e.command, false)
+	if err != nil || (current.held && current.value == guess.value) {
+		return errUnknown
+	}
+	return nil
+}
