@@ -38,6 +38,7 @@ type command struct {
 	number      uint64     // its position among the connection's commands
 	newestToken uint64     // the highest that the gateway had seen when the command arrived
 	resp3       bool
+	authFailed  bool // so its connection runs no later command
 	size        int  // of its arguments and its likely reply
 	first       bool // it found the pipeline empty
 	hasSlot     bool

@@ -19,6 +19,10 @@ import (
 const (
 	frameTimeout = 10 * time.Second // for the TLS handshake, a required password, and the rest of a command that has begun
 	bufferSize   = 4 << 10
+
+	// After a failed password, a connection closes after this time, or once it has answered this many more commands.
+	authFailureGrace    = 500 * time.Millisecond
+	maxRepeatedFailures = 32
 )
 
 // conn is one Redis connection. Its reader runs the commands that concern the connection, and a writer sends the
@@ -39,11 +43,14 @@ type conn struct {
 	// Owned by the reader.
 	in            *bufio.Reader
 	arrivals      arrivalClock
-	authDeadline  time.Time // zero unless the caller has yet to send a required password
+	authDeadline  time.Time // zero unless the caller has yet to send a required password, or its password has failed
 	frameDeadline time.Time // for the next read; zero for none
 	readDeadline  time.Time // the one that is set on the socket
 	current       *command
 	quit          bool // close after the reply
+
+	authFailure      error // the reply to every command after a failed password
+	repeatedFailures int
 
 	resp3  bool
 	db     int
@@ -130,7 +137,7 @@ func (c *conn) releasedUncheckedSince(t time.Time) bool {
 	return latest != nil && latest.After(t)
 }
 
-// next reads a command. The wait for its first byte has no deadline, unless a required password is still missing.
+// next reads a command. The wait for its first byte has no deadline, unless a password is missing or has failed.
 func (c *conn) next() ([]string, error) {
 	c.frameDeadline = c.authDeadline
 	if c.in.Buffered() == 0 {
@@ -248,6 +255,7 @@ func (c *conn) enqueue(cmd *command, likely reply) (previous *command) {
 	// The writer needs these as they are now, and later commands may change them.
 	cmd.resp3 = c.resp3
 	cmd.clientName = c.name
+	cmd.authFailed = c.authFailure != nil
 
 	var scratch [64]byte
 	cmd.size += len(appendReply(scratch[:0], likely, false))

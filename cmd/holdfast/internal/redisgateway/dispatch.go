@@ -33,6 +33,12 @@ func (c *conn) dispatch(args []string) reply {
 	name := strings.ToLower(typed)
 	args[0] = name
 
+	if c.authFailure != nil {
+		c.repeatedFailures++
+		c.quit = c.repeatedFailures == maxRepeatedFailures
+		return c.authFailure
+	}
+
 	allowedBeforeAuth := name == "auth" || name == "hello" || name == "quit"
 	if c.needsPassword() && !allowedBeforeAuth {
 		return errNoAuth
@@ -101,11 +107,19 @@ func (c *conn) auth(args []string) reply {
 	return replyOK
 }
 
-// authenticate has the cluster check a secret. A failure closes the connection, so that each guess costs one and no
-// pipelined command runs under another identity.
-func (c *conn) authenticate(secret string) (err error) {
-	defer func() { c.quit = err != nil }()
+// authenticate ends the connection's use unless the secret is accepted, so that each guess costs a connection and no
+// pipelined command runs under another identity. The failure is also the reply to the commands that arrive shortly
+// after it, because ioredis reports it only once its whole handshake is answered.
+func (c *conn) authenticate(secret string) error {
+	c.authFailure = c.checkSecret(secret)
+	if c.authFailure != nil {
+		c.authDeadline = time.Now().Add(authFailureGrace)
+	}
+	return c.authFailure
+}
 
+// checkSecret has the cluster check a secret, and makes it the connection's.
+func (c *conn) checkSecret(secret string) error {
 	cfg := &c.srv.cfg
 	mayCarrySecrets := cfg.TLS != nil || cfg.PlainSecrets || secure.Local(c.raw)
 	if !mayCarrySecrets {
@@ -127,7 +141,7 @@ func (c *conn) authenticate(secret string) (err error) {
 	result := c.current.run(func(ctx context.Context) (reply, error) {
 		return nil, translate(c.current.caller.client.Ping(ctx)) // the session may be older than a revocation
 	})
-	err, _ = result.(error)
+	err, _ := result.(error)
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -69,7 +70,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 			"SET k a", "SET k a PX 5000", "SETEX k 5 a", "SET k a NX", "SETNX k a", "SET held a NX", "SET k a NX EX 3601",
 			"SET k a NX EX 86401", "SET k a NX EXAT 99999999999", "MSET k a", "DEL held k", "MGET held k", "HSET k f v", "LPUSH k v",
 			"ZADD k 1 v", "PUBLISH k v", "SUBSCRIBE k", "INCR k", "FLUSHALL", "PERSIST held", "EXPIRE held 3601",
-			"PEXPIRE held 9223372036854775807", "SET held b XX EX 30", "SET held a XX", "WATCH held k", "EVAL return 2 held k",
+			"PEXPIRE held 9223372036854775807", "SET held b XX EX 30", "SET held a XX", "WATCH held k", "EVAL redis.call('del',KEYS[1],KEYS[2]) 2 held k",
 			"SET " + strings.Repeat("k", 513) + " a NX EX 5", "SET k " + strings.Repeat("a", 1019) + " NX EX 5",
 		} {
 			p.want("-HOLDFAST …", strings.Fields(command)...)
@@ -122,16 +123,20 @@ func TestNativeClients(t *testing.T) {
 	})
 }
 
-func TestAuthentication(t *testing.T) {
+// withSecrets describes a node that knows the secrets "one" and "two".
+func withSecrets(t *testing.T) virtual.Config {
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	check(t, os.WriteFile(rules, fmt.Appendf(nil, "clients:\n  billing: {secrets: [\"sha256:%x\"], acquire: [jobs/]}\n"+
 		"  mail: {secrets: [\"sha256:%x\"], acquire: [jobs/]}\n", sha256.Sum256([]byte("one")), sha256.Sum256([]byte("two"))), 0o600))
 	access, err := (&secure.Keeper{Log: slog.New(slog.DiscardHandler)}).Access(rules)
 	check(t, err)
-	cfg := virtual.Config{Nodes: 1, Tune: func(c *node.Config) { c.FrontEnd.Access, c.FrontEnd.PlainSecrets = access, true }}
-	virtual.Run(t, cfg, func(t *testing.T, c *virtual.Cluster) {
+	return virtual.Config{Nodes: 1, Tune: func(c *node.Config) { c.FrontEnd.Access, c.FrontEnd.PlainSecrets = access, true }}
+}
+
+func TestAuthentication(t *testing.T) {
+	virtual.Run(t, withSecrets(t), func(t *testing.T, c *virtual.Cluster) {
 		g := startGateway(t, c, "gateway", Config{PlainSecrets: true})
-		g.dial().play("SET jobs/a a NX EX 30 -> -NOAUTH…\nAUTH three -> -WRONGPASS…\nPING -> " + hungUp)
+		g.dial().play("SET jobs/a a NX EX 30 -> -NOAUTH…\nAUTH three -> -WRONGPASS…")
 		g.dial().play(`
 			AUTH one -> +OK
 			SET jobs/a a NX EX 30 -> +OK
@@ -160,10 +165,101 @@ func TestAuthentication(t *testing.T) {
 	})
 }
 
+// ioredis pipelines its handshake, and reports the first reply only once it has all of them.
+func TestNothingRunsAfterAFailedPassword(t *testing.T) {
+	later := [][]string{
+		{"CLIENT", "SETINFO", "LIB-NAME", "ioredis"}, {"AUTH", "one"}, {"HELLO", "3", "AUTH", "default", "one"},
+		{"DEL", "jobs/held"}, {"SET", "jobs/free", "a", "NX", "EX", "60"}, {"PING"},
+	}
+	for _, tc := range []struct {
+		login  []string
+		outage bool
+		reply  string
+	}{
+		{[]string{"AUTH", "three"}, false, "-WRONGPASS…"},
+		{[]string{"AUTH", ""}, false, "-WRONGPASS…"},
+		{[]string{"HELLO", "3", "AUTH", "default", "three"}, false, "-WRONGPASS…"},
+		{[]string{"HELLO", "3", "AUTH", "default", "two"}, true, "-TRYAGAIN…"},
+	} {
+		virtual.Run(t, withSecrets(t), func(t *testing.T, c *virtual.Cluster) {
+			g := startGateway(t, c, "gateway", Config{PlainSecrets: true})
+			p := g.dial()
+			p.play("AUTH one -> +OK\nSET jobs/held a NX EX 60 -> +OK")
+			if tc.outage {
+				c.Leader().Kill()
+			}
+
+			batch := frame(tc.login...)
+			for _, command := range later {
+				batch = append(batch, frame(command...)...)
+			}
+			_, _ = p.Write(batch)
+			for i := range 1 + len(later) {
+				if got := p.receive(); !matches(got, tc.reply) {
+					t.Errorf("%q: reply %d is %q, want %q", tc.login, i, got, tc.reply)
+				}
+			}
+
+			// A driver's commands can also arrive one by one, but they do not keep the connection open.
+			failed := time.Now()
+			p.want(tc.reply, "AUTH", "one")
+			for matches(p.do("PING"), tc.reply) && time.Since(failed) < time.Second {
+				time.Sleep(100 * time.Millisecond)
+			}
+			if got := p.receive(); got != hungUp || time.Since(failed) >= time.Second {
+				t.Errorf("%q: got %q after %v, want the end of the connection", tc.login, got, time.Since(failed))
+			}
+
+			if tc.outage {
+				c.Nodes[0].Start()
+				c.WaitReady()
+			}
+			g.dial().play("AUTH one -> +OK\nGET jobs/held -> $a\nGET jobs/free -> $-1")
+		})
+	}
+}
+
+func TestFloodAfterAFailedPasswordEnds(t *testing.T) {
+	virtual.Run(t, withSecrets(t), func(t *testing.T, c *virtual.Cluster) {
+		p := startGateway(t, c, "gateway", Config{PlainSecrets: true}).dial()
+		_, _ = p.Write(slices.Repeat(frame("AUTH", "three"), 1000))
+		replies := 0
+		for matches(p.receive(), "-WRONGPASS…") {
+			replies++
+		}
+		if replies > 100 {
+			t.Errorf("got %d replies", replies)
+		}
+	})
+}
+
+func TestScriptMayDeclareMoreKeysThanItUses(t *testing.T) {
+	const (
+		// node-redis-warlock passes the TTL and the value as keys.
+		touch    = `if redis.call("GET", KEYS[1]) ~= KEYS[3] then return 0 end return redis.call("SET", KEYS[1], KEYS[3], "PX", KEYS[2], "XX")`
+		takeBoth = `redis.call("SET", KEYS[1], "a", "PX", 60000) redis.pcall("SET", KEYS[2], "a", "PX", 60000) return 1`
+		dropBoth = `return redis.call("DEL", KEYS[1], KEYS[2])`
+		refused  = "-HOLDFAST using several keys…"
+	)
+	withGateway(t, 1, func(t *testing.T, _ *virtual.Cluster, g *gateway) {
+		p := g.dial()
+		p.want("+OK", "SET", "k", "a", "NX", "EX", "5")
+		p.want(":0", "EVAL", touch, "3", "k", "90000", "b")
+		p.want("+OK", "EVAL", touch, "3", "k", "60000", "a")
+		p.want(refused, "EVAL", takeBoth, "2", "x", "y")
+		p.want(refused, "EVAL", takeBoth, "2", "x", "k")
+		p.want(refused, "EVAL", dropBoth, "2", "k", "x")
+		p.wantTTL("k", time.Minute)
+		p.play("GET x -> $-1\nGET y -> $-1")
+		p.want("$a", "EVAL", `return redis.call("GET", KEYS[2])`, "2", "x", "k")
+		p.want("-HOLDFAST a script may use only…", eval(`return redis.call("GET", "k")`, "x")...)
+	})
+}
+
 func TestUncheckedPasswordDoesNotBorrowTheGatewaysIdentity(t *testing.T) {
 	virtual.Run(t, virtual.Config{Nodes: 1, TLS: true}, func(t *testing.T, c *virtual.Cluster) {
 		p := startGateway(t, c, "gateway", Config{Private: true, PlainSecrets: true}).dial()
-		p.play("AUTH anything -> -HOLDFAST the cluster checks no secrets…\nSET k a NX EX 5 -> " + hungUp)
+		p.play("AUTH anything -> -HOLDFAST the cluster checks no secrets…\nSET k a NX EX 5 -> -HOLDFAST the cluster checks no secrets…")
 	})
 }
 

@@ -341,7 +341,7 @@ func (in *interpreter) command(L *lua.LState) reply {
 	case !fits(cmd.arity, args):
 		return redisError("ERR Wrong number of args calling Redis command from script")
 	case !slices.Contains(in.keys, args[1]):
-		return v.refuse(refusef("a script may use only the key in KEYS[1]; %s", purpose))
+		return v.refuse(refusef("a script may use only a key that it has declared in KEYS; %s", purpose))
 	default:
 		return cmd.on(v, args)
 	}

@@ -129,8 +129,6 @@ func (s *Server) eval(args []string) program {
 		var failure reply
 		code := found.Load()
 		switch {
-		case keys > 1:
-			failure = unsupported("a script with several keys")
 		case code != nil: // from an earlier run
 		case args[0] == "eval":
 			code, failure = s.load(scriptSHA(args[1]), args[1])

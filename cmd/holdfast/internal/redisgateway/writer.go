@@ -83,6 +83,10 @@ func (w *writer) answer(cmd *command) {
 // the whole batch again, so none of the others may have changed anything. Nor may a resend keep a holder from
 // learning that its lock may have expired.
 func (w *writer) mayResend(cmd *command) bool {
+	if cmd.authFailed {
+		return true
+	}
+
 	w.flush() // earlier replies must not wait for the rest of the batch
 
 	if w.pipeline.isReading() { // the batch may have commands that are not in the pipeline yet
