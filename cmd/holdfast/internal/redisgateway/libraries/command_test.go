@@ -27,11 +27,11 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
-// pythonExample returns the manual's Python example with this index.
-func pythonExample(t *testing.T, index int) string {
+// example returns one of the manual's examples in a language.
+func example(t *testing.T, language string, index int) string {
 	manual, err := os.ReadFile("../../../../../docs/redis.md")
 	check(t, err)
-	return string(regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(manual, -1)[index][1])
+	return string(regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllSubmatch(manual, -1)[index][1])
 }
 
 func TestShieldedReleaseSurvivesCancellation(t *testing.T) {
@@ -40,7 +40,7 @@ func TestShieldedReleaseSurvivesCancellation(t *testing.T) {
 	script, err := filepath.Abs("testdata/cancel.py")
 	check(t, err)
 	p := clustertest.StartProcess(t, nil, python(t), script,
-		pythonExample(t, 1), "redis://"+g.addr, strconv.Itoa(g.PID()))
+		example(t, "python", 1), "redis://"+g.addr, strconv.Itoa(g.PID()))
 	if p.Wait(time.Minute) != 0 {
 		t.Error(p.Err)
 	}
@@ -56,7 +56,7 @@ func TestManualsExample(t *testing.T) {
 		}
 		return nil
 	})
-	program := strings.ReplaceAll(pythonExample(t, 0), "127.0.0.1:7424", testport.Addr(base+4))
+	program := strings.ReplaceAll(example(t, "python", 0), "127.0.0.1:7424", testport.Addr(base+4))
 	if out, err := exec.Command(python(t), "-c", program).CombinedOutput(); err != nil || string(out) != "holding\n" {
 		t.Errorf("%v: %s", err, out)
 	}
@@ -70,7 +70,7 @@ func TestTLSAndShutdown(t *testing.T) {
 	c, dir, port := clustertest.Start(t, 1), t.TempDir(), testport.Reserve(t, 2)
 	check(t, exec.Command(clustertest.Binary(t), "certs", dir, "--peers", "gateway=127.0.0.1").Run())
 	g := &gateway{addr: testport.Addr(port)}
-	g.start(t, c, "--admin-listen", testport.Addr(port+1), "--shutdown-delay", "0s",
+	g.start(t, c.Endpoints(), "--admin-listen", testport.Addr(port+1), "--shutdown-delay", "0s",
 		"--listen-tls-cert", filepath.Join(dir, "gateway.pem"), "--listen-tls-key", filepath.Join(dir, "gateway-key.pem"))
 	trust, err := secure.Caller(secure.Files{CA: filepath.Join(dir, "ca.pem")})
 	check(t, err)
@@ -102,7 +102,7 @@ func TestRolloutCausesNoError(t *testing.T) {
 	t.Parallel()
 	c, port := clustertest.Start(t, 1), testport.Reserve(t, 2)
 	old, next := &gateway{addr: testport.Addr(port)}, startGateway(t, c)
-	old.start(t, c, "--admin-listen", testport.Addr(port+1), "--shutdown-delay", "1h")
+	old.start(t, c.Endpoints(), "--admin-listen", testport.Addr(port+1), "--shutdown-delay", "1h")
 	var backend atomic.Pointer[gateway]
 	backend.Store(old)
 	var workers sync.WaitGroup

@@ -48,15 +48,19 @@ type gateway struct {
 }
 
 func startGateway(t *testing.T, c *clustertest.Cluster) *gateway {
+	return startGatewayFor(t, c.Endpoints())
+}
+
+func startGatewayFor(t *testing.T, endpoints string) *gateway {
 	g := &gateway{addr: testport.Addr(testport.Reserve(t, 1))}
-	g.start(t, c)
+	g.start(t, endpoints)
 	g.rdb = redis.NewClient(&redis.Options{Addr: g.addr})
 	t.Cleanup(func() { _ = g.rdb.Close() })
 	return g
 }
 
-func (g *gateway) start(t *testing.T, c *clustertest.Cluster, flags ...string) {
-	args := append([]string{"redis-gateway", "--listen", g.addr, "--endpoints", c.Endpoints()}, flags...)
+func (g *gateway) start(t *testing.T, endpoints string, flags ...string) {
+	args := append([]string{"redis-gateway", "--listen", g.addr, "--endpoints", endpoints}, flags...)
 	g.Process = clustertest.StartProcess(t, nil, clustertest.Binary(t), args...)
 	clustertest.Eventually(t, func() error {
 		conn, err := net.Dial("tcp", g.addr)
@@ -222,7 +226,7 @@ func TestNoUpdateIsLost(t *testing.T) {
 		leader.Start()
 		g.Kill()
 		awaitProgress()
-		g.start(t, c)
+		g.start(t, c.Endpoints())
 	}
 	check(t, os.WriteFile(filepath.Join(dir, "stop"), nil, 0o600))
 	workers.Wait()
