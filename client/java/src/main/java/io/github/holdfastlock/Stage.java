@@ -1,7 +1,10 @@
 package io.github.holdfastlock;
 
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ForkJoinTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.function.BooleanSupplier;
 
 /**
@@ -23,10 +26,49 @@ final class Stage<T> extends CompletableFuture<T> {
         return new Stage<>(root == null ? this : root, giveUp);
     }
 
-    /** Hides the common pool from join and get, which would otherwise run its other tasks on the waiting thread. */
     @Override
-    public Executor defaultExecutor() {
-        return super.defaultExecutor()::execute;
+    public T get() throws InterruptedException, ExecutionException {
+        if (wouldRunOtherTasks()) {
+            PoolWait.await(this, Clock.NEVER);
+        }
+        return super.get();
+    }
+
+    @Override
+    public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
+        if (!wouldRunOtherTasks()) {
+            return super.get(timeout, unit);
+        }
+
+        PoolWait.await(this, unit.toNanos(timeout));
+        if (!isDone()) {
+            throw new TimeoutException();
+        }
+        return super.get();
+    }
+
+    @Override
+    public T join() {
+        boolean interrupted = false;
+        try {
+            while (wouldRunOtherTasks()) {
+                try {
+                    PoolWait.await(this, Clock.NEVER);
+                } catch (InterruptedException e) {
+                    interrupted = true;
+                }
+            }
+            return super.join();
+        } finally {
+            if (interrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    /** Reports whether the inherited get and join would run tasks of a pool on this thread while they wait. */
+    private boolean wouldRunOtherTasks() {
+        return !isDone() && ForkJoinTask.inForkJoinPool();
     }
 
     @Override

@@ -2,6 +2,8 @@ package io.github.holdfastlock;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
@@ -10,6 +12,9 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.Lock;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
@@ -17,6 +22,10 @@ import org.junit.jupiter.api.Test;
 /** Blocking calls in the common ForkJoinPool, whose threads run queued tasks while they wait for a future. */
 class PoolTest extends NodeTestBase {
     private static final ThreadLocal<Boolean> IN_TASK = ThreadLocal.withInitial(() -> false);
+
+    private interface Wait {
+        void until(CompletableFuture<?> future) throws Exception;
+    }
 
     private static void fanOut(int count, Callable<?> task) throws Exception {
         assertTrue(ForkJoinPool.getCommonPoolParallelism() > 1, "run with -XX:ActiveProcessorCount=4");
@@ -66,6 +75,71 @@ class PoolTest extends NodeTestBase {
                 own.release("token", own.lock("token", LockOptions.noWait()).token(), Duration.ZERO);
                 return own.holdersAsync("waits").thenApply(Holders::list).get();
             }
+        });
+    }
+
+    @Test
+    void everyWaitForAFutureKeepsTheLockExclusive() throws Exception {
+        List<Wait> waits = List.of(CompletableFuture::join, Future::get, future -> future.get(1, TimeUnit.HOURS));
+        Lock view = client.asLock("counter");
+        for (Wait wait : waits) {
+            int[] counter = {0};
+            fanOut(20, () -> {
+                view.lock();
+                try {
+                    int before = counter[0];
+                    wait.until(client.holdersAsync("counter"));
+                    counter[0] = before + 1;
+                    return null;
+                } finally {
+                    view.unlock();
+                }
+            });
+            assertEquals(20, counter[0]);
+        }
+    }
+
+    @Test
+    void thePoolAddsAThreadForAnAsyncStage() throws Exception {
+        HeldLock rival = client.lock("async");
+        int tasks = 2 * ForkJoinPool.getCommonPoolParallelism();
+        var waiting = Stream.generate(() -> CompletableFuture.runAsync(
+                () -> client.lockAsync("async").thenAcceptAsync(HeldLock::close).join())).limit(tasks).toList();
+        awaitWaiters("async", tasks);
+        rival.close();
+        for (Future<Void> task : waiting) {
+            task.get();
+        }
+    }
+
+    @Test
+    void aWaitThatEndsEarlyLeavesNothingBehind() throws Exception {
+        HeldLock rival = client.lock("polled");
+        CompletableFuture<HeldLock> future = client.lockAsync("polled");
+        fanOut(1, () -> {
+            for (int i = 0; i < 100; i++) {
+                assertThrows(TimeoutException.class, () -> future.get(1, TimeUnit.MICROSECONDS));
+                assertThrows(TimeoutException.class, () -> future.get(Long.MIN_VALUE, TimeUnit.DAYS));
+                Thread.currentThread().interrupt();
+                assertThrows(InterruptedException.class, future::get);
+            }
+            assertEquals(0, future.getNumberOfDependents());
+
+            rival.close();
+            future.get(Long.MAX_VALUE, TimeUnit.DAYS).close(); // the call is still in the queue
+            return null;
+        });
+    }
+
+    @Test
+    void joinPreservesAnInterruptAndReportsAFailure() throws Exception {
+        client.lock("taken");
+        fanOut(1, () -> {
+            var future = client.lockAsync("taken", LockOptions.waiting(Duration.ofMillis(50)));
+            Thread.currentThread().interrupt();
+            Throwable cause = assertThrows(CompletionException.class, future::join).getCause();
+            assertTrue(Thread.interrupted());
+            return assertInstanceOf(LockTimeoutException.class, cause);
         });
     }
 }
