@@ -118,7 +118,7 @@ final class Acquire extends Job<Hold> {
     private void startMinimum() {
         long now = Clock.now();
         long minimum = options.atLeastNanos();
-        hold.takenUntil = now + minimum;
+        hold.takenUntil = Clock.monotonic() + minimum;
 
         Grant last = claim.result;
         boolean exceedsLease = minimum > options.leaseSeconds() * SECOND;

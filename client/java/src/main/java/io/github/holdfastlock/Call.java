@@ -56,12 +56,12 @@ final class Call extends Job<Session.Request> {
         });
     }
 
-    /** Releases a grant, but keeps its key taken until the given time. It tries for five seconds. */
+    /** Releases a grant, but keeps its key taken until a time of Clock.monotonic. It tries for five seconds. */
     static Call release(Engine engine, Grant grant, long takenUntil) {
         long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
         var call = new Call(engine, until, SECOND, grant.generation, (session, owner) -> {
             // Each attempt sends what is left of the delay (delayed-release).
-            long delay = takenUntil - Clock.now();
+            long delay = takenUntil - Clock.monotonic();
             if (delay <= 0) {
                 return Frame.release(owner, grant.key, grant.token);
             }

@@ -13,7 +13,7 @@ import java.util.function.LongSupplier;
  *
  * <p>System.nanoTime stops during a suspend on Linux and macOS, but the wall clock does not. When the two move apart,
  * the system's uptime tells a suspend from a step of the wall clock. Without an uptime, every forward step counts as a
- * suspend, which can only end a lease early.
+ * suspend. That is safe for what must end in time, such as a lease. What must last long enough uses {@link #monotonic}.
  */
 final class Clock {
     static final long MILLI = 1_000_000;
@@ -22,9 +22,10 @@ final class Clock {
     static final long NEVER = Long.MAX_VALUE / 2;
     static final long PAST = -NEVER;
 
-    /** Above the resolution of the wall clock and the uptime, and below any suspend. */
+    /** Above the resolution of the wall clock. Shorter suspends are counted once they add up to this. */
     private static final long TOLERANCE = 20 * MILLI;
-    private static final Clock SYSTEM = new Clock(System::nanoTime, System::currentTimeMillis, Clock::readUptime);
+    /** Only tests replace it. */
+    static volatile Clock system = new Clock(System::nanoTime, System::currentTimeMillis, Clock::readUptime);
 
     private final LongSupplier monotonic;
     private final LongSupplier wallMillis;
@@ -33,7 +34,23 @@ final class Clock {
     private final AtomicReference<Offsets> offsets;
 
     /** How far the other clocks were ahead of the monotonic one, and the total time spent suspended. */
-    private record Offsets(long wall, long uptime, long suspended) { }
+    private record Offsets(long wall, long uptime, long suspended) {
+        /** Returns the offsets that follow from a new measurement. */
+        Offsets after(Offsets fresh) {
+            if (uptime != PAST && fresh.uptime != PAST) {
+                // Only a suspend raises the uptime's offset, and only rounding lowers it. Counting from the highest
+                // offset so far keeps the rounding errors from adding up.
+                long highest = Math.max(uptime, fresh.uptime);
+                return new Offsets(fresh.wall, highest, suspended + highest - uptime);
+            }
+
+            long jump = fresh.wall - wall;
+            if (Math.abs(jump) < TOLERANCE) {
+                return this; // it stays part of the next jump
+            }
+            return new Offsets(fresh.wall, fresh.uptime, suspended + Math.max(jump, 0));
+        }
+    }
 
     /** The uptime is PAST if it is unknown. */
     Clock(LongSupplier monotonic, LongSupplier wallMillis, LongSupplier uptime) {
@@ -45,7 +62,15 @@ final class Clock {
     }
 
     static long now() {
-        return SYSTEM.read();
+        return system.read();
+    }
+
+    /**
+     * Returns the time without suspends, for minimum holds and release delays. It never runs ahead of the true time.
+     * Its readings cannot be compared with those of {@link #now}.
+     */
+    static long monotonic() {
+        return system.elapsed();
     }
 
     /** Divides and rounds up. */
@@ -74,15 +99,11 @@ final class Clock {
                 continue;
             }
 
-            Offsets fresh = measure();
-            boolean exact = fresh.uptime != PAST && known.uptime != PAST;
-            long gap = exact ? fresh.uptime - known.uptime : fresh.wall - known.wall;
-            long suspended = known.suspended + (gap < TOLERANCE ? 0 : gap);
-
             // Only one thread may add this suspend. The others start again from its result.
-            boolean recorded = offsets.compareAndSet(known, new Offsets(fresh.wall, fresh.uptime, suspended));
+            Offsets next = known.after(measure());
+            boolean recorded = offsets.compareAndSet(known, next);
             if (recorded) {
-                return elapsed() + suspended;
+                return elapsed() + next.suspended;
             }
         }
     }

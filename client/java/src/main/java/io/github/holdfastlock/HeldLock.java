@@ -279,7 +279,7 @@ public final class HeldLock implements AutoCloseable {
 
         Release(Duration delay) {
             super(hold.engine);
-            long notBefore = Text.nanos("delay", delay, 0) + Clock.now();
+            long notBefore = Text.nanos("delay", delay, 0) + Clock.monotonic();
 
             first = !hold.releaseRequested.getAndSet(true);
             cleanup = true;

@@ -36,7 +36,7 @@ final class Hold extends Task {
     HoldfastException refusal;
 
     // The hold times.
-    /** The keys stay taken until this time, however soon they are released. It is set with the last grant. */
+    /** The keys stay taken until this time of Clock.monotonic, even if released. It is set with the last grant. */
     long takenUntil = PAST;
     /** The end of the maximum hold time, and the reason for that loss, which is allocated in advance like EXPIRED. */
     private volatile long maximumAt = NEVER;
@@ -50,7 +50,7 @@ final class Hold extends Task {
 
     // The release.
     final AtomicBoolean releaseRequested = new AtomicBoolean();
-    /** The end of the delay that the holder gave to its release. */
+    /** The end of the delay that the holder gave to its release, as a time of Clock.monotonic. */
     volatile long delayedUntil = PAST;
     /** Set by a holder that could not submit its release. See {@link Loop#rescan}. */
     volatile boolean dropped;
@@ -366,7 +366,7 @@ final class Hold extends Task {
 
     private void startRenewal(Grant grant, long now) {
         if (grant.requested) {
-            long restOfMinimum = Clock.ceil(takenUntil - now, SECOND);
+            long restOfMinimum = Clock.ceil(takenUntil - Clock.monotonic(), SECOND);
             grant.keepSeconds = Math.max(grant.requestedSeconds, restOfMinimum);
         } else {
             grant.keepSeconds = options.leaseSeconds();

@@ -30,7 +30,7 @@ final class TokenCall extends Job<Void> {
     }
 
     static TokenCall release(Engine engine, Key key, long token, Duration delay) {
-        long takenUntil = Text.nanos("delay", delay, 0) + Clock.now();
+        long takenUntil = Text.nanos("delay", delay, 0) + Clock.monotonic();
         var job = new TokenCall(engine, "release", key, token, grant -> {
             loseOwnLock(engine, key, token);
             return Call.release(engine, grant, takenUntil);
