@@ -16,6 +16,7 @@ import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.KeyStore;
+import java.security.NoSuchAlgorithmException;
 import java.security.PrivateKey;
 import java.security.PublicKey;
 import java.security.Signature;
@@ -36,6 +37,8 @@ import javax.net.ssl.TrustManagerFactory;
 
 /** Reads and parses the files with secrets, certificates and keys. */
 final class Credentials {
+    static final String ADD_CURVES = "if jlink made the runtime, add the module jdk.crypto.ec";
+
     private static final int MAX_FILE = 1 << 20;
     private static final String REST_OF_BLOCK = "(?<body>[\\w+/=\\s]+)-----END";
 
@@ -176,6 +179,9 @@ final class Credentials {
 
             requirePair(key, publicKey);
             return key;
+        } catch (NoSuchAlgorithmException e) {
+            throw file.invalid("needs an algorithm that this Java runtime lacks: " + e.getMessage()
+                    + "; " + ADD_CURVES);
         } catch (GeneralSecurityException | IllegalArgumentException e) {
             throw file.invalid("is not the key of the certificate in " + Text.quote(certificate.path.toString())
                     + ": " + e.getMessage());

@@ -9,6 +9,7 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
+import java.security.Security;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
@@ -467,7 +468,10 @@ final class Session {
 
         if (cause instanceof SSLException) {
             boolean permanent = cause instanceof SSLHandshakeException || !engine.sessions.reached();
-            String remedy = "check that the port uses TLS, the CA, the host name and the client certificate";
+            boolean hasCurves = Security.getProviders("KeyFactory.EC") != null;
+            String remedy = hasCurves
+                    ? "check that the port uses TLS, the CA, the host name and the client certificate"
+                    : "this Java runtime lacks elliptic curves; " + Credentials.ADD_CURVES;
             close(new UnavailableException("TLS failed: " + cause.getMessage() + "; " + remedy + files, permanent));
         } else {
             close(new UnavailableException(Objects.toString(cause.getMessage(), cause.toString()) + files));

@@ -91,6 +91,24 @@ class SecurityTest {
         }
     }
 
+    /** Java 17 has the provider SunEC in the module jdk.crypto.ec, which jlink adds only on request. */
+    @Test
+    void aRuntimeWithoutEllipticCurvesIsNamedAsTheCause() throws Exception {
+        Path source = Files.writeString(dir.resolve("NoCurves.java"), """
+                import io.github.holdfastlock.*; import java.nio.file.Path;
+                class NoCurves { public static void main(String[] args) {
+                    java.security.Security.removeProvider("SunEC");
+                    var builder = HoldfastClient.builder().fromEnvironment().tls(Path.of("ca.pem"));
+                    for (int i = 0; i < 2; i++) {
+                        try { builder.connect(); } catch (RuntimeException e) { System.out.println(e); }
+                        builder.certificate(Path.of("dev.pem"), Path.of("dev-key.pem"));
+                    }
+                }}""");
+        String output = Node.run(node.java("-cp", Node.PROJECT.resolve("target/classes").toString(), source.toString())
+                .directory(dir.toFile()));
+        assertTrue(output.matches("(?s).*TLS failed.*jdk.crypto.ec.*dev-key.pem.*lacks.*jdk.crypto.ec.*"), output);
+    }
+
     @Test
     void everyKindOfKeyWorksFromPemAndFromTheKeyStoreOfTheJvm() throws Exception {
         for (String kind : List.of("ed25519", "rsa:2048", "ec -pkeyopt ec_paramgen_curve:P-384")) {
