@@ -224,6 +224,30 @@ func TestDelayedReleaseEndsALockThatNobodyAdopted(t *testing.T) {
 	})
 }
 
+// The driver resends the release to another gateway, and its caller then gets a new grant with the same value.
+func TestDelayedReleaseSparesTheGrantAfterItsResend(t *testing.T) {
+	for _, renewal := range []string{"", "EXPIRE k 90 -> :1"} {
+		withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
+			link := g.tap()
+			stuck, other := g.dial(), startGateway(t, c, "other", Config{}).dial()
+			stuck.play("SET k a NX EX 60 -> +OK\n" + renewal)
+			link.delay(true)
+			stuck.send(eval(checkDelete, "k", "a")...)
+			time.Sleep(2 * time.Second)
+			other.want(":1", eval(checkDelete, "k", "a")...)
+			other.want("+OK", "SET", "k", "a", "NX", "EX", "60")
+
+			// The first gateway still takes its caller to be waiting, and tries again.
+			link.delay(false)
+			link.deliver(c)
+			if got := stuck.receive(); !matches(got, "-INDETERMINATE…") {
+				t.Errorf("the first release got %q", got)
+			}
+			other.want("$a", "GET", "k")
+		})
+	}
+}
+
 // The letters are those of the protocol: O abandons and R releases, which commit, and W reads.
 func TestRequestsOfARelease(t *testing.T) {
 	const acquire, extend, read = "SET k a NX EX 60 -> +OK\n", "EXPIRE k 90 -> :1\n", "GET k -> $a\n"
