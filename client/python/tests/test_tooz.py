@@ -61,12 +61,18 @@ def connect(coordination: Any, installed: Path) -> Iterator[Connect]:
 def python(installed: Path, cluster: Cluster, *args: str) -> str:
     environment = {**cluster.environment(), "TOOZ_TEST_URL": url(cluster)}
     environment["PYTHONPATH"] += os.pathsep + str(installed)
+    environment["PYTHONWARNINGS"] = "ignore:::futurist._utils"  # it imports eventlet, which is deprecated
     result = subprocess.run([sys.executable, *args], env=environment, text=True, capture_output=True, timeout=300)
     assert result.returncode == 0, result.stderr
     return result.stdout + result.stderr
 
 
 def test_suite_of_tooz(installed: Path, cluster: Cluster) -> None:
+    # The suite imports other drivers, only to tell them apart. One of their libraries would need a C compiler.
+    unused = dict(etcd3gw="exceptions = lease = None", pymemcache="client = None", sysv_ipc="KEY_MIN = KEY_MAX = 1")
+    for name, source in unused.items():
+        (installed / f"{name}.py").write_text(source)
+
     output = python(installed, cluster, "-m", "unittest", "tooz.tests.test_coordination")
     ran = re.search(r"Ran (\d+) tests.*\n\nOK \(skipped=(\d+)\)", output)  # it skips what a driver lacks
     assert ran and int(ran[1]) - int(ran[2]) >= 31, output
