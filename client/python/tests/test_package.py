@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -9,7 +10,9 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from conftest import PROJECT, ROOT, Cluster
+from conftest import PROJECT, ROOT, Cluster, finish, start_cluster
+
+import holdfast
 
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "GIT_"))}
 
@@ -33,14 +36,13 @@ def install(directory: Path, what: str | Path) -> Path:
     return directory / "venv/bin/python"
 
 
-@pytest.fixture
-def source(tmp_path: Path) -> Path:
-    ignore = shutil.ignore_patterns("__pycache__", "build", "dist", "*.egg-info", ".mypy_cache")
-    return shutil.copytree(PROJECT, tmp_path / "repository/client/python", ignore=ignore)
+def copy_source(directory: Path) -> Path:
+    ignore = shutil.ignore_patterns("__pycache__", "build", "dist", "*.egg-info", ".*_cache", "*venv")
+    return shutil.copytree(PROJECT, directory / "repository/client/python", ignore=ignore)
 
 
-def test_wheel_runs_the_manual(tmp_path: Path, source: Path, cluster: Cluster) -> None:
-    run(tmp_path, sys.executable, "-m", "build", "--no-isolation", "--outdir", "dist", source)
+def test_wheel_runs_the_manual(tmp_path: Path, cluster: Cluster) -> None:
+    run(tmp_path, sys.executable, "-m", "build", "--no-isolation", "--outdir", "dist", copy_source(tmp_path))
     wheel, = tmp_path.glob("dist/holdfast_client-*.whl")
     with zipfile.ZipFile(wheel) as archive:
         assert "holdfast/py.typed" in archive.namelist()
@@ -53,11 +55,69 @@ def test_wheel_runs_the_manual(tmp_path: Path, source: Path, cluster: Cluster) -
     assert "measured acquire report" in output
 
 
-def test_git_url_runs_the_front_page(tmp_path: Path, source: Path, cluster: Cluster) -> None:
-    repository = source.parents[1]
+@pytest.fixture(scope="module", params=["offline", pytest.param("as printed", marks=pytest.mark.nightly)])
+def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The interpreter of a new environment, after the README's command. As printed, that downloads setuptools."""
+    directory = tmp_path_factory.mktemp("installed")
+    repository = copy_source(directory).parents[1]
     run(repository, "git", "init", "-q")
     run(repository, "git", "add", ".")
     run(repository, "git", "-c", "user.name=test", "-c", "user.email=test@localhost", "commit", "-qm", "import")
-    python = install(tmp_path, f"holdfast-client @ git+file://localhost{repository}#subdirectory=client/python")
+
+    command, = re.findall(r"(?m)^pip install .*git\+URL.*", (PROJECT / "README.md").read_text())
+    command = command.replace("git+URL", f"git+file://localhost{repository}")
+    if request.param == "offline":
+        return install(directory, shlex.split(command, comments=True)[2])
+    run(directory, sys.executable, "-m", "venv", "venv")
+    run(directory, "sh", "-c", f". venv/bin/activate && {command}")
+    return directory / "venv/bin/python"
+
+
+def test_git_url_runs_the_front_page(tmp_path: Path, installed: Path, cluster: Cluster) -> None:
     example, = examples(ROOT / "README.md", cluster)
-    assert re.fullmatch(r"holding with token \d+\n", run(tmp_path, python, "-c", example))
+    assert re.fullmatch(r"holding with token \d+\n", run(tmp_path, installed, "-c", example))
+
+
+HOLDER = """
+import asyncio, sys
+import holdfast, holdfast.aio
+
+async def renewal(lock):
+    lease, = lock._call.leases
+    before = lease.valid_until
+    while lease.valid_until == before:
+        await asyncio.sleep(0.05)
+        lock.check()
+
+async def main():
+    async with holdfast.aio.Client(sys.argv[1]) as async_client, async_client.lock("asyncio") as second:
+        print(first.token, second.token, flush=True)
+        await asyncio.to_thread(input)
+        await asyncio.gather(renewal(first), renewal(second))
+        print("renewed", flush=True)
+        await asyncio.to_thread(sys.stdin.read)
+
+assert holdfast.__file__.startswith(sys.prefix)
+with holdfast.Client(sys.argv[1]) as client, client.lock("threads") as first:
+    asyncio.run(main())
+"""
+
+
+def test_installed_client_keeps_its_locks_when_the_leader_crashes(tmp_path: Path, installed: Path) -> None:
+    with start_cluster(tmp_path) as cluster, holdfast.Client(cluster.endpoints) as rival:
+        with subprocess.Popen([installed, "-W", "error", "-c", HOLDER, ",".join(cluster.endpoints)], cwd=tmp_path,
+                              env=ENVIRONMENT, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+            tokens = dict(zip(["threads", "asyncio"], map(int, holder.stdout.readline().split()), strict=True))
+            cluster.kill(cluster.leader())
+            print("crashed", file=holder.stdin, flush=True)
+            assert holder.stdout.readline() == "renewed\n"
+
+            for key, token in tokens.items():
+                assert [each.token for each in rival.holders(key)] == [token]
+                with pytest.raises(holdfast.Timeout):
+                    rival.acquire(key, wait=0)
+            finish(holder)
+
+        for key, token in tokens.items():
+            with rival.lock(key, wait=0) as successor:
+                assert successor.token > token
