@@ -1,0 +1,127 @@
+"""The README's task in a Celery worker, with Redis as the broker."""
+
+from contextlib import ExitStack, contextmanager
+
+import pytest
+from conftest import free_base_port, start_cluster, until
+from harness import Project, await_release, frozen_leader, paused_node
+
+import holdfast
+
+WORKER = "{python} -m celery --app tasks worker --concurrency 2 --loglevel info --without-mingle"
+TASKS = 6
+# An idle client would ping the frozen leader first. One that has just had a reply sends its acquire there.
+CONNECT_FIRST = """
+import celery.signals, os, work
+
+@celery.signals.task_prerun.connect
+def connect(**_):
+    if os.path.exists("blocked"):
+        locks.ping()
+        work.record("connected")
+        work.block()
+"""
+
+
+@contextmanager
+def application(directory, cluster):
+    project = Project(directory, cluster)
+    project.insert("tasks.py", "work.run()", before='return f"synced')
+    port = free_base_port()
+    project.env["CELERY_BROKER_URL"] = f"redis://127.0.0.1:{port}"
+    with project.started(f"redis-server --bind 127.0.0.1 --port {port}"):
+        project.await_log("Ready to accept connections")
+        yield project
+
+
+def submit(project, account, count):
+    project.run("-c", f"import tasks\nfor _ in range({count}): tasks.sync_account.delay({account!r})")
+
+
+def await_outcomes(project, text, count):
+    """Wait until the log has the text that often, and assert that no task has failed for good."""
+    until(lambda: project.read("log").count(text) >= count or "raised unexpected" in project.read("log"), 300)
+    assert project.read("log").count("raised unexpected") == 0
+
+
+def test_a_task_whose_key_is_taken_is_retried(tmp_path, cluster, client, key):
+    with application(tmp_path, cluster) as project:
+        # The worker connects before it forks its pool.
+        project.write("tasks.py", project.read("tasks.py") + "locks.ping()\n")
+        with project.started(WORKER):
+            with client.lock(f"account/{key}"):
+                submit(project, key, 1)
+                await_outcomes(project, "Retry in", 1)
+            await_outcomes(project, "succeeded", 1)
+    project.assert_jobs(1)
+
+
+@pytest.mark.nightly
+def test_waiting_tasks_leave_the_pool_to_others_and_outlast_the_default_retries(tmp_path, cluster, client, key):
+    with application(tmp_path, cluster) as project, project.started(WORKER):
+        with client.lock(f"account/{key}"):
+            submit(project, key, TASKS)
+            submit(project, f"{key}-other", 1)
+            await_outcomes(project, "succeeded", 1)
+            await_outcomes(project, "Retry in", 3 * TASKS + 1)
+        await_outcomes(project, "succeeded", TASKS + 1)
+        await_release(client, f"account/{key}")
+    project.assert_jobs(TASKS + 1)
+
+
+@pytest.mark.nightly
+def test_sigterm_drops_no_task(tmp_path, cluster, client, key):
+    with application(tmp_path, cluster) as project:
+        with project.started(WORKER) as worker:
+            with project.blocked():
+                submit(project, key, TASKS)
+                await_outcomes(project, "Retry in", TASKS - 1)
+                worker.terminate()
+                project.await_log("Warm shutdown")
+                assert client.holders(f"account/{key}")
+            worker.wait(120)
+        assert not client.holders(f"account/{key}")
+        with project.started(WORKER):
+            await_outcomes(project, "succeeded", TASKS)
+    project.assert_jobs(TASKS)
+
+
+@pytest.mark.nightly
+def test_a_frozen_leader_drops_no_task(tmp_path, key):
+    with start_cluster(tmp_path) as cluster, application(tmp_path, cluster) as project:
+        project.write("tasks.py", project.read("tasks.py") + CONNECT_FIRST)
+        with project.started(WORKER), ExitStack() as fault:
+            with project.blocked():
+                submit(project, key, TASKS)
+                until(lambda: project.events().count("connected") == 2, 120)
+                fault.enter_context(frozen_leader(cluster))
+            await_outcomes(project, "succeeded", TASKS)
+            with holdfast.Client(cluster.endpoints) as client:
+                await_release(client, f"account/{key}")
+    project.assert_jobs(TASKS)
+
+
+@pytest.mark.nightly
+def test_a_pause_of_grants_drops_no_task(tmp_path, cluster, key):
+    with paused_node(tmp_path) as paused, application(tmp_path, paused) as project:
+        with project.started(WORKER) as worker:
+            submit(project, key, TASKS)
+            await_outcomes(project, "Busy(", TASKS)
+            worker.terminate()
+            worker.wait(120)
+        project.env.update(cluster.environment())  # a node that grants, in place of waiting for the pause to end
+        with project.started(WORKER):
+            await_outcomes(project, "succeeded", TASKS)
+    project.assert_jobs(TASKS)
+
+
+@pytest.mark.nightly
+def test_a_task_that_lost_its_lock_is_not_repeated(tmp_path, cluster, client, key):
+    with application(tmp_path, cluster) as project, project.started(WORKER):
+        with project.blocked():
+            submit(project, key, 1)
+            project.await_job()
+            client.release(f"account/{key}", client.holders(f"account/{key}")[0].token)
+        project.await_log("LockLost(")
+        assert "raised unexpected: LockLost(" in project.read("log")
+    project.assert_jobs(1)
