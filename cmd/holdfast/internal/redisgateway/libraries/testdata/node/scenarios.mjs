@@ -96,7 +96,7 @@ const scenarios = {
     assert.equal(await warlock.touch("job", "another", TTL), 0);
     assert.equal(await warlock.touch("job", id, 1000 * TTL), undefined);
 
-    assert.equal(await promisify(warlock.unlock)("job", id), 1);
+    assert.equal(await promisify((done) => void warlock.unlock("job", id, done))(), 1);
     assert.ok(await lock());
   },
 
