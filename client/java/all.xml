@@ -41,4 +41,13 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <profile>
+      <id>nightly</id>
+      <modules>
+        <module>recipes</module>
+      </modules>
+    </profile>
+  </profiles>
 </project>

@@ -11,10 +11,12 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.Lock;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
@@ -123,6 +125,18 @@ class OutageTest {
         keys.stream().map(key -> client.lockAsync(key, LONG)).toList().forEach(CompletableFuture::join);
         Node.eventually(() -> client.holders("delayed").list().get(0).released());
         assertTrue(client.holders("delayed").list().get(0).remaining().toSeconds() < 596);
+    }
+
+    @Test
+    void orTimeoutEndsAnAttemptSoonerAndLeavesNoKey() throws Exception {
+        client.lock("connected").close();
+        node.kill();
+        var attempt = client.lockAsync("tick", LONG.withWait(Duration.ZERO)).orTimeout(1, TimeUnit.MILLISECONDS);
+        assertInstanceOf(TimeoutException.class, assertThrows(CompletionException.class, attempt::join).getCause());
+
+        node.start();
+        client.lock("tick").close();
+        assertFalse(taken("tick"));
     }
 
     private static long losses(Warnings warnings) {

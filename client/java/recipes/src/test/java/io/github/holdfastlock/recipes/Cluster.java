@@ -1,0 +1,98 @@
+package io.github.holdfastlock.recipes;
+
+import io.github.holdfastlock.HoldfastClient;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.regex.Pattern;
+
+/** The three nodes of "holdfast dev". */
+final class Cluster implements AutoCloseable {
+    private static final String BINARY =
+            System.getenv().getOrDefault("HOLDFAST_TEST_BINARY", Manual.ROOT.resolve("bin/holdfast").toString());
+    private static final int PORTS = 30;
+    /** Below the ports of outgoing connections, so that none of them takes that of a stopped node. */
+    private static final AtomicInteger NEXT_PORT = new AtomicInteger(18420);
+
+    private final Path dir;
+    private final int port = freePorts();
+    private Program dev;
+
+    Cluster(Path dir, String... serveFlags) throws IOException, InterruptedException {
+        this.dir = dir;
+        start(serveFlags);
+    }
+
+    private static int freePorts() {
+        while (true) {
+            int first = NEXT_PORT.getAndAdd(PORTS);
+            try {
+                for (int next = first; next < first + PORTS; next++) {
+                    new ServerSocket(next, 1, InetAddress.getLoopbackAddress()).close();
+                }
+                return first;
+            } catch (IOException taken) {
+                // Try the next range.
+            }
+        }
+    }
+
+    private void start(String... serveFlags) throws IOException, InterruptedException {
+        dev = holdfast(List.of("dev", "--base-port=" + port, "--data-dir=nodes", "--"), serveFlags);
+        try {
+            status();
+        } catch (Throwable e) {
+            close();
+            throw e;
+        }
+    }
+
+    /** Restarts all nodes without flags. */
+    void restart() throws IOException, InterruptedException {
+        dev.terminate();
+        dev.process.waitFor();
+        start();
+    }
+
+    String endpoints() {
+        return addresses(port);
+    }
+
+    HoldfastClient client() {
+        return HoldfastClient.builder().endpoints(endpoints()).build();
+    }
+
+    /** Sends KILL or STOP to the leader. */
+    void signalLeader(String signal) throws IOException, InterruptedException {
+        String leader = Pattern.compile("(?m)^(n\\d)\\s.*\\bleader\\b").matcher(status()).results()
+                .findFirst().orElseThrow().group(1);
+        holdfast(List.of("dev", "stop", leader, "--signal", signal, "--base-port=" + port, "--data-dir=nodes"))
+                .succeed();
+    }
+
+    private String status() throws IOException, InterruptedException {
+        return holdfast(List.of("status", "--wait=2m", "--expect-voters=3", "--admin-endpoints", addresses(port + 2)))
+                .succeed();
+    }
+
+    private static String addresses(int first) {
+        return "127.0.0.1:" + first + ",127.0.0.1:" + (first + 10) + ",127.0.0.1:" + (first + 20);
+    }
+
+    private Program holdfast(List<String> arguments, String... more) throws IOException {
+        var command = new ArrayList<>(List.of(BINARY));
+        command.addAll(arguments);
+        command.addAll(List.of(more));
+        return new Program(dir, Map.of(), command);
+    }
+
+    @Override
+    public void close() {
+        dev.close();
+    }
+}

@@ -1,0 +1,31 @@
+package io.github.holdfastlock.recipes;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.regex.Pattern;
+
+/** The code blocks of a page, as it prints them. */
+record Manual(Path page) {
+    static final Path ROOT = Path.of("../../..").toAbsolutePath().normalize();
+    static final Manual CLIENT = new Manual(ROOT.resolve("client/java/README.md"));
+    static final Manual ADAPTERS = new Manual(ROOT.resolve("client/java/adapters/README.md"));
+
+    /** Returns the only block that contains the text. */
+    String block(String text) throws IOException {
+        List<String> blocks = Pattern.compile("(?s)```\\w+\n(.*?)```").matcher(Files.readString(page)).results()
+                .map(match -> match.group(1)).filter(block -> block.contains(text)).toList();
+        assertEquals(1, blocks.size(), "blocks of " + page + " with " + text);
+        return blocks.get(0);
+    }
+
+    /** Returns a recipe as someone would have it who has skipped a step. */
+    static String without(String step, String recipe) {
+        assertTrue(recipe.contains(step), step + " is not in " + recipe);
+        return recipe.replace(step, "");
+    }
+}
