@@ -69,7 +69,7 @@ final class Cluster implements AutoCloseable {
 
     /** Sends KILL or STOP to the leader. */
     void signalLeader(String signal) throws IOException, InterruptedException {
-        String leader = Pattern.compile("(?m)^(n\\d)\\s.*\\bleader\\b").matcher(status()).results()
+        String leader = Pattern.compile("(n\\d) +leader").matcher(status()).results()
                 .findFirst().orElseThrow().group(1);
         holdfast(List.of("dev", "stop", leader, "--signal", signal, "--base-port=" + port, "--data-dir=nodes"))
                 .succeed();
