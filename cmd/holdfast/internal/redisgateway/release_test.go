@@ -168,11 +168,7 @@ func TestReleaseBehindAPartitionSparesAnAdoptedLock(t *testing.T) {
 				at := map[string]*peer{"gateway": g.dial(), "other": startGateway(t, c, "other", Config{}).dial()}
 				at[acquireAt].want(":1", eval(takeOrRenew, "k", "a", "60000")...)
 				stuck := at["gateway"]
-				stuck.want("$a", "GET", "k") // so that the gateway knows the token to be older than the release
-				if acquireAt == "other" {    // that GET has renewed the grant, so take a new one, and a later token
-					at["other"].play("DEL k -> :1\nSET k a NX EX 60 -> +OK")
-					stuck.want("+OK", "SET", "later", "a", "NX", "EX", "60")
-				}
+				stuck.want("+OK", "SET", "later", "a", "NX", "EX", "60") // its token shows the grant to be older than the release
 
 				c.Net.Cut(g.host, c.Leader().Host)
 				stuck.send(eval(checkDelete, "k", "a")...)
