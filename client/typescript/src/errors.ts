@@ -74,8 +74,8 @@ for (const [name, kind] of Object.entries(CLASSES)) {
 }
 
 /**
- * Makes `instanceof` accept the errors of another copy of the package, as when the bundles of Next.js share a client.
- * Any other subclass inherits this method, but has no brand, and so gets the usual test.
+ * Makes `instanceof` accept the errors of another copy of the package, as when the bundles of Next.js share a client
+ * through globalThis. Any other subclass inherits this method, but has no brand, and so gets the usual test.
  */
 function hasInstance(this: unknown, value: unknown): boolean {
   const brand = brands.get(this);
