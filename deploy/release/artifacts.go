@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -59,28 +58,28 @@ func (r *release) chart(context.Context) error {
 }
 
 func (r *release) pythonPackages(ctx context.Context) error {
-	if err := r.pythonPackage(ctx, "client/python", "client"); err != nil {
+	python, err := run(ctx, r.source, []string{"PYTHON=" + r.python}, ".ci/venv", "client/python/requirements/release.txt")
+	if err != nil {
 		return err
 	}
-	return r.pythonPackage(ctx, "client/python/adapters/tooz", "tooz")
+	if err := r.pythonPackage(ctx, python, "client/python", "client"); err != nil {
+		return err
+	}
+	return r.pythonPackage(ctx, python, "client/python/adapters/tooz", "tooz")
 }
 
-// pythonPackage builds the wheel and the sdist of holdfast-NAME.
-func (r *release) pythonPackage(ctx context.Context, project, name string) error {
+// pythonPackage builds the wheel and the sdist of holdfast-NAME, with the pinned setuptools of python.
+func (r *release) pythonPackage(ctx context.Context, python, project, name string) error {
 	dir := filepath.Join(r.source, project)
 	if err := stamp(filepath.Join(dir, "pyproject.toml"), "version = ", r.version.python); err != nil {
 		return err
 	}
-	if _, err := run(ctx, dir, []string{r.sourceDateEpoch()}, r.python, "-m", "build", "--no-isolation", "--outdir", r.out); err != nil {
+	if _, err := run(ctx, dir, []string{r.sourceDateEpoch()}, python, "-m", "build", "--no-isolation", "--outdir", r.out); err != nil {
 		return err
 	}
+
 	// setuptools applies SOURCE_DATE_EPOCH to the wheel, but not to the sdist.
-	// Its name has an underscore or, with an older setuptools, a hyphen.
-	sdists, err := fs.Glob(os.DirFS(r.out), "holdfast?"+name+"-*.tar.gz")
-	if err != nil || len(sdists) != 1 {
-		return fmt.Errorf("want one sdist of holdfast-%s in %s, found %q", name, r.out, sdists)
-	}
-	sdist := filepath.Join(r.out, sdists[0])
+	sdist := filepath.Join(r.out, "holdfast_"+name+"-"+r.version.python+".tar.gz")
 	a, err := readArchive(sdist)
 	if err != nil {
 		return err
@@ -88,58 +87,81 @@ func (r *release) pythonPackage(ctx context.Context, project, name string) error
 	return a.write(sdist, r.version.time)
 }
 
-// npmPackage relies on "npm pack", which fixes the times and owners itself.
+// npmPackage relies on "npm pack", which installs the pinned compiler, and fixes the times and owners itself.
 func (r *release) npmPackage(ctx context.Context) error {
 	dir := filepath.Join(r.source, "client/typescript")
 	if err := stamp(filepath.Join(dir, "package.json"), `  "version": `, r.version.semver); err != nil {
 		return err
 	}
-	_, err := run(ctx, dir, nil, "npm", "pack", "--offline", "--no-update-notifier", "--ignore-scripts=false",
-		"--cache", filepath.Join(r.work, "npm"), "--pack-destination", r.out)
+	_, err := run(ctx, dir, nil, "npm", "pack", "--no-update-notifier", "--ignore-scripts=false", "--pack-destination", r.out)
 	return err
 }
 
-// javaPackages builds the jar, its sources, Javadoc and POM. Maven gives the members of each archive the commit's time.
+// mavenProjects lists the released projects, with their directories in client/java and the suffixes of their jars.
+var mavenProjects = []struct {
+	name, dir string
+	jars      []string
+}{
+	{"holdfast-client", ".", []string{".jar", "-sources.jar", "-javadoc.jar"}},
+	{"holdfast-adapters", "adapters", nil}, // the parent of the adapters
+	{"holdfast-shedlock", "adapters/shedlock", []string{".jar"}},
+	{"holdfast-spring-integration", "adapters/spring-integration", []string{".jar"}},
+}
+
+// javaPackages builds the jars and POMs of the client and its adapters, and packs the adapters' source as a Maven project.
+// Maven gives the members of each jar the commit's time.
 func (r *release) javaPackages(ctx context.Context) error {
-	dir, name := filepath.Join(r.source, "client/java"), "holdfast-client-"+r.version.semver
-	pom, err := os.ReadFile(filepath.Join(dir, "pom.xml"))
+	root := filepath.Join(r.source, "client/java")
+	for _, p := range mavenProjects {
+		if err := r.stampPOM(filepath.Join(root, p.dir, "pom.xml")); err != nil {
+			return err
+		}
+	}
+
+	// Pack the source before Maven writes its output there.
+	name := "holdfast-java-adapters-" + r.version.semver
+	source := archive{}
+	if err := source.add(name, filepath.Join(root, "adapters")); err != nil {
+		return err
+	}
+	if err := source.write(filepath.Join(r.out, name+".tar.gz"), r.version.time); err != nil {
+		return err
+	}
+
+	if _, err := run(ctx, root, []string{r.sourceDateEpoch(), "TZ=UTC"}, "mvn", "--batch-mode", "--quiet", "--file", "all.xml",
+		"-Dmaven.test.skip", fmt.Sprint("-Dproject.build.outputTimestamp=", r.version.time.Unix()), "package"); err != nil {
+		return err
+	}
+
+	var errs []error
+	for _, p := range mavenProjects {
+		dir := filepath.Join(root, p.dir)
+		name := p.name + "-" + r.version.semver
+		errs = append(errs, r.collect(filepath.Join(dir, "pom.xml"), name+".pom"))
+		for _, suffix := range p.jars {
+			errs = append(errs, r.collect(filepath.Join(dir, "target", name+suffix), name+suffix))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// collect copies a file into the release.
+func (r *release) collect(file, name string) error {
+	data, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	pom = r.stampPOM(pom)
-	if err := errors.Join(
-		os.WriteFile(filepath.Join(dir, "pom.xml"), pom, 0o644),
-		os.WriteFile(filepath.Join(r.out, name+".pom"), pom, 0o644),
-	); err != nil {
-		return err
-	}
-	if _, err := run(ctx, dir, []string{r.sourceDateEpoch(), "TZ=UTC"}, "./mvn-debian", "--quiet", "-Dmaven.test.skip",
-		fmt.Sprint("-Dproject.build.outputTimestamp=", r.version.time.Unix()), "package"); err != nil {
-		return err
-	}
-	_, err = run(ctx, filepath.Join(dir, "target"), nil, "cp", name+".jar", name+"-sources.jar", name+"-javadoc.jar", r.out)
-	return err
-}
-
-// javaAdapters packs the adapters as a Maven project. Their jars cannot be built offline, because Debian has
-// neither framework.
-func (r *release) javaAdapters(context.Context) error {
-	name := "holdfast-java-adapters-" + r.version.semver
-	a := archive{}
-	if err := a.add(name, filepath.Join(r.source, "client/java/adapters")); err != nil {
-		return err
-	}
-	for file, m := range a {
-		if filepath.Base(file) == "pom.xml" {
-			a[file] = member{data: r.stampPOM(m.data)}
-		}
-	}
-	return a.write(filepath.Join(r.out, name+".tar.gz"), r.version.time)
+	return os.WriteFile(filepath.Join(r.out, name), data, 0o644)
 }
 
 // stampPOM replaces the version of the project or of its parent, which comes before those of the dependencies.
-func (r *release) stampPOM(pom []byte) []byte {
-	return bytes.Replace(pom, []byte("<version>"+buildinfo.Version), []byte("<version>"+r.version.semver), 1)
+func (r *release) stampPOM(file string) error {
+	pom, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	pom = bytes.Replace(pom, []byte("<version>"+buildinfo.Version), []byte("<version>"+r.version.semver), 1)
+	return os.WriteFile(file, pom, 0o644)
 }
 
 // stamp replaces the value on the one line of file that starts with key. A quoted string is valid in

@@ -4,10 +4,10 @@
 //	release deb FILE     the Debian package of the working tree
 //	release image NAME   the container image of the working tree
 //
-// Release artifacts depend only on the commit, the release tags and the versions of the toolchains. To keep
-// it so, every step works on an export of the commit in a temporary directory, under a fixed umask, and
-// every archive member gets a fixed time and owner. The version is stamped into the export, never into
-// the checkout.
+// Release artifacts depend only on the commit, the release tags and the versions of Go, Python, Node.js and the JDK.
+// To keep it so, the source pins the build tools, every step works on an export of the commit in a temporary
+// directory, under a fixed umask, and every archive member gets a fixed time and owner. The version is stamped
+// into the export, never into the checkout.
 //
 // A release tag must agree with the source's version, which is 1.2.3 in this table. An untagged commit gets a
 // pseudo-version that sorts between the previous release and the next. The binary reports SemVer with a leading v.
@@ -57,7 +57,7 @@ type release struct {
 func main() {
 	root := flag.String("root", "..", "the checkout")
 	goTool := flag.String("go", "go", "the go command")
-	pythons := flag.String("python", "python3", "Python interpreters, of which the first suitable one is used")
+	python := flag.String("python", "python3", "the Python interpreter")
 	platforms := flag.String("platforms", "", "the platforms of all (default every supported one)")
 	arch := flag.String("arch", runtime.GOARCH, "the architecture of deb and image")
 	described := flag.String("version", "dev", "the version of deb and image, as \"git describe\" prints it")
@@ -68,8 +68,8 @@ func main() {
 	var err error
 	switch what, target := flag.Arg(0), flag.Arg(1); {
 	case what == "all" && flag.NArg() == 1:
-		r := &release{goTool: *goTool}
-		if err = r.prepare(ctx, *root, *platforms, *pythons); err == nil {
+		r := &release{goTool: *goTool, python: *python}
+		if err = r.prepare(ctx, *root, *platforms); err == nil {
 			err = r.build(ctx, *root)
 		}
 	case what == "deb" && flag.NArg() == 2:
@@ -87,11 +87,11 @@ func main() {
 }
 
 // prepare checks everything that can be checked before the slow steps.
-func (r *release) prepare(ctx context.Context, root, platforms, pythons string) (err error) {
+func (r *release) prepare(ctx context.Context, root, platforms string) (err error) {
 	if r.platforms, err = parsePlatforms(platforms); err != nil {
 		return err
 	}
-	if r.python, err = findTools(ctx, strings.Fields(pythons)); err != nil {
+	if err := checkTools(ctx, r.python); err != nil {
 		return err
 	}
 	r.version, err = versionOf(ctx, root, buildinfo.Version)
@@ -114,28 +114,23 @@ func parsePlatforms(list string) ([]string, error) {
 	return platforms, nil
 }
 
-// findTools returns the Python interpreter to use, or an error that lists every missing tool.
-func findTools(ctx context.Context, pythons []string) (string, error) {
+// checkTools returns an error that lists every missing tool.
+func checkTools(ctx context.Context, python string) error {
 	var missing []string
 	for _, tool := range [][2]string{
-		{"git", "git"}, {"tar", "tar"}, {"node", "nodejs"}, {"npm", "npm"}, {"tsc", "node-typescript"},
-		{"javac", "default-jdk-headless"}, {"mvn", "maven junit5 libsurefire-java libmaven-{compiler,jar,javadoc,resources,source}-plugin-java"},
+		{"git", "git"}, {"tar", "tar"}, {"node", "nodejs"}, {"npm", "npm"}, {"javac", "default-jdk-headless"}, {"mvn", "maven"},
 	} {
 		if _, err := exec.LookPath(tool[0]); err != nil {
 			missing = append(missing, fmt.Sprintf("%s (Debian: %s)", tool[0], tool[1]))
 		}
 	}
-	i := slices.IndexFunc(pythons, func(python string) bool {
-		return exec.CommandContext(ctx, python, "-c", "import tomllib, build.__main__, setuptools, wheel").Run() == nil
-	})
-	if i < 0 {
-		missing = append(missing, "Python 3.11 or later with build, setuptools and wheel "+
-			"(Debian: python3-build python3-setuptools python3-wheel); PYTHON=path selects the interpreter")
+	if exec.CommandContext(ctx, python, "-c", "import tomllib, ensurepip").Run() != nil {
+		missing = append(missing, "Python 3.11 or later with venv (Debian: python3-venv); PYTHON=path selects the interpreter")
 	}
 	if len(missing) > 0 {
-		return "", fmt.Errorf("install the missing tools:\n  %s", strings.Join(missing, "\n  "))
+		return fmt.Errorf("install the missing tools:\n  %s", strings.Join(missing, "\n  "))
 	}
-	return pythons[i], nil
+	return nil
 }
 
 // build replaces bin/release only when every artifact has been built.
@@ -156,7 +151,7 @@ func (r *release) build(ctx context.Context, root string) (err error) {
 	fmt.Println("building", r.version.tag())
 	for _, step := range []func(context.Context) error{
 		func(ctx context.Context) error { return r.export(ctx, root) },
-		r.chart, r.pythonPackages, r.npmPackage, r.javaPackages, r.javaAdapters, r.programs,
+		r.chart, r.pythonPackages, r.npmPackage, r.javaPackages, r.programs,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,8 +36,8 @@ func copyCheckout(t *testing.T) string {
 func needTools(t *testing.T) string {
 	t.Helper()
 	need(t, "dpkg-deb")
-	python, err := findTools(t.Context(), []string{"/usr/bin/python3", "python3"})
-	if err != nil {
+	python := cmp.Or(os.Getenv("PYTHON"), "python3")
+	if err := checkTools(t.Context(), python); err != nil {
 		t.Skip(err)
 	}
 	return python
@@ -57,14 +59,38 @@ func TestReleaseIsReproducible(t *testing.T) {
 		must(t, dir+"/bin/release", "sha256sum", "--check", "--strict", "SHA256SUMS")
 		sums = append(sums, must(t, dir+"/bin/release", "cat", "SHA256SUMS"))
 	}
-	if sums[0] != sums[1] || len(strings.Split(sums[0], "\n")) != 13 {
-		t.Errorf("want the same 13 artifacts, got:\n%s\n\nand:\n%s", sums[0], sums[1])
+	if sums[0] != sums[1] {
+		t.Errorf("want the same artifacts, got:\n%s\n\nand:\n%s", sums[0], sums[1])
 	}
 	v, err := versionOf(t.Context(), second, buildinfo.Version)
 	if err != nil {
 		t.Fatal(err)
 	}
+	checkFileNames(t, second+"/bin/release", v)
 	checkArtifacts(t, second+"/bin/release", v, python)
+}
+
+// checkFileNames requires dir to have exactly the files that the manual lists.
+func checkFileNames(t *testing.T, dir string, v version) {
+	_, section, _ := strings.Cut(read(t, filepath.Join(checkout, "docs/install.md")), "\n## Release files\n")
+	section, _, _ = strings.Cut(section, "\n#")
+
+	var want []string
+	for _, row := range regexp.MustCompile("(?m)^\\| `.*?\\|").FindAllString(section, -1) {
+		for _, name := range regexp.MustCompile("[^`|, ]+").FindAllString(row, -1) {
+			version := v.semver
+			if regexp.MustCompile(`^holdfast_[a-z]`).MatchString(name) {
+				version = v.python
+			}
+			want = append(want, strings.NewReplacer("1.2.3", version, "OS_", "linux_", "ARCH", runtime.GOARCH).Replace(name))
+		}
+	}
+	got := strings.Fields(must(t, dir, "ls"))
+	slices.Sort(want)
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		t.Errorf("the release has\n%q\nbut the manual lists\n%q", got, want)
+	}
 }
 
 // checkArtifacts unpacks each artifact in dir, and checks its version and that its code runs.
@@ -83,15 +109,72 @@ func checkArtifacts(t *testing.T, dir string, v version, python string) {
 	expect("dpkg-deb -x *.deb deb; cmp deb/usr/bin/holdfast "+name+"/holdfast; dpkg-deb -f *.deb Version", v.debian())
 	expect("tar -xf holdfast-chart-"+v.semver+".tgz; cat holdfast/Chart.yaml", "\nversion: \""+v.semver+`"`)
 	expect("cat holdfast/Chart.yaml", "\nappVersion: \""+v.tag()+`"`)
-	expect("tar -xOf holdfast?client-"+v.python+".tar.gz --wildcards '*/PKG-INFO'", "\nName: holdfast-client\nVersion: "+v.python+"\n")
+	expect("tar -xOf holdfast_client-"+v.python+".tar.gz --wildcards '*/PKG-INFO'", "\nName: holdfast-client\nVersion: "+v.python+"\n")
 	expect(`PYTHONPATH=$(echo holdfast_client*.whl) "$0" -c 'import importlib.metadata as m; from holdfast import Client; print(m.version("holdfast-client"))'`, v.python)
 	expect("tar -xf holdfast-"+v.semver+`.tgz; node -p 'require("./package").Client.name + " " + require("./package/package.json").version'`, "Client "+v.semver)
 	expect(`"$0" -m zipfile -e holdfast_tooz-`+v.python+`-*.whl tooz; cat tooz/*/entry_points.txt`, "holdfast_tooz:")
 	expect("cat tooz/holdfast_tooz.py", "class HoldfastDriver")
-	adapters := "holdfast-java-adapters-" + v.semver
-	expect("tar -xf "+adapters+".tar.gz; cd "+adapters+"; grep -lF '>"+v.semver+"<' pom.xml */pom.xml",
-		"pom.xml\nshedlock/pom.xml\nspring-integration/pom.xml")
+	checkMavenInstall(t, dir, v)
 	checkJar(t, dir, v, filepath.Join(unpacked, "holdfast"))
+}
+
+// checkMavenInstall installs the adapters in both of the manual's ways: from their jars, and from their source.
+func checkMavenInstall(t *testing.T, dir string, v version) {
+	t.Helper()
+	repository := mavenRepository(t)
+	mvn := func(dir string, args ...string) {
+		t.Helper()
+		must(t, dir, "mvn", append([]string{"--batch-mode", "--quiet", "-Dmaven.repo.local=" + repository}, args...)...)
+	}
+	for _, p := range mavenProjects {
+		name := p.name + "-" + v.semver
+		file := name + ".jar"
+		if p.jars == nil {
+			file = name + ".pom"
+		}
+		mvn(dir, "install:install-file", "-Dfile="+file, "-DpomFile="+name+".pom")
+	}
+
+	// The application names only the adapters, so the client must come from their POMs.
+	application := t.TempDir()
+	must(t, application, "sh", "-ec", `mkdir -p src/main/java; echo "$0" >pom.xml; echo "$1" >src/main/java/Application.java`,
+		fmt.Sprintf(applicationPOM, v.semver), applicationSource)
+	mvn(application, "compile")
+
+	installed := filepath.Join(repository, "io/github/holdfast-lock")
+	must(t, installed, "rm", "-r", "holdfast-adapters", "holdfast-shedlock", "holdfast-spring-integration")
+	adapters := "holdfast-java-adapters-" + v.semver
+	must(t, dir, "tar", "-xf", adapters+".tar.gz")
+	mvn(filepath.Join(dir, adapters), "install")
+	for _, name := range []string{"holdfast-shedlock", "holdfast-spring-integration"} {
+		match(t, must(t, installed, "jar", "-tf", name+"/"+v.semver+"/"+name+"-"+v.semver+".jar"), `/HoldfastLock\w+\.class`)
+	}
+}
+
+const (
+	applicationPOM = `<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>test</groupId><artifactId>application</artifactId><version>1</version>
+  <properties><maven.compiler.source>17</maven.compiler.source><maven.compiler.target>17</maven.compiler.target></properties>
+  <dependencies>
+    <dependency><groupId>io.github.holdfast-lock</groupId><artifactId>holdfast-shedlock</artifactId><version>%[1]s</version></dependency>
+    <dependency><groupId>io.github.holdfast-lock</groupId><artifactId>holdfast-spring-integration</artifactId><version>%[1]s</version></dependency>
+  </dependencies>
+</project>`
+	applicationSource = `class Application {
+  io.github.holdfastlock.HoldfastClient client;
+  io.github.holdfastlock.shedlock.HoldfastLockProvider provider;
+  io.github.holdfastlock.spring.HoldfastLockRegistry registry;
+}`
+)
+
+// mavenRepository returns a temporary local repository. It shares the user's downloads, except under io, where the
+// test installs holdfast.
+func mavenRepository(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	must(t, dir, "sh", "-ec", `for group in ~/.m2/repository/*/; do [ ! -d "$group" ] || ln -s "$group" .; done; rm -f io`)
+	return dir
 }
 
 // checkJar runs the first example of the Java client's README outside the checkout, with the released jar and server.
@@ -123,11 +206,11 @@ func checkJar(t *testing.T, dir string, v version, server string) {
 
 func TestMissingToolsAreListed(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	_, err := findTools(t.Context(), []string{"python3"})
+	err := checkTools(t.Context(), "python3")
 	if err == nil {
 		t.Fatal("no error with an empty PATH")
 	}
-	match(t, err.Error(), `(?s)git.*tar.*nodejs.*npm.*node-typescript.*maven.*python3-build`)
+	match(t, err.Error(), `(?s)git.*tar.*nodejs.*npm.*maven.*python3-venv`)
 }
 
 func TestUnsupportedPlatform(t *testing.T) {
