@@ -2,7 +2,7 @@
 # Start with docs/internals/contributing.md, which leads to the other targets.
 
 GO      ?= go
-PYTHON  ?= /usr/bin/python3
+PYTHON  ?= python3
 TAGS    := hashicorpmetrics
 BIN     := bin/holdfast
 VERSION := $(shell git describe --tags --exclude 'client/*' --always --dirty 2>/dev/null || echo dev)
@@ -26,7 +26,8 @@ build:
 docs: build
 	$(BIN) docs docs/reference/cli.md
 clean:
-	rm -rf bin client/typescript/dist client/java/target
+	rm -rf bin client/typescript/dist
+	find client cmd -type d \( -name node_modules -o -name target \) -prune -exec rm -rf {} +
 
 # Tests, in four tiers.
 # The slowest packages start first, so that none of them is left running alone at the end.
@@ -37,8 +38,9 @@ test:
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
 test-race:
 	$(RACE) $(TEST) -short -race -cpu 1 -timeout 30m -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd)$$')
-test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
-test-nightly: test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds
+test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy
+test-nightly: test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
+	test-recipes test-redis-libraries test-bun-deno
 test-all: test test-race test-integration test-nightly
 
 # The parts of test-integration. Their tests mostly wait, so more of them run at once than there are cores.
@@ -50,21 +52,48 @@ test-processes-race: build
 	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
 test-conformance: build
 	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
-test-python: build
-	cd client/python && $(PYTHON) -m pytest -q -rs
-test-typescript: build
-	client/typescript/build
-	node --test --test-concurrency=2 --test-reporter=spec client/typescript/test/*.test.mjs
-	$(INTEGRATION) -run 'TestConformance$$' ./client/conformance -adapter client/typescript/conformance/adapter
-test-java: build
-	client/java/mvn-debian test
-	client/java/conformance/run
-	$(INTEGRATION) -run 'TestConformance$$' ./client/conformance -adapter client/java/conformance/adapter
 test-deploy: build
 	cd deploy && $(INTEGRATION) -skip '$(SCALING_TESTS)' ./...
 	for module in client/examples client/gocronlock cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
+# The other clients. Each target uses the runtimes on the PATH, and prints their versions. .ci/runtimes provides others.
+PYTEST = python=$$(.ci/venv client/python/requirements/test.txt) && cd client/python && "$$python" --version && "$$python" -m pytest -q -rs
+NPM    = cd client/typescript && node --version && npm ci && npm
+MVN    = mvn --batch-mode --no-transfer-progress --show-version -Dmaven.compiler.failOnWarning --file client/java/all.xml
+CONFORMANCE = $(INTEGRATION) -run 'TestConformance$$' ./client/conformance -adapter
+test-python: build
+	$(PYTEST)
+test-typescript: build
+	$(NPM) test
+test-java: build
+	$(MVN) verify
+test-client-conformance: test-python-conformance test-typescript-conformance test-java-conformance
+test-python-conformance: build
+	$(PYTHON) --version
+	$(CONFORMANCE) '$(PYTHON) client/python/conformance/adapter.py'
+	$(CONFORMANCE) '$(PYTHON) client/python/conformance/adapter_aio.py'
+test-typescript-conformance: build
+	node --version
+	client/typescript/build
+	$(CONFORMANCE) client/typescript/conformance/adapter
+test-java-conformance: build
+	java --version
+	client/java/conformance/run
+	$(CONFORMANCE) client/java/conformance/adapter
+
 # The parts of test-nightly.
+test-recipes: test-python-recipes test-typescript-recipes test-java-recipes
+test-python-recipes: build
+	$(PYTEST) -m nightly
+test-typescript-recipes: build
+	$(NPM) run test:nightly
+test-java-recipes: build
+	$(MVN) -Pnightly test -Dgroups=nightly
+test-bun-deno: build
+	bun --version && deno --version
+	$(NPM) run test:bun-deno
+test-redis-libraries: build
+	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
 test-releases: build
 	$(INTEGRATION) $$(.ci/integration-tests $$(grep -l forEachRelease cluster/clustertest/*_test.go)) -all-releases
 test-slips: build
@@ -86,10 +115,6 @@ test-mutants:
 test-seeds:
 	TEST='$(TEST)' .ci/seeds $(SEED)
 
-# The Java adapters need frameworks that Debian lacks.
-test-java-adapters: build
-	.ci/java-adapters
-
 # A step of a release, on a real Kubernetes. It ignores KUBECONFIG, which a shell may have set to production.
 test-kubernetes:
 	$(if $(TEST_KUBECONFIG),,$(error name the kubeconfig of a test cluster in TEST_KUBECONFIG; see docs/internals/releasing.md))
@@ -108,7 +133,7 @@ vulncheck:
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
-lint test-deploy test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+lint test-deploy test-redis-libraries test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
 # Microbenchmarks in benchstat's format (make bench COUNT=10 > new.txt), and the cluster benchmarks.
 bench:

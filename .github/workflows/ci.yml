@@ -28,7 +28,7 @@ jobs:
           - test test-race
           - test-processes
           - test-processes-race test-conformance
-          - test-python test-typescript test-java
+          - test-client-conformance
           - test-deploy
     uses: ./.github/workflows/debian.yml
     with:
@@ -46,12 +46,13 @@ jobs:
           - test-mutants
           - test-seeds
           - test-jobs
+          - test-python test-typescript test-java
     uses: ./.github/workflows/debian.yml
     with:
       targets: ${{ matrix.targets }}
 
-  newest-go-and-node:
-    name: ${{ matrix.targets }} (newest Go and Node.js)
+  newest-go:
+    name: ${{ matrix.targets }} (newest Go)
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     strategy:
       fail-fast: false
@@ -59,46 +60,28 @@ jobs:
         targets:
           - test test-race vulncheck
           - test-processes
-          - test-conformance test-typescript
+          - test-conformance
     uses: ./.github/workflows/debian.yml
     with:
       targets: ${{ matrix.targets }}
       go-version: stable
-      node-version: latest
 
-  java-adapters:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 20
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: "17"
-      - run: make test-java-adapters
+  newest-runtimes:
+    uses: ./.github/workflows/runtimes.yml
+    with:
+      targets: test-python test-typescript test-java
 
-  newest-python:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 20
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.x"
-          check-latest: true
-      - run: python -m pip install pytest build setuptools wheel django flask freezegun requests rx starlette
-      # The omitted tests need Debian's builds of uWSGI, gevent, eventlet and tooz.
-      - run: make test-python PYTHON=python
-        env:
-          PYTEST_ADDOPTS: >-
-            --ignore tests/test_servers.py --ignore tests/test_tooz.py -k "not green_threads and not beside_a_hub"
+  newest-runtimes-nightly:
+    name: ${{ matrix.targets }} (newest runtimes)
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    strategy:
+      fail-fast: false
+      matrix:
+        targets:
+          - test-client-conformance
+          - test-recipes
+          - test-redis-libraries
+          - test-bun-deno
+    uses: ./.github/workflows/runtimes.yml
+    with:
+      targets: ${{ matrix.targets }}

@@ -11,10 +11,6 @@ on:
         description: The version of Go, by default the oldest that is supported
         type: string
         default: "1.26"
-      node-version:
-        description: The version of Node.js, by default the oldest that is supported
-        type: string
-        default: "20"
 
 jobs:
   check:
@@ -32,7 +28,7 @@ jobs:
           cache: false
       - uses: actions/setup-node@v6
         with:
-          node-version: ${{ inputs.node-version }}
+          node-version: "20" # the oldest that is supported, as are Debian's Python and JDK
           check-latest: true
           package-manager-cache: false
       # .ci/run needs Debian 12, loop devices, network namespaces and a Docker daemon of its own.
