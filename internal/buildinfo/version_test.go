@@ -27,6 +27,8 @@ func TestManifestsHaveTheVersion(t *testing.T) {
 		"client/java/adapters/spring-integration/pom.xml": `    <version>%s</version>`,
 		"client/python/adapters/tooz/pyproject.toml":      `version = "%s"`,
 		"client/java/pom.xml":                             `  <version>%s</version>`,
+		"client/java/recipes/pom.xml":                     `    <version>%s</version>`,
+		"client/java/README.md":                           `  <version>%s</version>`,
 		"client/python/pyproject.toml":                    `version = "%s"`,
 		"client/typescript/package.json":                  `  "version": "%s",`,
 		"deploy/helm/holdfast/Chart.yaml":                 `version: %s`,
