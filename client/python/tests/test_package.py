@@ -24,7 +24,7 @@ def run(directory: Path, *command: str | Path) -> str:
 
 def examples(page: Path, cluster: Cluster) -> list[str]:
     text = page.read_text().replace("127.0.0.1:7420,127.0.0.1:7430,127.0.0.1:7440", ",".join(cluster.endpoints))
-    return re.findall(r"```python\n(?!# )(.*?)```", text, re.DOTALL)  # test_servers.py runs those that name a file
+    return re.findall(r"```python\n(?!# )(.*?)```", text, re.DOTALL)  # tests/recipes runs those that name a file
 
 
 def install(directory: Path, what: str | Path) -> Path:
@@ -55,25 +55,31 @@ def test_wheel_runs_the_manual(tmp_path: Path, cluster: Cluster) -> None:
     assert "measured acquire report" in output
 
 
-@pytest.fixture(scope="module", params=["offline", pytest.param("as printed", marks=pytest.mark.nightly)])
-def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The interpreter of a new environment, after the README's command. As printed, that downloads setuptools."""
-    directory = tmp_path_factory.mktemp("installed")
+def install_as_the_readme_says(directory: Path, source: str, offline: bool) -> Path:
+    """Run the README's command for a source, and return the new interpreter. As printed, that downloads setuptools."""
     repository = copy_source(directory).parents[1]
     run(repository, "git", "init", "-q")
     run(repository, "git", "add", ".")
     run(repository, "git", "-c", "user.name=test", "-c", "user.email=test@localhost", "commit", "-qm", "import")
 
-    command, = re.findall(r"(?m)^pip install .*git\+URL.*", (PROJECT / "README.md").read_text())
-    command = command.replace("git+URL", f"git+file://localhost{repository}")
-    if request.param == "offline":
+    sources = {"clone": ("~/holdfast", str(repository)), "git": ("URL", f"file://localhost{repository}")}
+    placeholder, location = sources[source]
+    command, = re.findall(rf"(?m)^pip install .*{placeholder}.*", (PROJECT / "README.md").read_text())
+    command = command.replace(placeholder, location)
+    if offline:
         return install(directory, shlex.split(command, comments=True)[2])
     run(directory, sys.executable, "-m", "venv", "venv")
     run(directory, "sh", "-c", f". venv/bin/activate && {command}")
     return directory / "venv/bin/python"
 
 
-def test_git_url_runs_the_front_page(tmp_path: Path, installed: Path, cluster: Cluster) -> None:
+offline_and_as_printed = pytest.mark.parametrize(
+    "offline", [pytest.param(True, id="offline"), pytest.param(False, id="as printed", marks=pytest.mark.nightly)])
+
+
+@offline_and_as_printed
+def test_git_url_runs_the_front_page(tmp_path: Path, cluster: Cluster, offline: bool) -> None:
+    installed = install_as_the_readme_says(tmp_path, "git", offline)
     example, = examples(ROOT / "README.md", cluster)
     assert re.fullmatch(r"holding with token \d+\n", run(tmp_path, installed, "-c", example))
 
@@ -103,7 +109,9 @@ with holdfast.Client(sys.argv[1]) as client, client.lock("threads") as first:
 """
 
 
-def test_installed_client_keeps_its_locks_when_the_leader_crashes(tmp_path: Path, installed: Path) -> None:
+@offline_and_as_printed
+def test_installed_client_keeps_its_locks_when_the_leader_crashes(tmp_path: Path, offline: bool) -> None:
+    installed = install_as_the_readme_says(tmp_path, "clone", offline)
     with start_cluster(tmp_path) as cluster, holdfast.Client(cluster.endpoints) as rival:
         with subprocess.Popen([installed, "-W", "error", "-c", HOLDER, ",".join(cluster.endpoints)], cwd=tmp_path,
                               env=ENVIRONMENT, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
