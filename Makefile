@@ -89,6 +89,8 @@ test-typescript-recipes: build
 	$(NPM) run test:nightly
 test-java-recipes: build
 	$(MVN) -Pnightly test -Dgroups=nightly
+test-java-installation: build
+	$(MVN) -Pnightly test -Dgroups=installation
 test-bun-deno: build
 	bun --version && deno --version
 	$(NPM) run test:bun-deno

@@ -46,7 +46,7 @@ jobs:
           - test-mutants
           - test-seeds
           - test-jobs
-          - test-python test-typescript test-java
+          - test-python test-typescript test-java test-java-installation
     uses: ./.github/workflows/debian.yml
     with:
       targets: ${{ matrix.targets }}

@@ -43,8 +43,10 @@ jobs:
       - run: sudo apt-get update -qq && sudo apt-get install -qqy redis-server
       # Some tests need root, for mount namespaces.
       - name: Run make
+        shell: bash # with pipefail
         env:
           TARGETS: ${{ inputs.targets }}
         run: |
           sudo git config --system safe.directory "$PWD"
-          sudo env PATH="$PATH" JAVA_HOME="$JAVA_HOME" CI=true sh -c "make --keep-going $TARGETS"
+          sudo env PATH="$PATH" JAVA_HOME="$JAVA_HOME" CI=true sh -c "make --keep-going $TARGETS" 2>&1 | tee "$RUNNER_TEMP/tests.log"
+          .ci/no-skips "$RUNNER_TEMP/tests.log"
