@@ -64,7 +64,7 @@ func (c *Client) Holders(ctx context.Context, key string) (Holders, error) {
 // Watch keeps trying while the cluster is unavailable, and yields nothing meanwhile. Unless the consumer stops
 // first, the sequence ends with one error: ctx.Err(), [ErrClosed], [ErrRefused] (see also [ErrUnsupported]), or
 // [ErrBusy] if the server has too many watchers, or this client more than 6144 per session ([WithSessions]).
-// [WithLazyConnect] adds the errors of [Open].
+// With [WithLazyConnect], it also ends if a setting proves to be wrong.
 func (c *Client) Watch(ctx context.Context, key string) iter.Seq2[Holders, error] {
 	return func(yield func(Holders, error) bool) {
 		defer c.watchers.Add(-1)

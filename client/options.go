@@ -69,9 +69,10 @@ func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTi
 // during an outage. They still fail if an endpoint, an option or a file is invalid. The first call connects, within its own
 // time limit.
 //
-// Until the client has reached a leader, each call reports what Open would have: [ErrRefused] for a wrong secret,
-// [ErrWrongCluster], [ErrTLS] or [ErrWrongAddress]. That includes [Client.Campaign] and [Client.Watch], which otherwise
-// keep trying.
+// Until the client has reached a leader, a call fails as soon as all endpoints show that a setting is wrong: with
+// [ErrRefused] for a wrong secret, or with [ErrWrongCluster], [ErrTLS] or [ErrWrongAddress]. That includes
+// [Client.Campaign] and [Client.Watch]. While an endpoint is down, those two keep trying as in any outage, so pass
+// [WithLogger] to see why.
 func WithLazyConnect() Option { return func(c *config) { c.lazyConnect = true } }
 
 // WithDialer sets the function that opens connections. It is called with network "tcp" and the unresolved
