@@ -21,6 +21,14 @@ def connect(**_):
         work.record("connected")
         work.block()
 """
+# Celery logs its shutdown before it calls the application's handlers, of which this is the last.
+RECORD_SHUTDOWN = """
+import celery.signals, work
+
+@celery.signals.worker_shutting_down.connect
+def record(**_):
+    work.record("shutdown")
+"""
 
 
 @contextmanager
@@ -72,12 +80,13 @@ def test_waiting_tasks_leave_the_pool_to_others_and_outlast_the_default_retries(
 @pytest.mark.nightly
 def test_sigterm_drops_no_task(tmp_path, cluster, client, key):
     with application(tmp_path, cluster) as project:
+        project.write("tasks.py", project.read("tasks.py") + RECORD_SHUTDOWN)
         with project.started(WORKER) as worker:
             with project.blocked():
                 submit(project, key, TASKS)
                 await_outcomes(project, "Retry in", TASKS - 1)
                 worker.terminate()
-                project.await_log("Warm shutdown")
+                until(lambda: "shutdown" in project.events(), 120)
                 assert client.holders(f"account/{key}")
             worker.wait(120)
         assert not client.holders(f"account/{key}")
