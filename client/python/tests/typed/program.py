@@ -176,6 +176,13 @@ def own_decorator_factory(key: str) -> Callable[[AsyncFunction], AsyncFunction]:
     return client.lock(key)
 
 
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+def own_factory_for_any_function(key: str) -> Callable[[Function], Function]:
+    return client.lock(key)
+
+
 async def watches_can_be_closed() -> None:
     with closing(threaded.watch("primary")) as changes:
         assert_type(next(changes), holdfast.Holders)
