@@ -46,7 +46,7 @@ func (r *recentGrants) sawToken(token uint64) {
 // guess returns the likely state of a key: held by the remembered grant, with a placeholder TTL, or else free.
 func (r *recentGrants) guess(key string) lock {
 	if g := r.slot(key).Load(); g != nil && g.key == key {
-		return lock{held: true, value: g.value, token: g.token, ttl: 1, expires: *g.expires.Load()}
+		return lock{held: true, value: g.value, token: g.token, ttl: 1, expires: *g.expires.Load(), neverRenewed: !g.renewed.Load()}
 	}
 	return lock{}
 }
@@ -61,11 +61,6 @@ func (r *recentGrants) renewed(key string, l lock, expires time.Time) {
 	}
 	g.expires.Store(&expires)
 	g.renewed.Store(true)
-}
-
-func (r *recentGrants) wasRenewed(key string, token uint64) bool {
-	g := r.slot(key).Load()
-	return g != nil && g.token == token && g.renewed.Load()
 }
 
 func (r *recentGrants) acquiredBy(conn int64, key string, token uint64) bool {

@@ -55,20 +55,21 @@ func (e *execution) release(ctx context.Context, v *view) error {
 // admitRelease returns the operation with which the command may first try to end a grant. It must be called after the
 // token is known, so that the grant is older than the check that the caller still waits.
 func (e *execution) admitRelease(l lock) (wire.Op, error) {
-	recent := &e.conn.srv.recent
-	acquiredHere := recent.acquiredBy(e.conn.id, e.key, l.token)
+	acquiredHere := e.conn.srv.recent.acquiredBy(e.conn.id, e.key, l.token)
 	predatesCommand := acquiredHere || l.token <= e.newestToken
 	left := e.conn.hasLeft()
 	overdue := e.overdue()
 
-	// A renewal that an overdue command has only read may be its caller's adoption, through another gateway.
+	// A renewal that the gateway did not know of when the command began may be the adoption by a caller that gave up.
+	remembered := e.guessed.before
+	renewedBefore := remembered.token == l.token && !remembered.neverRenewed
 	readAsRenewed := !l.guessed() && !l.neverRenewed && !overdue
 	switch {
 	case left && !acquiredHere: // a program may release its own lock, and exit without waiting for the reply
 		return 0, errGone
 	case overdue && !predatesCommand:
 		return 0, errLateRelease
-	case !left && (readAsRenewed || recent.wasRenewed(e.key, l.token)):
+	case !left && (readAsRenewed || renewedBefore):
 		return wire.OpRelease, nil
 	}
 	return wire.OpAbandon, nil

@@ -191,6 +191,32 @@ func TestReleaseBehindAPartitionSparesAnAdoptedLock(t *testing.T) {
 	}
 }
 
+// A driver may time out without closing its connection, and adopt the lock through another one to the same gateway.
+func TestOverdueReleaseSparesALockAdoptedAtItsOwnGateway(t *testing.T) {
+	withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
+		retake := eval(takeOrRenew, "k", "a", "60000")
+		startGateway(t, c, "other", Config{}).dial().want(":1", retake...)
+		stuck, again := g.dial(), g.dial()
+		again.want("+OK", "SET", "later", "a", "NX", "EX", "60") // its token shows the grant to be older than the release
+
+		// The name gives the release a session of its own, which connects late.
+		connects := time.Now().Add(DefaultCommandTimeout + time.Second)
+		g.wrap = func(conn net.Conn) net.Conn {
+			time.Sleep(time.Until(connects))
+			return conn
+		}
+		stuck.want("+OK", "CLIENT", "SETNAME", "slow")
+		stuck.send(eval(checkDelete, "k", "a")...)
+		time.Sleep(DefaultCommandTimeout)
+		again.want(":1", retake...)
+
+		if got := stuck.receive(); !matches(got, "-TRYAGAIN the release waited…") {
+			t.Errorf("the release got %q", got)
+		}
+		again.want("$a", "GET", "k")
+	})
+}
+
 // The gateway learns that the grant was renewed only when its caller has just left.
 func TestSparedGrantIsNotReleasedForACallerThatLeft(t *testing.T) {
 	withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
