@@ -34,7 +34,13 @@ func (r *recentGrants) add(g *recentGrant, expires time.Time) {
 	r.sawToken(g.token)
 }
 
-func (r *recentGrants) forget(key string) { r.slot(key).Store(nil) }
+// forget drops a key's grant, unless that is newer than token.
+func (r *recentGrants) forget(key string, token uint64) {
+	slot := r.slot(key)
+	if g := slot.Load(); g != nil && g.key == key && g.token <= token {
+		slot.CompareAndSwap(g, nil)
+	}
+}
 
 // sawToken raises newestToken to token.
 func (r *recentGrants) sawToken(token uint64) {

@@ -27,10 +27,19 @@ func (e *execution) release(ctx context.Context, v *view) error {
 	if !v.sawValue {
 		e.conn.uncheckedRelease.Store(new(time.Now()))
 	}
-	e.conn.srv.recent.forget(e.key)
 	e.conn.srv.reported.forget(e.key, v.before.value)
 
+	// Forgetting a grant makes the next GET renew it, which protects it from wire.OpAbandon. One that was renewed already
+	// is remembered until it has ended, because a driver that times out sends the release again.
+	recent := &e.conn.srv.recent
+	if op == wire.OpAbandon {
+		recent.forget(e.key, v.before.token)
+	}
+
 	result, err := e.send(ctx, relay.Request{Op: op, Token: v.before.token})
+	if err == nil || errors.Is(err, client.ErrNotHeld) {
+		recent.forget(e.key, v.before.token)
+	}
 	if op == wire.OpAbandon && mayBeSpared(err) {
 		ended, failure := e.hasEnded(ctx, v.before.token, err)
 		if failure != nil {

@@ -369,3 +369,23 @@ func TestOverdueRelease(t *testing.T) {
 		})
 	}
 }
+
+// A driver that times out during a stall closes its connection, and sends the release again.
+func TestResentReleaseOfARenewedLockOutlastsAStall(t *testing.T) {
+	withGateway(t, 3, func(t *testing.T, c *virtual.Cluster, g *gateway) {
+		first, second := g.dial(), g.dial()
+		first.play("SET k a NX EX 60 -> +OK\nEXPIRE k 90 -> :1")
+		release := eval(checkDelete, "k", "a")
+		stall(c, 4*time.Second, func() {
+			time.Sleep(2 * time.Second)
+			first.send(release...)
+			time.Sleep(3 * time.Second)
+			check(t, first.Close())
+			second.send(release...)
+		})
+		if got := second.receive(); got != ":1" {
+			t.Errorf("got %q", got)
+		}
+		second.want("$-1", "GET", "k")
+	})
+}
