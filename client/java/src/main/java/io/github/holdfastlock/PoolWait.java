@@ -15,36 +15,58 @@ import java.util.concurrent.locks.LockSupport;
 final class PoolWait implements ForkJoinPool.ManagedBlocker {
     private final CompletableFuture<?> future;
     private final long until;
+    private final boolean interruptible;
+    /** Whether the thread was interrupted. Its flag stays clear during the wait, so that it can park. */
+    private boolean interrupted;
 
-    private PoolWait(CompletableFuture<?> future, long nanos) {
+    private PoolWait(CompletableFuture<?> future, long nanos, boolean interruptible) {
         this.future = future;
+        this.interruptible = interruptible;
         until = Clock.monotonic() + Math.max(0, Math.min(nanos, NEVER));
     }
 
     /** Returns when the future is done or the time has passed. */
     static void await(CompletableFuture<?> future, long nanos) throws InterruptedException {
-        Calls.checkInterrupt();
+        new PoolWait(future, nanos, true).run();
+        if (!future.isDone()) {
+            Calls.checkInterrupt();
+        }
+    }
+
+    /** Returns when the future is done, and preserves an interrupt. */
+    static void awaitUninterruptibly(CompletableFuture<?> future) {
+        new PoolWait(future, NEVER, false).run();
+    }
+
+    /** Calls managedBlock only once, because a new call would spin if the interrupt came from shutdownNow. */
+    private void run() {
         Thread thread = Thread.currentThread();
 
         // A callback cannot be removed from a future, but anyOf unlinks itself once another of its futures completes.
         var left = new CompletableFuture<Void>();
         try {
             CompletableFuture.anyOf(future, left).whenComplete((result, error) -> LockSupport.unpark(thread));
-            ForkJoinPool.managedBlock(new PoolWait(future, nanos));
+            ForkJoinPool.managedBlock(this);
+        } catch (InterruptedException poolIsStopping) {
+            interrupted = true;
+            block();
         } finally {
+            if (interrupted) {
+                thread.interrupt();
+            }
             left.complete(null);
         }
     }
 
     @Override
     public boolean isReleasable() {
-        return future.isDone() || Clock.monotonic() >= until;
+        interrupted |= Thread.interrupted();
+        return future.isDone() || Clock.monotonic() >= until || (interruptible && interrupted);
     }
 
     @Override
-    public boolean block() throws InterruptedException {
+    public boolean block() {
         while (!isReleasable()) {
-            Calls.checkInterrupt();
             // A shortage of memory can make the future drop the callback, so look again every second.
             LockSupport.parkNanos(future, Math.min(until - Clock.monotonic(), SECOND));
         }

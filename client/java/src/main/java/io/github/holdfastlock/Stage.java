@@ -49,21 +49,10 @@ final class Stage<T> extends CompletableFuture<T> {
 
     @Override
     public T join() {
-        boolean interrupted = false;
-        try {
-            while (wouldRunOtherTasks()) {
-                try {
-                    PoolWait.await(this, Clock.NEVER);
-                } catch (InterruptedException e) {
-                    interrupted = true;
-                }
-            }
-            return super.join();
-        } finally {
-            if (interrupted) {
-                Thread.currentThread().interrupt();
-            }
+        if (wouldRunOtherTasks()) {
+            PoolWait.awaitUninterruptibly(this);
         }
+        return super.join();
     }
 
     /** Reports whether the inherited get and join would run tasks of a pool on this thread while they wait. */

@@ -16,6 +16,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
@@ -129,6 +130,28 @@ class PoolTest extends NodeTestBase {
             future.get(Long.MAX_VALUE, TimeUnit.DAYS).close(); // the call is still in the queue
             return null;
         });
+    }
+
+    @Test
+    void joinStaysParkedInAPoolThatIsShutDown() throws Exception {
+        HeldLock rival = client.lock("stopped");
+        CompletableFuture<HeldLock> future = client.lockAsync("stopped");
+        var pool = new ForkJoinPool(1);
+        var worker = new CompletableFuture<Thread>();
+        var interrupted = new CompletableFuture<Boolean>();
+        pool.execute(() -> {
+            worker.complete(Thread.currentThread());
+            future.join();
+            interrupted.complete(Thread.interrupted());
+        });
+
+        Thread thread = worker.get();
+        Node.eventually(() -> LockSupport.getBlocker(thread) == future);
+        pool.shutdownNow();
+        Node.eventually(() -> !thread.isInterrupted() && thread.getState() == Thread.State.TIMED_WAITING);
+
+        rival.close();
+        assertTrue(interrupted.get());
     }
 
     @Test
