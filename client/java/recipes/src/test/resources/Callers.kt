@@ -17,7 +17,7 @@ val overlaps = AtomicInteger()
 val finished = AtomicInteger()
 
 val recipes = mapOf<String, Recipe>(
-    "locked" to { key, work -> client.locked(key, work) },
+    "locked" to { key, work -> client.locked(key) { work() } },
     "await" to { key, work -> client.lockAsync(key).await().use { work() } },
     "innerTimeout" to { key, work ->
         supervisorScope { client.withLockAsync(key) { future { work() }.orTimeout(20, TimeUnit.MILLISECONDS) }.await() }
@@ -56,6 +56,23 @@ fun crowd(recipe: Recipe) = runBlocking(Dispatchers.Default) {
     repeat(300) { launch { recipe(keys[0]) { block(20) } } }
 }
 
+/** The work starts a coroutine where the caller has a scope of its own. */
+fun launchInTheWork() = runBlocking(Dispatchers.Default) {
+    repeat(8) { client.locked(keys[0]) { launch(Dispatchers.IO) { block(150) } } }
+}
+
+/** Closing a client is the quickest way to lose its locks. */
+fun loseTheLock() = runBlocking {
+    val closing = HoldfastClient.fromEnvironment()
+    val outcome = runCatching {
+        closing.locked(keys[0]) { lock ->
+            launch(Dispatchers.IO) { closing.close() }
+            while (!lock.isExpiring()) delay(10)
+        }
+    }
+    println(outcome)
+}
+
 fun main(args: Array<String>) {
     val recipe = recipes.getValue(args[0])
     println("started")
@@ -63,6 +80,8 @@ fun main(args: Array<String>) {
         "leaveAtTheGrant" -> leaveAtTheGrant(recipe)
         "leaveBlockingWork" -> leaveBlockingWork(recipe)
         "crowd" -> crowd(recipe)
+        "launchInTheWork" -> launchInTheWork()
+        "loseTheLock" -> loseTheLock()
         "runTest" -> runTest { recipe(keys[0]) { block(1) } }
     }
 

@@ -54,6 +54,16 @@ class KotlinTest {
     }
 
     @Test
+    void coroutinesThatTheWorkLaunchesKeepTheKey() throws Exception {
+        expect("overlaps=0 held=0 finished=8\n", "locked", "launchInTheWork");
+    }
+
+    @Test
+    void theWorkAndItsCallerLearnOfALoss() throws Exception {
+        expect("Failure\\(io.github.holdfastlock.LockLostException", "locked", "loseTheLock");
+    }
+
+    @Test
     void itWorksInRunTest() throws Exception {
         expect("overlaps=0 held=0 finished=1\n", "locked", "runTest");
     }
