@@ -14,7 +14,7 @@ import org.junit.jupiter.api.Test;
 
 /**
  * Tests the client with the sequences of calls that ShedLock and Spring Integration cause. It runs no adapter: their
- * own tests do, in "make test-java-adapters". OutageTest makes the same calls in an outage.
+ * own tests do. OutageTest makes the same calls in an outage.
  */
 class FrameworkCallPatternsTest extends NodeTestBase {
     private static final LockOptions JOB = LockOptions.noWait().withoutRenewal().withLease(Duration.ofMinutes(5));
