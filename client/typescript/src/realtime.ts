@@ -83,8 +83,9 @@ export function wallClock(): () => number {
 
 /** Returns CLOCK_BOOTTIME in milliseconds, if it is available. */
 export function findUptime(): (() => number) | undefined {
+  const { uptime } = os;
   try {
-    if (process.platform === "linux" && os.uptime() > 0) return () => os.uptime() * 1000;
+    if (process.platform === "linux" && uptime() > 0) return () => uptime() * 1000;
   } catch {
     // A sandbox denies the call.
   }

@@ -20,6 +20,10 @@ describe("the client runs in real time", { concurrency: 4 }, () => {
     it(`with the mocks of ${name} from after the import`, () => passes(load, install));
   }
 
+  it("with a stub of os.uptime from after the import", () => passes(
+    load, MOCKS.Sinon, 'sinon.stub(require("node:os"), "uptime");',
+  ));
+
   it("where a step of the wall clock counts as a suspension", () => passes(
     'require("node:os").uptime = () => 0;', MOCKS["node:test"], load,
   ));
