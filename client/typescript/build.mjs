@@ -26,6 +26,9 @@ function run(command) {
 }
 
 process.chdir(fileURLToPath(new URL(".", import.meta.url)));
+// A packed copy is already compiled, but npm also runs this script when it links an unpacked one.
+if (!existsSync("src")) process.exit(0);
+
 const { devDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
 const pins = ["typescript", "@types/node"].map((name) => [name, devDependencies[name]]);
 

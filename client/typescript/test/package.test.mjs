@@ -29,6 +29,13 @@ async function node(file, code) {
 describe("the package", { concurrency: true }, () => {
   it("has no dependencies", () => assert.deepEqual(installed, ["holdfast"]));
 
+  it("can be unpacked and installed as a folder", async (t) => {
+    const other = new Project();
+    t.after(() => other.remove());
+    await other.run("sh", ["-ec", 'tar -xf "$FROM"/holdfast-*.tgz; npm install --offline ./package'], { FROM: project.dir });
+    await other.run(process.execPath, ["--eval", 'require("holdfast")']);
+  });
+
   it("keeps a lock through the leader's crash", async (t) => {
     const replicated = await startCluster({ replicated: true });
     t.after(() => replicated.stop());
