@@ -31,7 +31,9 @@ const cell = (text) => readFileSync(manual, "utf8").split("`").find((code) => co
 const COMMANDS = {
   "npm pack": recipe("npm pack"),
   "npm pack in production": `export NODE_ENV=production; ${recipe("npm pack")}`,
-  "npm and the folder": cell("npm install ../"),
+  "npm and the folder": "npm install ../holdfast/client/typescript",
+  // npm 12 runs a dependency's scripts only after an approval.
+  "a link, without scripts": `export npm_config_ignore_scripts=true; ${cell("node ../")}`,
   "pnpm and git": cell("source="),
 };
 
