@@ -74,7 +74,10 @@ func TestCitationsExist(t *testing.T) {
 			isWheel := s == "holdfast_client" || s == "holdfast_tooz"
 			return strings.Contains(metrics, "| `"+s+"` |") || isRoutine || isWheel
 		})
-		check("path", matches(`(?m)(?:^|\s)(?:\./)?((?:client|cluster|cmd|deploy|docs|fsm|wire|\.ci)/[\w./-]*\w)`, code), exists)
+		check("path", matches(`(?m)(?:^|\s)(?:\./)?((?:client|cluster|cmd|deploy|docs|fsm|wire|\.ci)/[\w./-]*\w)`, code), func(s string) bool {
+			project, _, _ := strings.Cut(s, "/target/") // Maven's output is not in a fresh clone
+			return exists(project)
+		})
 		check("file", matches(`(?m)^(\w+\.go)$`, code), func(s string) bool {
 			return slices.ContainsFunc(goFiles, func(f string) bool { return path.Base(f) == s })
 		})
