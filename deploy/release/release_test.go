@@ -124,7 +124,8 @@ func checkMavenInstall(t *testing.T, dir string, v version) {
 	repository := mavenRepository(t)
 	mvn := func(dir string, args ...string) {
 		t.Helper()
-		must(t, dir, "mvn", append([]string{"--batch-mode", "--quiet", "-Dmaven.repo.local=" + repository}, args...)...)
+		const shortRun = "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC" // optimizing would take most of the CPU time
+		must(t, dir, "env", append([]string{shortRun, "mvn", "--batch-mode", "--quiet", "-Dmaven.repo.local=" + repository}, args...)...)
 	}
 	for _, p := range mavenProjects {
 		name := p.name + "-" + v.semver
