@@ -76,10 +76,11 @@ test-typescript-conformance: build
 	node --version
 	client/typescript/build
 	$(CONFORMANCE) client/typescript/conformance/adapter
+# A new JVM needs over half a second of CPU for its first TLS handshake, so 20 of them on two cores exceed their time limit.
 test-java-conformance: build
 	java --version
 	client/java/conformance/run
-	$(CONFORMANCE) client/java/conformance/adapter
+	$(CONFORMANCE) client/java/conformance/adapter -cases 10
 
 # The parts of test-nightly.
 test-recipes: test-python-recipes test-typescript-recipes test-java-recipes

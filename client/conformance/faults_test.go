@@ -169,7 +169,7 @@ func TestFaultsAreCaught(t *testing.T) {
 	for _, f := range faults {
 		names = append(names, f.name)
 	}
-	concurrently(t, caseSlots, names, func(t *testing.T, i int) {
+	concurrently(t, caseSlots(), names, func(t *testing.T, i int) {
 		f := faults[i]
 		got := try(t, self(t, "faulty")+" "+f.name, f.testCase(t))
 		if got == nil {

@@ -22,6 +22,7 @@ import (
 var (
 	adapterFlag = flag.String("adapter", "", "shell `command` that starts the adapter to test, instead of the Go client's")
 	slowFlag    = flag.Bool("slow", false, "also run the cases that take over four minutes")
+	casesFlag   = flag.Uint("cases", 20, "the `number` of cases that run at once; lower it for an adapter whose start takes much CPU time")
 )
 
 // roleVariable makes the test binary act as one of the programs that the tests start.
@@ -102,7 +103,7 @@ func allCases() []testCase {
 }
 
 // caseSlots limits the number of adapters that run at once. Cases mostly wait, so -parallel would be too low.
-var caseSlots = make(chan struct{}, 20)
+var caseSlots = sync.OnceValue(func() chan struct{} { return make(chan struct{}, max(*casesFlag, 1)) })
 
 // concurrently runs one subtest per name, each in one of the slots.
 func concurrently(t *testing.T, slots chan struct{}, names []string, run func(t *testing.T, i int)) {
@@ -123,7 +124,7 @@ func runCases(t *testing.T, command string, cases []testCase) {
 	for _, tc := range cases {
 		names = append(names, tc.name)
 	}
-	concurrently(t, caseSlots, names, func(t *testing.T, i int) {
+	concurrently(t, caseSlots(), names, func(t *testing.T, i int) {
 		if f := try(t, command, cases[i]); f != nil {
 			t.Fatalf("%s\n\nRule (wire/PROTOCOL.md, section 15): %s\n\n%s", f.message, readRules(t)[cases[i].rule()], f.transcript)
 		}
