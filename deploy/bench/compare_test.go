@@ -45,7 +45,7 @@ func TestCompareHoldfast(t *testing.T) {
 
 func TestCompareGateway(t *testing.T) {
 	t.Parallel()
-	compareBriefly(t, "-parts rows -rows 1x1 -systems holdfast,gateway", `\| 1 x 1, Redis gateway \| at least half of the native rate \| `+figure)
+	compareBriefly(t, "-parts rows -rows 1x1 -systems holdfast,gateway", `\| 1 x 1( \| `+figure+`){2} \|`)
 }
 
 func TestCompareFailover(t *testing.T) {
@@ -151,19 +151,14 @@ func TestRawGeneratorCountsOnlySuccesses(t *testing.T) {
 	}
 }
 
-func TestTargetsUseMedians(t *testing.T) {
-	var c comparison
+func TestTablesHaveMediansAndMarkFailures(t *testing.T) {
+	c := comparison{systems: []entry{{id: "holdfast"}, {id: "etcd"}}, rows: []row{single}}
 	for _, perSecond := range []float64{1, 290, 9000} {
 		c.add(cell{"holdfast", partRows, single}, figures{pairsPerSecond: perSecond}, nil)
 	}
-	c.add(cell{"etcd", partRows, single}, figures{pairsPerSecond: 100}, nil)
-	c.add(cell{"holdfast", partRows, handoffs}, figures{pairsPerSecond: 1000}, nil)
-	c.add(cell{"etcd", partRows, handoffs}, figures{pairsPerSecond: 100}, errors.New("timeout"))
-	var got []string
-	for _, line := range c.targetTable()[1:] {
-		got = append(got, strings.Join(line[2:], " "))
-	}
-	if got, want := strings.Join(got, ", "), "2.90 x missed, 10.0 x (!) met"; got != want {
+	c.add(cell{"etcd", partRows, single}, figures{pairsPerSecond: 100}, errors.New("timeout"))
+	got := strings.Join(c.rowTable(pairsPerSecond)[1], ", ")
+	if want := "1 x 1, 290, 100 (!)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -48,6 +48,6 @@ func (t *trial) flooded(ctx context.Context, c cluster) error {
 	if r.Errors > 0 {
 		return fmt.Errorf("requests failed during the flood: %v", r.Kinds)
 	}
-	t.add("a few commits", fmt.Sprintf("%d sessions flood the log: acquire latency of another client", n), "p50 %.1f ms, p99 %.1f ms", r.P50, r.P99)
+	t.add(fmt.Sprintf("%d sessions flood the log: acquire latency of another client", n), "p50 %.1f ms, p99 %.1f ms", r.P50, r.P99)
 	return context.Cause(ctx)
 }

@@ -27,7 +27,7 @@ type trial struct {
 }
 
 func limits(ctx context.Context, args []string, out, progress io.Writer) error {
-	t := trial{progress: progress, table: [][]string{{"measurement", "result", "target"}}}
+	t := trial{progress: progress, table: [][]string{{"measurement", "result"}}}
 	flags := flag.NewFlagSet("limits", flag.ContinueOnError)
 	t.setup.flags(flags)
 	flags.DurationVar(&t.duration, "duration", 10*time.Second, "duration of each measurement")
@@ -75,8 +75,8 @@ func limits(ctx context.Context, args []string, out, progress io.Writer) error {
 	return nil
 }
 
-func (t *trial) add(target, what, format string, args ...any) {
-	t.table = append(t.table, []string{what, fmt.Sprintf(format, args...), target})
+func (t *trial) add(what, format string, args ...any) {
+	t.table = append(t.table, []string{what, fmt.Sprintf(format, args...)})
 	fmt.Fprintf(t.progress, "%s: %s\n", what, fmt.Sprintf(format, args...))
 }
 
@@ -112,7 +112,7 @@ func (t *trial) renewed(ctx context.Context, c cluster) error {
 		return err
 	}
 	cpu, err := t.maxCPU(ctx, c)
-	t.add("under 5 %", fmt.Sprintf("%d locks being renewed, otherwise idle: CPU of the busiest node", n), "%.1f %% of a core", cpu)
+	t.add(fmt.Sprintf("%d locks being renewed, otherwise idle: CPU of the busiest node", n), "%.1f %% of a core", cpu)
 	return err
 }
 
@@ -126,7 +126,10 @@ func (t *trial) idle(ctx context.Context, c cluster) error {
 		return err
 	}
 	n := max(10_000/t.scale, 1)
-	closeAll, err := bench.Idle(ctx, n, func(ctx context.Context) (*client.Client, error) { return c.open(ctx, client.WithSessions(1)) })
+	// A client connects to each of its endpoints, so all three would triple this process's descriptors.
+	closeAll, err := bench.Idle(ctx, n, func(ctx context.Context) (*client.Client, error) {
+		return client.Open(ctx, []string{before.addr}, client.WithSessions(1))
+	})
 	if err != nil {
 		return err
 	}
@@ -141,8 +144,8 @@ func (t *trial) idle(ctx context.Context, c cluster) error {
 		return err
 	}
 	after, err := c.leader(ctx)
-	t.add("under 8 KB", fmt.Sprintf("%d idle sessions: leader memory for each", n), "%.1f KB", (after.resident-before.resident)/float64(n)/1000)
-	t.add("negligible", fmt.Sprintf("%d idle sessions: CPU of the busiest node", n), "%.1f %% of a core, %.1f %% without them", cpu, baseline)
+	t.add(fmt.Sprintf("%d idle sessions: leader memory for each", n), "%.1f KB", (after.resident-before.resident)/float64(n)/1000)
+	t.add(fmt.Sprintf("%d idle sessions: CPU of the busiest node", n), "%.1f %% of a core, %.1f %% without them", cpu, baseline)
 	return err
 }
 
@@ -177,9 +180,9 @@ func (t *trial) waiting(ctx context.Context, c cluster) error {
 	if late.Errors > 0 {
 		return fmt.Errorf("%d of the waiting acquires failed", late.Errors)
 	}
-	t.add("under 1 KB", fmt.Sprintf("%d waiting acquires: leader memory for each", n), "%.2f KB", (after.resident-before.resident)/float64(n)/1000)
-	t.add("under 20 ms", fmt.Sprintf("%d timeouts among them: p99 delay", late.Timeouts), "%.1f ms", late.TimeoutsP99)
-	t.add("under 20 ms", fmt.Sprintf("%d grants after lease expiry: p99 delay", late.Grants), "%.1f ms", late.GrantsP99)
+	t.add(fmt.Sprintf("%d waiting acquires: leader memory for each", n), "%.2f KB", (after.resident-before.resident)/float64(n)/1000)
+	t.add(fmt.Sprintf("%d timeouts among them: p99 delay", late.Timeouts), "%.1f ms", late.TimeoutsP99)
+	t.add(fmt.Sprintf("%d grants after lease expiry: p99 delay", late.Grants), "%.1f ms", late.GrantsP99)
 	return nil
 }
 
@@ -246,14 +249,14 @@ func (t *trial) held(ctx context.Context, c cluster) error {
 		highest = max(highest, one.resident)
 	}
 	what := fmt.Sprintf("%d locks held", n)
-	t.add("under 250 MB", what+": memory of the largest node", "%.0f MB", highest/1e6)
-	t.add("within 20 %", what+": throughput", "%.0f/s, %.0f/s without them", full, empty)
+	t.add(what+": memory of the largest node", "%.0f MB", highest/1e6)
+	t.add(what+": throughput", "%.0f/s, %.0f/s without them", full, empty)
 	down, err := c.killFollower(ctx)
 	if err != nil {
 		return err
 	}
 	took, err := c.startUntilReady(ctx, down)
-	t.add("under 5 s", what+": time until a killed follower is ready", "%.1f s", took.Seconds())
+	t.add(what+": time until a killed follower is ready", "%.1f s", took.Seconds())
 	return err
 }
 

@@ -74,8 +74,7 @@ func (s *setup) parse(flags *flag.FlagSet, args []string) (err error) {
 
 func (s *setup) clean() { _ = os.RemoveAll(s.temp) }
 
-// buildEtcd builds the etcd version in go.mod, which the targets refer to. Distributions ship older
-// ones.
+// buildEtcd builds the etcd version in go.mod. Distributions ship older ones.
 func (s *setup) buildEtcd(ctx context.Context) (string, error) {
 	path := filepath.Join(filepath.Dir(s.binary), "etcd")
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", path, "go.etcd.io/etcd/server/v3")

@@ -99,7 +99,7 @@ func (t *trial) recovery(store string) func(context.Context, cluster) error {
 			return err
 		}
 		what := fmt.Sprintf("%d keys cycled for %v, %s", churnKeys, length, store)
-		t.add("at most 256 MB", what+": peak disk use of a node", "%.0f MB, %d snapshots", float64(w.peak)/1e6, len(w.snapshots[0]))
+		t.add(what+": peak disk use of a node", "%.0f MB, %d snapshots", float64(w.peak)/1e6, len(w.snapshots[0]))
 		start = time.Now()
 		if err := c.devAll(ctx, "start"); err != nil {
 			return err
@@ -107,7 +107,7 @@ func (t *trial) recovery(store string) func(context.Context, cluster) error {
 		if err := c.eventually(ctx, c.grantOne); err != nil {
 			return err
 		}
-		t.add("under 2.5 s", what+": first grant after restarting all", "%.1f s", time.Since(start).Seconds())
+		t.add(what+": first grant after restarting all", "%.1f s", time.Since(start).Seconds())
 		return nil
 	}
 }
@@ -164,12 +164,12 @@ func (t *trial) lagging(ctx context.Context, c cluster) error {
 		return fmt.Errorf("wait for %d snapshots: %w", outageSnapshots, err)
 	}
 	what := fmt.Sprintf("%d locks held, %d keys cycled", n, churnKeys)
-	t.add("not back to back", what+": snapshots", "every %.1f s, %d %% of the time", time.Since(start).Seconds()/outageSnapshots, 100*w.writing[up]/w.samples)
-	t.add("bounded", what+": peak disk use with a follower down", "%.0f MB", float64(w.peak)/1e6)
+	t.add(what+": snapshots", "every %.1f s, %d %% of the time", time.Since(start).Seconds()/outageSnapshots, 100*w.writing[up]/w.samples)
+	t.add(what+": peak disk use with a follower down", "%.0f MB", float64(w.peak)/1e6)
 	took, err := c.startUntilReady(ctx, down)
 	if err != nil {
 		return err
 	}
-	t.add("catches up", what+": time until that follower is ready", "%.1f s", took.Seconds())
+	t.add(what+": time until that follower is ready", "%.1f s", took.Seconds())
 	return c.checkHeld(ctx, n)
 }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 )
 
 // print writes the results as Markdown.
@@ -28,7 +27,6 @@ func (c *comparison) print(ctx context.Context, out io.Writer) {
 	section("The floor in those runs", c.floorTable())
 	section(fmt.Sprintf("Time to the next grant, or one caller's lock+unlock per second %v into the fault and before it", recoveryLimit), c.faultTable())
 	section(fmt.Sprintf("%s waiting clients with TLS (%s)", grouped(float64(c.fleet.size)), c.fleet.tls), c.fleetTable())
-	section("Targets", c.targetTable())
 	if len(c.notes) > 0 {
 		fmt.Fprint(out, "Errors occurred. Failed requests are not counted as work, and the affected figures are marked (!).\n\n")
 		for _, note := range c.notes {
@@ -131,62 +129,6 @@ func (c *comparison) floorTable() [][]string {
 			line = append(line, c.median(cell{e.id, partNetwork, row{}}, q).with(" ms"))
 		}
 		table = append(table, line)
-	}
-	return table
-}
-
-// targetTable judges each of holdfast's targets that this run measured.
-func (c *comparison) targetTable() [][]string {
-	table := [][]string{{"work", "target", "result", "verdict"}}
-	judge := func(work, target string, v value, unit string, met bool) {
-		if !v.missing() {
-			table = append(table, []string{work, target, v.with(unit), map[bool]string{true: "met", false: "missed"}[met]})
-		}
-	}
-	ratio := func(part string, r row, q quantity, other string) value {
-		return c.median(cell{"holdfast", part, r}, q).over(c.median(cell{other, part, r}, q))
-	}
-	for _, r := range []row{{256, 1, 0}, {2000, 1, 0}, {4, 1024, 0}} {
-		v := ratio(partRows, r, pairsPerSecond, "redis")
-		judge(r.String(), "at least 1.0 x Redis in memory", v, " x", v.n >= 1)
-	}
-	v := ratio(partRows, row{256, 1, 0}, leaderCPU, "redis")
-	judge("256 x 1, the leader's CPU time", "at most 1.0 x Redis in memory", v, " x", v.n <= 1)
-	for i, r := range []row{single, {256, 1, 0}} {
-		v = c.median(cell{"gateway", partRows, r}, pairsPerSecond).over(c.median(cell{"holdfast", partRows, r}, pairsPerSecond))
-		judge(r.String()+", Redis gateway", []string{"at least half", "at least a third"}[i]+" of the native rate", v, " x", v.n >= 1/float64(2+i))
-	}
-	for _, t := range []struct {
-		row        row
-		base, name string
-		least      float64
-	}{
-		{single, "holdfast", "the plain rate", 0.85},
-		{row{256, 1, 0}, "holdfast", "the plain rate", 0.9},
-		{row{256, 1, 0}, "redis-tls", "Redis with TLS", 0.85},
-		{row{2000, 1, 0}, "holdfast", "the plain rate", 0.9},
-		{row{2000, 1, 0}, "redis-tls", "Redis with TLS", 1},
-	} {
-		rate := func(system string) value { return c.median(cell{system, partRows, t.row}, pairsPerSecond) }
-		v = rate("tls").over(rate(t.base))
-		judge(t.row.String()+", TLS", fmt.Sprintf("at least %.2f x %s", t.least, t.name), v, " x", v.n >= t.least)
-	}
-	v = ratio(partRows, single, pairsPerSecond, "etcd")
-	judge(single.String(), "at least 3 x etcd", v, " x", v.n >= 3)
-	v = ratio(partRows, handoffs, pairsPerSecond, "etcd")
-	judge(handoffs.String(), "at least 10 x etcd", v, " x", v.n >= 10)
-	if c.roundTrip == time.Millisecond {
-		for _, r := range networkRows {
-			work := "1 ms round trip, " + r.String()
-			v = c.median(cell{"holdfast", partNetwork, r}, floorRatio)
-			judge(work, "at most 1.25 x the floor", v, " x", v.n <= 1.25)
-			v = ratio(partNetwork, r, stepTime, "etcd")
-			judge(work, "under 1.0 x etcd's time", v, " x", v.n < 1)
-		}
-	}
-	if c.renewers == 10_000 {
-		v = c.median(cell{"holdfast", partRenewals, row{}}, coreShare)
-		judge("10,000 connections that renew", "under 20% of a core", v, "%", v.n < 20)
 	}
 	return table
 }
