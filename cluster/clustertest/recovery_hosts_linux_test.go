@@ -81,7 +81,7 @@ func addHostThatJoinsLate(r *recoveryRun) {
 }
 
 func addHostWithoutScript(r *recoveryRun) {
-	remove := inlineCommand(r.t, "recovery.md", "Add a host without the script", "member remove")
+	remove := inlineCommand(r.t, "manual-recovery.md", "Add a host without the script", "member remove")
 	r.run(recoverAlone)
 	r.bootEmpty("10.0.0.2", "2")
 	r.run("holdfast leader transfer n2")

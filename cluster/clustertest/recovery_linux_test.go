@@ -9,20 +9,21 @@ import (
 	"testing"
 )
 
-// Headings of the recovery page.
+// Headings of the manual's recovery procedures.
 const (
 	withScript     = "Recover from one survivor"
 	withoutScript  = "Recover without the script"
 	rebuild        = "Rebuild from a backup"
 	finishRecovery = "Finish the recovery"
+	endPause       = "End the pause early"
 )
 
-// recoverySettings returns a command for each YAML example in a section of the recovery page, which makes that the
+// recoverySettings returns a command for each YAML example in a section of the manual, which makes that the
 // settings in cluster.yaml. The file "until" has the end of the pause.
-func recoverySettings(t *testing.T, heading string) (commands []string) {
+func recoverySettings(t *testing.T, page, heading string) (commands []string) {
 	t.Helper()
 	example := regexp.MustCompile("(?s)```yaml\n(?: *settings:\n)?(.*?)\n *```")
-	for _, m := range example.FindAllStringSubmatch(section(t, "recovery.md", heading), -1) {
+	for _, m := range example.FindAllStringSubmatch(section(t, page, heading), -1) {
 		commands = append(commands, "sed -i '/^settings:/,$d' prod/cluster.yaml; echo settings: >>prod/cluster.yaml\n"+
 			"sed 's/^ */  /' >>prod/cluster.yaml <<EOF\n"+strings.Replace(m[1], "TIME", "$(cat until)", 1)+"\nEOF\n")
 	}
@@ -38,7 +39,7 @@ func (h *hosts) finish() {
 	h.expect(0, `\nlocks +[1-9]`, asOps+"holdfast snapshot save after.tar; holdfast snapshot inspect after.tar")
 	h.expect(73, "", asOps+"holdfast acquire free --wait 0")
 
-	h.expect(0, "", asOps+"sed -i /no-grants-until/d prod/cluster.yaml\n"+shellBlocks(h.t, "recovery.md", "Let clients in")[0])
+	h.expect(0, "", asOps+"sed -i /no-grants-until/d prod/cluster.yaml\n"+shellBlocks(h.t, "pause.md", endPause)[0])
 	h.expect(75, "", asOps+"holdfast acquire long --wait 0")
 	h.expect(0, "served", asOps+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")
 }
@@ -78,10 +79,9 @@ func TestRecoveryPage(t *testing.T) {
 	if !inNetworkNamespace(t) {
 		return
 	}
-	const page = "recovery.md"
 	const n1, n2, n3 = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 	h := startRecoveryHosts(t)
-	moveAside := ". /etc/holdfast/holdfast.env\n" + shellBlocks(t, page, "Move a node's data aside")[0]
+	moveAside := ". /etc/holdfast/holdfast.env\n" + shellBlocks(t, "damaged-nodes.md", "Move a node's data aside")[0]
 	h.on(n3, 0, "", crash+"echo damaged >/var/lib/holdfast/raft.db\n"+moveAside)
 	h.on(n3, 0, "damaged", "cat /var/lib/holdfast/aside.*/raft.db")
 	h.expect(75, "", asOps+"holdfast acquire long --wait 2s")
@@ -117,7 +117,7 @@ done`)
 
 	h.expect(0, "", "touch 10.0.0.3/off; cp -r prod colleague")
 	h.expect(78, "nothing was stopped: .* --lost n2,n3\n", "prod/cluster.sh recover")
-	command := strings.Replace(shellBlocks(t, page, withScript)[0], "locks.tar", "last.tar", 1)
+	command := strings.Replace(shellBlocks(t, "recovery.md", withScript)[0], "locks.tar", "last.tar", 1)
 	h.expect(78, "nothing was stopped: not confirmed", command)
 	h.expect(0, `(?s)survivor +n1.*locks +1\n.*lease +7h0m0s.*voters: n1 n2\n.*missing: n3`, "yes | "+command)
 	h.expect(78, "would undo a recovery", "colleague/cluster.sh push")
@@ -153,11 +153,11 @@ func TestRebuild(t *testing.T) {
 	}
 	h.expect(78, rebuild, "prod/cluster.sh recover --lost n1,n2,n3 --yes")
 
-	steps := shellBlocks(t, "recovery.md", rebuild)
-	settings := recoverySettings(t, rebuild)
+	steps := shellBlocks(t, "rebuild.md", rebuild)
+	settings := recoverySettings(t, "rebuild.md", rebuild)
 	h.expect(0, "7h", "holdfast snapshot inspect locks.tar")
 	h.expect(0, "", asOps+steps[0])
-	date := regexp.MustCompile("date -u[^`]+").FindString(section(t, "recovery.md", "Choose the pause"))
+	date := regexp.MustCompile("date -u[^`]+").FindString(section(t, "pause.md", "Choose the pause"))
 	h.expect(0, `\nlong `, asOps+date+" >until\n"+settings[0]+steps[1])
 	for _, host := range all {
 		h.on("10.0.0.9", 7, "", "curl "+host+":7420")

@@ -86,7 +86,7 @@ func undoScript(r *recoveryRun) {
 	r.follow(1)
 	r.run("touch 10.0.0.2/off 10.0.0.3/off; " + recoverLost + "; rm */off; sed -i /data-dir:/d prod/cluster.yaml")
 	r.on("10.0.0.2", 0, "", "umount /var/lib/holdfast")
-	keep := shellBlocks(r.t, "recovery.md", keepOneCluster)[0]
+	keep := shellBlocks(r.t, "damaged-nodes.md", keepOneCluster)[0]
 	r.fails(keep, 78, "would undo a recovery")
 	r.on("10.0.0.1", 0, "", "sed -i 's|^data-dir.*|data-dir: /var/lib/holdfast|' /etc/holdfast/holdfast.yaml")
 	r.run(keep)

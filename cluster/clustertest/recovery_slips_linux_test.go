@@ -26,7 +26,7 @@ done | jq -rs 'map(select(.role == "leader")) | (select(map(.cluster_id) | uniqu
 `
 
 func startRecoveryRun(t *testing.T) *recoveryRun {
-	const page = "recovery.md"
+	const page = "manual-recovery.md"
 	h := startRecoveryHosts(t)
 	blocks := shellBlocks(t, page, withoutScript)
 	inspect := strings.NewReplacer("DATA-DIR", "/var/lib/holdfast").Replace(inlineCommand(t, page, withoutScript, "holdfast inspect"))
@@ -35,7 +35,7 @@ func startRecoveryRun(t *testing.T) *recoveryRun {
 		2: "ssh 10.0.0.1 " + inspect + "; holdfast snapshot inspect locks.tar",
 		3: "code=0; {\n" + blocks[0] + `} >printed || code=$?; cat printed; [ $code = 0 ] || exit $code
 sed -n 's/^no-grants-until: //p' printed | grep . >until`,
-		4: recoverySettings(t, withoutScript)[0] + "holdfast setup prod && prod/cluster.sh push",
+		4: recoverySettings(t, page, withoutScript)[0] + "holdfast setup prod && prod/cluster.sh push",
 		5: blocks[1],
 		6: blocks[2],
 	}}
@@ -84,14 +84,14 @@ func (r *recoveryRun) bootOldNode() {
 func (r *recoveryRun) replaceOldNode() {
 	r.t.Helper()
 	r.eventually(0, `(?s)n3 +superseded.*node n3 is outdated.*"Two clusters"`, "holdfast status")
-	advice := regexp.MustCompile("`has given way`[^`]*`([^`]+)`").FindStringSubmatch(section(r.t, "recovery.md", "Two clusters"))
+	advice := regexp.MustCompile("`has given way`[^`]*`([^`]+)`").FindStringSubmatch(section(r.t, "damaged-nodes.md", "Two clusters"))
 	r.run(advice[1])
 }
 
 // moveAside runs the page's commands on a node, with the address of the leader.
 func (r *recoveryRun) moveAside(host, leader string) {
 	r.t.Helper()
-	script := strings.Replace(shellBlocks(r.t, "recovery.md", "Move a node's data aside")[0], "10.0.0.1,10.0.0.2", leader, 1)
+	script := strings.Replace(shellBlocks(r.t, "damaged-nodes.md", "Move a node's data aside")[0], "10.0.0.1,10.0.0.2", leader, 1)
 	script, _, _ = strings.Cut(script, " && holdfast status --wait 5m") // other nodes are still missing
 	r.on(host, 0, "", ". /etc/holdfast/holdfast.env\n"+script)
 }

@@ -143,9 +143,9 @@ ln step prod/cluster.sh && ln step prod2/cluster.sh`, dir, step)
 	for _, p := range setupProcedures {
 		blocks = append(blocks, p.example(t))
 	}
-	for _, heading := range []string{withoutScript, rebuild, finishRecovery, "Let clients in"} {
-		blocks = append(blocks, shellBlocks(t, "recovery.md", heading)...)
-	}
+	blocks = slices.Concat(blocks,
+		shellBlocks(t, "manual-recovery.md", withoutScript), shellBlocks(t, "rebuild.md", rebuild),
+		shellBlocks(t, "recovery.md", finishRecovery), shellBlocks(t, "pause.md", endPause))
 	for _, block := range blocks {
 		run := func(failing int) (steps []string, err error) {
 			shell := exec.Command("/bin/sh", "-c", fmt.Sprintf(tools, failing)+block)
@@ -327,7 +327,7 @@ https://10.0.0.$i:7422/v1/settings; done | grep -o '"[a-z]*-tls-ca": *"digest [0
 	h.on(n1, 0, "removed member n4", "holdfast member remove n4")
 	h.on(n1, 0, "", voters("operations.md", "Remove a node"))
 	h.on(n2, 0, "", shellBlocks(t, "operations.md", "Inspect a cluster")[0])
-	h.on(n2, 0, "restored", "mkdir backups\n"+shellBlocks(t, "recovery.md", "Backup and restore")[0])
+	h.on(n2, 0, "restored", "mkdir backups\n"+shellBlocks(t, "backups.md", "Backup and restore")[0])
 	h.expect(0, "reloads", "holdfast setup prod --reissue all; scp -r prod/nodes/n2 10.0.0.2:; ssh 10.0.0.2 holdfast install n2")
 	restartInTurn(t, h, n1, n2, "10.0.0.8")
 	const held = "holdfast locks --prefix reports/1"

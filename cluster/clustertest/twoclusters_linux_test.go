@@ -14,7 +14,7 @@ const keepOneCluster = "Keep one cluster"
 // keepSurvivor follows "Keep one cluster" for the recovered n1, up to the other nodes' data.
 func (r *recoveryRun) keepSurvivor() {
 	r.t.Helper()
-	script := shellBlocks(r.t, "recovery.md", keepOneCluster)[0]
+	script := shellBlocks(r.t, "damaged-nodes.md", keepOneCluster)[0]
 	script = regexp.MustCompile(`(?m)(10.0.0.3 '.*) && sudo holdfast reinstate [^']*`).ReplaceAllString(script, "$1")
 	r.run(strings.NewReplacer("10.0.0.1", "10.0.0.2", "10.0.0.2", "10.0.0.1", "push n1", "push n2 n3", "start n2 n3", "start n1",
 		"/var/lib/holdfast", "/var/lib/holdfast/recovered").Replace(script))
@@ -27,10 +27,10 @@ func keepOldMajority(r *recoveryRun) {
 	r.bootOldNode()
 	r.eventually(0, `(?s)n2 +superseded.*n3 +superseded`, "holdfast status")
 
-	r.run(inlineCommand(r.t, "recovery.md", keepOneCluster, "holdfast snapshot save"))
+	r.run(inlineCommand(r.t, "damaged-nodes.md", keepOneCluster, "holdfast snapshot save"))
 	r.run("sed -i /data-dir:/d prod/cluster.yaml")
 	for range 2 {
-		r.expect(0, `\nlong `, asOps+shellBlocks(r.t, "recovery.md", keepOneCluster)[0])
+		r.expect(0, `\nlong `, asOps+shellBlocks(r.t, "damaged-nodes.md", keepOneCluster)[0])
 	}
 	r.moveAside("10.0.0.1", "10.0.0.2,10.0.0.3")
 }

@@ -11,7 +11,7 @@ import (
 
 // startCommands returns the commands with which a recovery starts the nodes of a Helm release.
 func startCommands(t *testing.T, heading string) string {
-	return documented(t, "kubernetes.md", heading, "```sh\n *(apply [^`]*)")[0]
+	return documented(t, recoveryPage, heading, "```sh\n *(apply [^`]*)")[0]
 }
 
 func pauseValues(until string) string {
@@ -93,7 +93,7 @@ func TestRecoveryDeletesEarlierRevisions(t *testing.T) {
 	s.failRollout(chartDir, unschedulable)
 
 	values := s.file(recoveryValues(t, survivorHeading, time.Now().Add(time.Hour)))
-	names := documented(t, "kubernetes.md", "## Set the names", "```sh\n([^`]*)")[1]
+	names := documented(t, recoveryPage, "## Before you begin", "```sh\n([^`]*)")[1]
 	names = strings.NewReplacer("deploy/", "", "locks.yaml", values+" --no-hooks").Replace(names)
 	out, err := s.script(names + start)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // installManifests installs kubernetes/plain and its backups, in the namespace that a release would have.
 func installManifests(r *liveRelease) {
 	r.manifests = true
-	r.names = r.edit(r.scripts(namesHeading)[0], "ns=holdfast", "ns=locks")
+	r.names = r.edit(r.scripts("kubernetes.md", namesHeading)[0], "ns=holdfast", "ns=locks")
 
 	customize := func(file string, edits ...string) {
 		r.write("deploy/kubernetes/"+file, r.edit(read(r.t, "kubernetes/"+file), edits...))

@@ -11,10 +11,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
+const recoveryFile = "../docs/" + recoveryPage
+
 // livePause is shorter than the manual's pause, so that a test sees it end.
 const livePause = 90 * time.Second
 
-// recovery is one of the procedures in docs/kubernetes.md.
+// recovery is one of the procedures in docs/kubernetes-recovery.md.
 type recovery struct {
 	*liveRelease
 	heading string
@@ -26,7 +28,7 @@ type recovery struct {
 // block returns the procedure's nth block of commands, with edits. The first is 1.
 func (p *recovery) block(n int, edits ...string) string {
 	p.t.Helper()
-	return p.edit(p.scripts(p.heading)[n-1], edits...)
+	return p.edit(p.scripts(recoveryPage, p.heading)[n-1], edits...)
 }
 
 // stop takes the first step, which must keep every volume.
@@ -102,9 +104,9 @@ func (p *recovery) loseBackups() {
 		END`)
 }
 
-// backUp takes step 6, whose commands must replace a lost volume and no other.
+// backUp takes step 6. The commands that it refers to must replace a lost volume and no other.
 func (p *recovery) backUp() {
-	replaceVolume := p.scripts(survivorHeading)[5]
+	replaceVolume := p.scripts(recoveryPage, "### Replace the backups' volume")[0]
 	if p.lostBackups != "" {
 		p.fails(p.commands(kubernetesPage, "## Backups", "5m", "5s"), "timed out")
 		p.await("kubectl -n $ns get pods -l $backups -o jsonpath='{..reason}'", "Unschedulable")
@@ -184,7 +186,7 @@ func recoverWithSlips(r *liveRelease) {
 	survivor.bringBack(r)
 	p.stop()
 
-	inspect := documented(r.t, "kubernetes.md", "### Choose the survivor", "`(args=[^`]*)")[0]
+	inspect := documented(r.t, recoveryPage, "### Choose the survivor", "`(args=[^`]*)")[0]
 	p.run(p.edit(step2, `args="recover, $dir, $dir/recovered"`, inspect))
 	p.run(step2)
 	p.fails(step2, "already exists")
@@ -199,7 +201,7 @@ func rebuild(r *liveRelease) {
 	file := takeBackup(r)
 	p.stop()
 	p.run(p.block(2))
-	p.run(p.commands(kubernetesPage, "### Fetch the backups"))
+	p.run(p.commands(recoveryFile, "### Fetch the backups"))
 	p.run(p.block(3, "FILE", file))
 	p.start("")
 	p.check()
@@ -220,7 +222,7 @@ func rebuildWithSlips(r *liveRelease) {
 	p.start("")
 	p.fails(p.block(5), "connection refused")
 
-	p.run(p.commands(kubernetesPage, "### Fetch the backups"))
+	p.run(p.commands(recoveryFile, "### Fetch the backups"))
 	p.run(restore)
 	p.start("")
 	p.fails(restore, "")
@@ -247,7 +249,7 @@ func volumeOf(r *liveRelease, ordinal string) volume {
 }
 
 func (v volume) bringBack(r *liveRelease) {
-	r.run(r.commands(kubernetesPage, "### Bring a volume back",
+	r.run(r.commands(recoveryFile, "## Bring a volume back",
 		"data-$name-0", v.claim, "VOLUME", v.name, "CLASS", v.class, "CAPACITY", v.capacity))
 }
 
@@ -259,7 +261,7 @@ func returnToOldCluster(r *liveRelease, old []volume) {
 	p.run("apply")
 	p.await("kubectl -n $ns exec $name-0 -- /holdfast status", "locks-holdfast-0 +superseded")
 
-	p.run(p.commands(kubernetesPage, "## Keep one of two clusters"))
+	p.run(p.commands(recoveryFile, "## Keep one of two clusters"))
 	stopAndSetAside(r, "1 2")
 	old[1].bringBack(r)
 	p.start("/var/lib/holdfast")

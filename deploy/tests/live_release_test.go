@@ -34,7 +34,7 @@ type liveRelease struct {
 func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 	prefix := "holdfast-test-" + strings.ToLower(rand.Text()[:6]) + "-"
 	r := &liveRelease{liveCluster: c, t: t, prefix: prefix, dir: t.TempDir()}
-	r.names = r.scripts(namesHeading)[1]
+	r.names = r.scripts("kubernetes.md", namesHeading)[1]
 	for _, dir := range []string{chartDir, "kubernetes"} {
 		if err := os.CopyFS(filepath.Join(r.dir, "deploy", dir), os.DirFS(dir)); err != nil {
 			t.Fatal(err)
@@ -112,10 +112,10 @@ func (r *liveRelease) commands(page, heading string, edits ...string) string {
 	return r.edit(example(r.t, page, heading, "sh"), edits...)
 }
 
-// scripts returns all blocks of commands under a heading of docs/kubernetes.md.
-func (r *liveRelease) scripts(heading string) []string {
+// scripts returns all blocks of commands under a heading of a page in docs.
+func (r *liveRelease) scripts(page, heading string) []string {
 	r.t.Helper()
-	return documented(r.t, "kubernetes.md", heading, "```sh\n([^`]*)")
+	return documented(r.t, page, heading, "```sh\n([^`]*)")
 }
 
 func (r *liveRelease) write(name, text string) {

@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// TestStatefulSetRecovers follows docs/kubernetes.md after two of three volumes are lost. The pod in
+// TestStatefulSetRecovers follows docs/kubernetes-recovery.md after two of three volumes are lost. The pod in
 // kubernetes/recover.yaml creates a new data directory from the third, and all nodes start at once.
-// They must form one cluster that renews the lock and grants no other.
+// They must form one cluster that renews the lock, and grants no other before the time that the pod has printed.
 func TestStatefulSetRecovers(t *testing.T) {
 	t.Parallel()
 	pod := decode(t, []byte(read(t, "kubernetes/recover.yaml"))).(*corev1.Pod)
@@ -55,10 +55,16 @@ func TestStatefulSetRecovers(t *testing.T) {
 	for i := range survivor {
 		docker(t, "volume", "rm", s.volume(i))
 	}
-	docker(t, append([]string{"run", "--rm", "--volume", s.volume(survivor) + ":" + c.VolumeMounts[0].MountPath, s.image}, c.Args...)...)
+	mount := s.volume(survivor) + ":" + c.VolumeMounts[0].MountPath
+	printed := docker(t, append([]string{"run", "--rm", "--volume", mount, s.image}, c.Args...)...)
+	_, rest, _ := strings.Cut(printed, "\nno-grants-until: ")
+	until, err := time.Parse(time.RFC3339, strings.TrimSpace(strings.SplitN(rest, "\n", 2)[0]))
+	if err != nil {
+		t.Fatalf("the pod prints no time for the next step: %v:\n%s", err, printed)
+	}
 
 	s.env = slices.Clone(relaxedTimeouts)
-	for _, variable := range recoveryEnv(t, survivorHeading, time.Now().Add(time.Hour)) {
+	for _, variable := range recoveryEnv(t, survivorHeading, until) {
 		s.env = append(s.env, variable.Name+"="+variable.Value)
 	}
 	for i := range s.size {
@@ -103,21 +109,22 @@ func (f *fleet) checkLockPorts(want error, hosts ...string) {
 	}
 }
 
-// The recoveries in docs/kubernetes.md.
+// The recoveries in docs/kubernetes-recovery.md.
 const (
+	recoveryPage    = "kubernetes-recovery.md"
 	survivorHeading = "## Recover from one survivor"
 	rebuildHeading  = "## Recover with no disk left"
 )
 
 // recoveryValues returns the chart's values for a recovery whose pause ends at the given time.
 func recoveryValues(t *testing.T, heading string, until time.Time) string {
-	values := documented(t, "kubernetes.md", heading, "```yaml\n( *settings:[^`]*)")[0]
+	values := documented(t, recoveryPage, heading, "```yaml\n( *settings:[^`]*)")[0]
 	return strings.ReplaceAll(values, "TIME", until.UTC().Format(time.RFC3339))
 }
 
 // recoveryEnv is recoveryValues for the manifests.
 func recoveryEnv(t *testing.T, heading string, until time.Time) (env []corev1.EnvVar) {
-	list := documented(t, "kubernetes.md", heading, "```yaml\n( *- [^`]*)")[0]
+	list := documented(t, recoveryPage, heading, "```yaml\n( *- [^`]*)")[0]
 	list = strings.ReplaceAll(list, "TIME", until.UTC().Format(time.RFC3339))
 	if err := yaml.UnmarshalStrict([]byte(list), &env); err != nil {
 		t.Fatal(err)
@@ -127,7 +134,7 @@ func recoveryEnv(t *testing.T, heading string, until time.Time) (env []corev1.En
 
 // rebuildArgs returns the arguments with which the nodes form an empty cluster for a restore.
 func rebuildArgs(t *testing.T) (args []string) {
-	list := documented(t, "kubernetes.md", rebuildHeading, `(\["serve".*?\])`)[0]
+	list := documented(t, recoveryPage, rebuildHeading, `(\["serve".*?\])`)[0]
 	if err := yaml.Unmarshal([]byte(list), &args); err != nil {
 		t.Fatal(err)
 	}
@@ -174,10 +181,10 @@ func TestRecoverySettings(t *testing.T) {
 	}
 }
 
-// The flags in docs/recovery.md keep clients out of a node that has the HTTP API on.
+// The flags in docs/rebuild.md keep clients out of a node that has the HTTP API on.
 func TestRecoveryFlagsKeepClientsOut(t *testing.T) {
 	t.Parallel()
-	flags := documented(t, "recovery.md", "### Keep clients out", "`(--[a-z]+-addr [^`]+)`")
+	flags := documented(t, "rebuild.md", "## Keep clients out", "`(--[a-z]+-addr [^`]+)`")
 	s := newPodSet(t, render(t, "kubernetes/single").set)
 	s.set.Spec.Template.Spec.Containers[0].Args = strings.Fields("serve " + strings.Join(flags, " "))
 	s.scale(1)

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -55,8 +54,6 @@ var volumeDeletion = regexp.MustCompile(
 func TestNoAdviceErasesAVolume(t *testing.T) {
 	t.Parallel()
 	files, _ := filepath.Glob("../docs/*.md")
-	// The upgrade notes describe what earlier releases deleted.
-	files = slices.DeleteFunc(files, func(file string) bool { return file == "../docs/upgrading.md" })
 	for _, dir := range []string{"compose", "helm", "kubernetes"} {
 		err := filepath.WalkDir(dir, func(file string, entry fs.DirEntry, err error) error {
 			if err == nil && !entry.IsDir() {

@@ -1,6 +1,8 @@
 package tests
 
 import (
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -32,6 +34,45 @@ func TestRunbookLinksAreListed(t *testing.T) {
 		if !slices.Contains(listed, link) {
 			t.Errorf("an alert links to %s: add that line to %s", link, releasedLinksFile)
 		}
+	}
+}
+
+// TestNamedHeadingsExist checks the headings that messages, help texts, manifests and the chart name in words.
+// A message names no page, so the README must lead to its heading: directly, or through a page that it links to.
+func TestNamedHeadingsExist(t *testing.T) {
+	var reachable []string
+	for _, link := range links(read(t, "README.md")) {
+		page, _, _ := strings.Cut(link, "#")
+		if strings.HasSuffix(page, ".md") {
+			reachable = append(reachable, page)
+		}
+	}
+	for _, page := range slices.Clone(reachable) {
+		for _, link := range links(read(t, page)) {
+			if strings.HasSuffix(link, ".md") {
+				reachable = append(reachable, path.Join(path.Dir(page), link))
+			}
+		}
+	}
+
+	lineBreak := regexp.MustCompile(`\n[#/]* *`)
+	citation := regexp.MustCompile(`"([A-Z][\w' ]+)" in (?:the manual|.?(docs/[\w/-]+\.md))`)
+	checked := 0
+	for _, name := range slices.Concat(files(t, ".go"), files(t, ".yaml"), files(t, ".md")) {
+		for _, m := range citation.FindAllStringSubmatch(lineBreak.ReplaceAllString(read(t, name), " "), -1) {
+			checked++
+			pages := reachable
+			if m[2] != "" {
+				pages = []string{m[2]}
+			}
+			hasHeading := func(page string) bool { return strings.Contains(read(t, page), "# "+m[1]+"\n") }
+			if !slices.ContainsFunc(pages, hasHeading) {
+				t.Errorf("%s: there is no heading %s", name, m[0])
+			}
+		}
+	}
+	if checked == 0 {
+		t.Error("found no heading that is named")
 	}
 }
 
