@@ -1,5 +1,5 @@
 # "make run" starts three nodes on this machine, and "make test" runs the fast tests. Both need only Go.
-# Start with docs/internals/contributing.md, which leads to the other targets.
+# "make help" lists all targets, from the comments that start with "##". docs/internals/contributing.md explains how to make a change.
 
 GO      ?= go
 PYTHON  ?= python3
@@ -19,155 +19,168 @@ RACE   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
 .PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile)
 
-run: build
+##@ Run and build
+run: build ## start three nodes on this machine (the default)
 	$(BIN) dev
-build:
+build: ## build bin/holdfast
 	$(COMPILE) -o $(BIN) ./cmd/holdfast
-docs: build
+docs: build ## rewrite the command-line reference
 	$(BIN) docs docs/reference/cli.md
-clean:
+clean: ## remove build output
 	rm -rf bin client/typescript/dist
 	find client cmd -type d \( -name node_modules -o -name target \) -prune -exec rm -rf {} +
+help: ## list the targets
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+		/^[a-z-]+:.*## / { printf "  %-28s %s\n", $$1, $$2 }' Makefile
 
-# Tests, in four tiers.
+##@ Test, in four tiers
 # The slowest packages start first, so that none of them is left running alone at the end.
 # With -short, the slowest tests omit their repeated cases, which test-seeds runs.
-test:
+test: ## the fast tests, which need only Go
 	$(TEST) -short ./cluster ./cluster/systemtest ./...
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
-test-race:
+test-race: ## the concurrent ones among those, with the race detector
 	$(RACE) $(TEST) -short -race -cpu 1 -timeout 30m -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd)$$')
-test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy
-test-nightly: test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
+test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
+NIGHTLY = test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
 	test-recipes test-redis-libraries test-bun-deno
-test-all: test test-race test-integration test-nightly
+test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
+test-all: test test-race test-integration test-nightly ## all four tiers
 
-# The parts of test-integration. Their tests mostly wait, so more of them run at once than there are cores.
+##@ Parts of test-integration
+# Their tests mostly wait, so more of them run at once than there are cores.
 INTEGRATION = $(TEST),integration -timeout 15m -parallel 5 -artifacts -outputdir $(CURDIR)/bin
-test-processes: build
+test-processes: build ## real processes, sockets and disks
 	$(INTEGRATION) -short -skip TestScriptAfterMishaps $$(.ci/integration-tests)
 RACED = client internal cmd/holdfast/internal/redisgateway cmd/holdfast/supervise cluster/clustertest/faults_test.go
-test-processes-race: build
+test-processes-race: build ## some of those, with the race detector
 	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
-test-conformance: build
+test-conformance: build ## the conformance suite for the Go client and the command
 	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
-test-deploy: build
+test-deploy: build ## packages, manifests, the chart, and the other Go modules
 	cd deploy && $(INTEGRATION) -skip '$(SCALING_TESTS)' ./...
 	for module in client/examples client/gocronlock cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
-# The other clients. Each target uses the runtimes on the PATH, and prints their versions. .ci/runtimes provides others.
+##@ Parts of test-integration for the other clients
+# Each target uses the runtimes on the PATH, and prints their versions. .ci/runtimes provides others.
 PYTEST = python=$$(.ci/venv client/python/requirements/test.txt) && cd client/python && "$$python" --version && "$$python" -m pytest -q -rs
 NPM    = cd client/typescript && node --version && npm ci && npm
 MVN    = mvn --batch-mode --no-transfer-progress --show-version -Dmaven.compiler.failOnWarning --file client/java/all.xml
 CONFORMANCE = $(INTEGRATION) -run 'TestConformance$$' ./client/conformance -adapter
-test-python: build
+test-python: build ## the Python client's tests
 	$(PYTEST)
-test-typescript: build
+test-typescript: build ## the TypeScript client's tests
 	$(NPM) test
-test-java: build
+test-java: build ## the tests of the Java client and its adapters
 	$(MVN) verify
-test-client-conformance: test-python-conformance test-typescript-conformance test-java-conformance
-test-python-conformance: build
+test-client-conformance: test-python-conformance test-typescript-conformance test-java-conformance ## the conformance suite for all three
+test-python-conformance: build ## only for Python, with threads and with asyncio
 	$(PYTHON) --version
 	$(CONFORMANCE) '$(PYTHON) client/python/conformance/adapter.py'
 	$(CONFORMANCE) '$(PYTHON) client/python/conformance/adapter_aio.py'
-test-typescript-conformance: build
+test-typescript-conformance: build ## only for TypeScript
 	node --version
 	client/typescript/build
 	$(CONFORMANCE) client/typescript/conformance/adapter
 # A new JVM needs over half a second of CPU for its first TLS handshake, so 20 of them on two cores exceed their time limit.
-test-java-conformance: build
+test-java-conformance: build ## only for Java
 	java --version
 	client/java/conformance/run
 	$(CONFORMANCE) client/java/conformance/adapter -cases 10
 
-# The parts of test-nightly.
-test-recipes: test-python-recipes test-typescript-recipes test-java-recipes
-test-python-recipes: build
+##@ Parts of test-nightly
+test-recipes: test-python-recipes test-typescript-recipes test-java-recipes ## the manual's recipes in real frameworks
+test-python-recipes: build ## only those for Python
 	$(PYTEST) -m nightly
-test-typescript-recipes: build
+test-typescript-recipes: build ## only those for TypeScript
 	$(NPM) run test:nightly
-test-java-recipes: build
+test-java-recipes: build ## only those for Java and Kotlin; needs JDK 21 or later
 	$(MVN) -Pnightly test -Dgroups=nightly
-test-java-installation: build
+test-java-installation: build ## only the Java client's installation, on any supported JDK
 	$(MVN) -Pnightly test -Dgroups=installation
-test-bun-deno: build
+test-bun-deno: build ## the TypeScript client on Bun and Deno
 	bun --version && deno --version
 	$(NPM) run test:bun-deno
-test-redis-libraries: build
+test-redis-libraries: build ## Redis libraries for Java and Node.js, against the gateway
 	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
-test-releases: build
+test-releases: build ## the programs of all releases, with this version
 	$(INTEGRATION) $$(.ci/integration-tests $$(grep -l forEachRelease cluster/clustertest/*_test.go)) -all-releases
-test-slips: build
+test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
 	$(INTEGRATION) -run 'TestRecoverySlips|TestScriptAfterMishaps' ./cluster/clustertest -all-slips
-test-drill: build
+test-drill: build ## a drill with a partition, under 200 jobs
 	$(INTEGRATION) -run TestDrillOnHosts ./cluster/clustertest -whole-drill
 SELF_TESTS = ^(TestFaultsAreCaught|TestWithoutFaults)$$
-test-conformance-suite: build
+test-conformance-suite: build ## the conformance suite's tests of itself
 	$(INTEGRATION) -run '$(SELF_TESTS)' ./client/conformance
-test-jobs: build
+test-jobs: build ## every client's jobs under all faults
 	$(INTEGRATION) -v -run TestJobs ./client/conformance -all-faults
-test-bench: build
+test-bench: build ## the benchmarks' own tests
 	cd deploy/bench && $(INTEGRATION) ./...
 SCALING_TESTS = ^Test(StatefulSet|Chart)Scales$$
-test-scaling: build
+test-scaling: build ## scaling with the manifests and the chart
 	cd deploy && $(INTEGRATION) -run '$(SCALING_TESTS)' ./tests
-test-mutants:
+test-mutants: ## check that the tests notice each broken safety rule
 	$(TEST),integration -timeout 40m -run TestMutants ./cluster/clustertest/mutants
-test-seeds:
+test-seeds: ## the randomized tests with a fresh seed, or with SEED
 	TEST='$(TEST)' .ci/seeds $(SEED)
 
-# A step of a release, on a real Kubernetes. It ignores KUBECONFIG, which a shell may have set to production.
-test-kubernetes:
+##@ Longer tests
+# This is a step of a release. It ignores KUBECONFIG, which a shell may have set to production.
+test-kubernetes: ## the chart and the manual's procedures, on the cluster in TEST_KUBECONFIG
 	$(if $(TEST_KUBECONFIG),,$(error name the kubeconfig of a test cluster in TEST_KUBECONFIG; see docs/internals/releasing.md))
 	$(MAKE) build
 	cd deploy/tests && $(TEST),kubernetes -v -timeout 1h -parallel 2 -run '^TestLive(Drill)?$$' \
 		-live.kubeconfig '$(abspath $(TEST_KUBECONFIG))' -live.load '$(LOAD_IMAGE)'
 
-# Longer runs: the fault tests at a larger scale, every fuzz target, and a failover drill.
+test-long: ## the fault tests at a larger scale, and all of test-processes with the race detector
+soak: ## the fault tests at full scale, which takes hours
+fuzz: ## every fuzz target, for FUZZTIME each
+drill: ## a failover drill of ROUNDS rounds on a temporary cluster
 test-long soak fuzz drill: build
 	.ci/long $@
 
-lint:
+##@ Check
+lint: ## check the formatting, and run the linters and type checkers of all languages
 	.ci/lint
-vulncheck:
+vulncheck: ## look for known vulnerabilities
 	.ci/vulncheck
+# The releases are in .ci/releases, and the listing is .ci/api.txt.
+api: ## compare the Go API with the releases and its listing; UPDATE=1 rewrites that
+	cd .ci/apicheck && $(GO) test ./... && $(GO) run . $(if $(UPDATE),-update) "$(CURDIR)"
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
 lint test-deploy test-redis-libraries test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
-# Microbenchmarks in benchstat's format (make bench COUNT=10 > new.txt), and the cluster benchmarks.
-bench:
+##@ Measure
+bench: ## microbenchmarks in benchstat's format, COUNT times each
 	@$(GO) test -tags $(TAGS) -run '^$$' -bench . -benchmem -count $(or $(COUNT),1) \
 		./client ./cluster/frontend ./cluster/internal/audience ./fsm ./wire
+compare: ## throughput, latency and failover beside Redis, etcd and ZooKeeper
+growth: ## the rate as callers and held locks grow
+limits: ## memory, disk use and restart times at the capacity limits
 compare growth limits:
 	deploy/bench/$@
 
-# Large fleets in virtual time. Each run has a process of its own, so that it can report its peak memory.
+# Each run of a fleet has a process of its own, so that it can report its peak memory.
 SIZES  ?= 1000 10000 20000 100000
 ALL_EVENTS := crash rolling restart balancer
 EVENTS ?= $(ALL_EVENTS)
-fleet:
+fleet: ## large fleets in virtual time, by SIZES and EVENTS
 	$(if $(filter-out $(ALL_EVENTS),$(EVENTS)),$(error EVENTS takes any of: $(ALL_EVENTS)))
 	@for size in $(SIZES); do for event in $(EVENTS); do \
 		GOMEMLIMIT=$${GOMEMLIMIT:-14GiB} $(TEST) -v -timeout 0 -run TestLargeFleet/$$event ./cluster/systemtest \
 			-fleet $$size -fleet.handshake 900us $(FLEET_FLAGS) || failed=1; \
 	done; done; exit $${failed:-0}
 
-# The container image and the Debian package of the working tree, and every release artifact of the current commit.
+##@ Package
 IMAGE      ?= holdfast:latest
 IMAGE_ARCH ?= $(shell $(GO) env GOARCH)
 PACKAGE     = cd deploy && GOOS= GOARCH= $(GO) run ./release -go '$(GO)' -version '$(VERSION)'
-image: build
+image: build ## the container image of the working tree, as IMAGE
 	$(PACKAGE) -arch $(IMAGE_ARCH) image '$(IMAGE)'
-deb: build
+deb: build ## the Debian package of the working tree
 	$(PACKAGE) -arch $(shell $(GO) env GOARCH) deb '$(abspath $(BIN)).deb'
-release:
+release: ## every release artifact of the current commit
 	$(PACKAGE) -python '$(PYTHON)' -platforms '$(PLATFORMS)' all
-
-# Fails if the Go API has changed incompatibly since a release in .ci/releases, or differs from its listing
-# in .ci/api.txt. "make api UPDATE=1" rewrites the listing.
-api:
-	cd .ci/apicheck && $(GO) test ./... && $(GO) run . $(if $(UPDATE),-update) "$(CURDIR)"

@@ -46,7 +46,7 @@ func TestCitationsExist(t *testing.T) {
 		words[word] = true
 	}
 	tests := matches(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`, source.String())
-	targets := strings.Fields(strings.Join(matches(`(?m)^([a-z][a-z -]*):(?:[^=]|$)`, read(t, "Makefile")), " "))
+	targets := makeTargets(t)
 	metrics, goFiles := read(t, "docs/reference/metrics.md"), files(t, ".go")
 	// Only names with an inner capital or a qualifier can be told from ordinary words.
 	identifier := regexp.MustCompile(`^[A-Za-z]*[a-z][A-Z]\w*$|^[a-z]+\.[A-Z]\w*$|^[A-Z][a-z]\w*\.\w+$`)
@@ -127,6 +127,23 @@ func TestOnceExampleIsACopy(t *testing.T) {
 	tested := matches(function, read(t, "docs/tests/examples_test.go"))
 	if len(example) != 1 || !slices.Equal(example, tested) {
 		t.Errorf("runOnce in client/examples/once differs from the one in examples_test.go:\n%s", example)
+	}
+}
+
+// TestKubernetesPagesAgree checks the commands that the recovery page repeats. The tests on a real Kubernetes run those
+// of the other page.
+func TestKubernetesPagesAgree(t *testing.T) {
+	repeated := func(page string) (commands []string) {
+		for _, b := range codeBlocks(read(t, page), "sh") {
+			if strings.Contains(b.code, "apply()") || strings.Contains(b.code, "backup-first") {
+				commands = append(commands, strings.Join(strings.Fields(b.code), " "))
+			}
+		}
+		return commands
+	}
+	want, got := repeated("docs/kubernetes.md"), repeated("docs/kubernetes-recovery.md")
+	if len(want) == 0 || !slices.Equal(got, want) {
+		t.Errorf("the recovery page has\n%q\nwant\n%q", got, want)
 	}
 }
 

@@ -1,0 +1,44 @@
+package tests
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// makeTargets returns the sorted names of the Makefile's targets.
+func makeTargets(t *testing.T) []string {
+	rules := matches(`(?m)^([a-z][a-z -]*):(?:[^=]|$)`, read(t, "Makefile"))
+	targets := strings.Fields(strings.Join(rules, " "))
+	slices.Sort(targets)
+	return slices.Compact(targets)
+}
+
+func runMake(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := exec.Command("make", append([]string{"--no-print-directory", "-C", "../.."}, args...)...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("make %s: %v:\n%s", args, err, out)
+	}
+	return string(out)
+}
+
+func TestMakeHelpListsEachTargetOnce(t *testing.T) {
+	listed := matches(`(?m)^  ([a-z-]+) +\S`, runMake(t, "help"))
+	for _, target := range makeTargets(t) {
+		if !slices.Contains(listed, target) {
+			t.Errorf(`"make help" lacks %s: end the line of its rule with "## " and a description`, target)
+		}
+	}
+	if len(listed) > len(makeTargets(t)) {
+		t.Errorf(`"make help" repeats or invents a target: %s`, listed)
+	}
+}
+
+func TestPlainMakeStartsACluster(t *testing.T) {
+	out := runMake(t, "--dry-run")
+	if !strings.Contains(out, "\nbin/holdfast dev\n") {
+		t.Errorf("plain make would run:\n%s", out)
+	}
+}
