@@ -146,7 +146,7 @@ lint: ## check the formatting, and run the linters and type checkers of all lang
 vulncheck: ## look for known vulnerabilities
 	.ci/vulncheck
 # The releases are in .ci/releases, and the listing is .ci/api.txt.
-api: ## compare the Go API with the releases and its listing; UPDATE=1 rewrites that
+api: ## compare the Go API with the releases and its listing; UPDATE=1 rewrites the listing
 	cd .ci/apicheck && $(GO) test ./... && $(GO) run . $(if $(UPDATE),-update) "$(CURDIR)"
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
