@@ -126,14 +126,6 @@ def test_a_later_key_waits_only_for_the_rest_of_the_wait(world: World) -> None:
     assert [(op, header[0]) for op, header in world.requests] == [("A", 1), ("X", 250)]
 
 
-def test_immediate_attempt_that_was_never_sent_is_no_timeout(world: World) -> None:
-    call = Acquire(world.engine, [b"k"], Spec(wait=0))
-    world.time = 6
-    world.engine.start(call.task)
-    world.advance()
-    assert type(call.task.error) is holdfast.Unavailable
-
-
 def test_discarded_client_closes_after_its_last_lock(world: World) -> None:
     lease = world.acquire(lease=3).leases
     world.reply("A", 7, 0)

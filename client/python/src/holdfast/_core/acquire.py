@@ -145,6 +145,7 @@ class Acquire:
         retries = 0
 
         try:
+            self._check_wait_left()
             while True:
                 try:
                     return (yield from self._attempt(key, orphans, again=retries > 0))
@@ -162,6 +163,21 @@ class Acquire:
         finally:
             orphans.detach()
 
+    def _check_wait_left(self) -> None:
+        """Raise Timeout if earlier keys or a stall of this process have used up the wait.
+
+        Callers take that to mean that the key is held. So a call without a responsive leader, and any immediate
+        attempt, goes on to ask for a session, and fails there as unavailable.
+        """
+        wait_ended = self.spec.wait > 0 and self.engine.now() >= self.send_until
+        if not wait_ended:
+            return
+
+        leader = self.engine.sessions.leader()
+        if leader and not leader.suspected():
+            raise Timeout(f"the wait of {self.spec.wait:g} s ended before the request was sent; "
+                          "lengthen it, or use wait=0")
+
     def _may_retry(self) -> bool:
         still_waiting = self.spec.wait > 0 and self.engine.now() < self.send_until
         return self.spec.retry and still_waiting and not self.task.cancelled
@@ -173,24 +189,15 @@ class Acquire:
 
     def _account_for_orphans(self, error: Error, orphans: Orphans) -> Steps[Error]:
         """Return the call's error. A definite failure of the last attempt says nothing about the earlier ones."""
-        wait_ended = isinstance(error, (Timeout, Unavailable)) and self.engine.now() >= self.send_until
-        if wait_ended or isinstance(error, Timeout):
+        if isinstance(error, Timeout):
             confirmed = yield from orphans.confirm_timeout(self.deadline)
             if confirmed:
-                return self._timeout() if wait_ended else error
+                return error
         return Indeterminate(f"an earlier attempt may hold the key, and then: {error}")
-
-    def _timeout(self) -> Timeout:
-        return Timeout(f"not granted within {self.spec.wait:g} s" if self.spec.wait else "the key is taken")
 
     def _attempt(self, key: bytes, orphans: Orphans, again: bool) -> Steps[Lease]:
         """Send one owner until a node may have executed it, and never after that."""
         engine = self.engine
-        if engine.now() >= self.send_until:
-            if not self.spec.wait:  # callers take the timeout of an immediate attempt to mean that the key is held
-                raise Unavailable("no leader took the request in time")
-            raise self._timeout()
-
         owner = 0
         while True:
             now = engine.now()
@@ -231,7 +238,7 @@ class Acquire:
             return refusal(reply)
         if self.task.cancelled:  # the server confirms a cancellation with a timeout
             return self.engine.interruption()
-        return self._timeout()
+        return Timeout(f"not granted within {self.spec.wait:g} s" if self.spec.wait else "the key is taken")
 
     def _encode(self, session: Session, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
         """Return the frame to write now, and the wait in it."""

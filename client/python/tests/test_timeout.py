@@ -1,0 +1,110 @@
+"""Callers skip their work after a Timeout, so an outage must not look like one."""
+
+import asyncio
+from contextlib import closing
+
+import pytest
+from conftest import free_base_port
+from test_orphans import Leader
+
+import holdfast
+import holdfast.aio
+from holdfast._core.acquire import Acquire
+from holdfast._core.options import Spec
+from holdfast._core.scheduler import Task
+
+
+def connected():
+    leader = Leader()
+    leader.engine.start(Task(leader.engine.ping()))
+    leader.advance()
+    return leader
+
+
+def never_reached():
+    leader = Leader()
+    leader.down = True
+    return leader
+
+
+def disconnected():
+    leader = connected()
+    leader.fail()
+    return leader
+
+
+def silent():
+    leader = connected()
+    leader.write = lambda *_: True
+    leader.session.ping()
+    leader.advance(1)
+    return leader
+
+
+def error_after_stall(leader, wait, stall):
+    """Return the error of a call whose process stalls before the core starts it."""
+    call = Acquire(leader.engine, [b"k"], Spec(wait=wait))
+    leader.time += stall
+    leader.engine.start(call.task)
+    leader.advance(10)
+    assert not leader.requests
+    return call.task.error
+
+
+@pytest.mark.parametrize("outage", [never_reached, disconnected, silent])
+@pytest.mark.parametrize("wait", [0, 0.05, 2])
+@pytest.mark.parametrize("stall", [0, 0.06, 6])
+def test_a_call_without_a_leader_is_unavailable(outage, wait, stall):
+    assert type(error_after_stall(outage(), wait, stall)) is holdfast.Unavailable
+
+
+def test_a_wait_that_ends_unsent_beside_a_leader_says_so():
+    error = error_after_stall(connected(), wait=0.05, stall=0.06)
+    assert type(error) is holdfast.Timeout and "before the request was sent" in str(error)
+
+
+def test_an_immediate_attempt_that_was_never_sent_is_no_timeout():
+    assert type(error_after_stall(connected(), wait=0, stall=6)) is holdfast.Unavailable
+
+
+@pytest.mark.parametrize("fails, error", [(False, holdfast.Timeout), (True, holdfast.Unavailable)])
+def test_a_later_key_without_any_wait_left(fails, error):
+    leader = Leader()
+    call = Acquire(leader.engine, [b"a", b"b"], Spec(wait=1, limit=2))
+    leader.engine.start(call.task)
+    leader.advance(1)
+    leader.grant(7)
+    if fails:
+        leader.hang_up()
+    leader.advance()
+    assert type(call.task.error) is error and len(leader.owners) == 1
+
+
+@pytest.mark.parametrize("wait", [0.05, 2])
+@pytest.mark.parametrize("left", [0.001, 0.045])  # the wait ends in the pause before a new attempt, or after it
+@pytest.mark.parametrize("granted", [False, True])
+def test_a_wait_that_ends_in_a_failover_is_no_timeout(wait, left, granted):
+    leader = Leader()
+    call = leader.acquire(wait=wait, limit=2)
+    leader.advance(wait - left)
+    if granted:
+        leader.grants[leader.owners[0]] = 7
+    leader.fail()
+    leader.advance(1)
+    leader.down = False
+    leader.serve(2)
+    assert type(call.task.error) is holdfast.Indeterminate and not leader.grants
+
+
+def test_both_clients_are_unavailable_without_a_node_however_short_the_wait():
+    endpoint = f"127.0.0.1:{free_base_port()}"
+    with closing(holdfast.Client(endpoint)) as client, pytest.raises(holdfast.Unavailable):
+        client.acquire("k", wait=1e-6)
+
+    async def main():
+        client = holdfast.aio.Client(endpoint)
+        with pytest.raises(holdfast.Unavailable):
+            await client.acquire("k", wait=1e-6)
+        await client.close()
+
+    asyncio.run(main())
