@@ -109,9 +109,9 @@ def start_cluster(directory: Path, *serve_flags: str, tls: bool = False) -> Iter
 
 
 @contextmanager
-def start_node(directory: Path, *flags: str) -> Iterator[Cluster]:
+def start_node(directory: Path, *flags: str, restart: Cluster | None = None) -> Iterator[Cluster]:
     """Start a single node, which no election can disturb."""
-    cluster = Cluster(directory, 1)
+    cluster = restart or Cluster(directory, 1)
     args = ["serve", "--node-id", "n1", "--data-dir", str(cluster.data), f"--peers=n1=127.0.0.1:{cluster.base + 1}",
             *(f"--{port}-addr=127.0.0.1:{cluster.base + i}" for i, port in enumerate(PORTS)), *SLOW_DISK, *flags]
     health = [BINARY, "healthcheck", "--admin-addr", f"127.0.0.1:{cluster.base + PORTS.index('admin')}"]

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 from contextlib import closing, contextmanager, suppress
+from datetime import UTC, datetime, timedelta
 from itertools import accumulate
 from pathlib import Path
 
@@ -143,6 +144,7 @@ def frozen_leader(cluster):
         subprocess.run([*command, "CONT"], check=True, timeout=60)
 
 
-def paused_node(directory):
-    """Start a node that grants nothing."""
-    return start_node(directory, "--no-grants-until", "2200-01-01T00:00:00Z")
+def paused_node(directory, seconds=86400):
+    """Start a node that grants nothing for that long."""
+    end = datetime.now(UTC) + timedelta(seconds=seconds)
+    return start_node(directory, "--no-grants-until", end.isoformat(timespec="seconds"))

@@ -1,5 +1,6 @@
 """The README's task in a Celery worker, with Redis as the broker."""
 
+import re
 from contextlib import ExitStack, contextmanager
 
 import pytest
@@ -42,8 +43,9 @@ def application(directory, cluster):
         yield project
 
 
-def submit(project, account, count):
-    project.run("-c", f"import tasks\nfor _ in range({count}): tasks.sync_account.delay({account!r})")
+def submit(project, account, count, **options):
+    send = f"tasks.sync_account.apply_async([{account!r}], **{options})"
+    project.run("-c", f"import tasks\nfor _ in range({count}): {send}")
 
 
 def await_outcomes(project, text, count):
@@ -112,16 +114,55 @@ def test_a_frozen_leader_drops_no_task(tmp_path, key):
 
 @pytest.mark.nightly
 def test_a_pause_of_grants_drops_no_task(tmp_path, cluster, key):
-    with paused_node(tmp_path) as paused, application(tmp_path, paused) as project:
-        with project.started(WORKER) as worker:
-            submit(project, key, TASKS)
-            await_outcomes(project, "Busy(", TASKS)
-            worker.terminate()
-            worker.wait(120)
-        project.env.update(cluster.environment())  # a node that grants, in place of waiting for the pause to end
-        with project.started(WORKER):
-            await_outcomes(project, "succeeded", TASKS)
+    with application(tmp_path, cluster) as project:
+        submit(project, key, TASKS)  # first, so that the pause only has to outlast the start of the worker
+        with paused_node(tmp_path, seconds=30) as node:
+            project.env.update(node.environment())
+            with project.started(WORKER), holdfast.Client(node.endpoints) as client:
+                await_outcomes(project, "succeeded", TASKS)
+                await_release(client, f"account/{key}")
+    assert len(set(re.findall(r"\[(\S+)\] retry: .* Busy\(", project.read("log")))) == TASKS
     project.assert_jobs(TASKS)
+
+
+@pytest.mark.nightly
+def test_a_task_is_still_retried_within_ten_minutes_after_weeks_of_a_pause(tmp_path, key):
+    with paused_node(tmp_path) as node, application(tmp_path, node) as project, project.started(WORKER):
+        submit(project, key, TASKS, retries=10_000)  # a day takes about 300
+        await_outcomes(project, "Busy(", TASKS)
+    delays = re.findall(r"Retry in (\d+)s: Busy", project.read("log"))
+    assert len(delays) >= TASKS and max(map(int, delays)) <= 600
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("signal", ["TERM", "USR1"])  # the latter is that of a soft time limit
+def test_a_task_that_its_caller_terminates_frees_its_key(tmp_path, cluster, client, key, signal):
+    with application(tmp_path, cluster) as project:
+        project.replace("tasks.py", "wait=0", "wait=0, lease=3600")  # so that only a release frees the key
+        with project.started(WORKER), project.blocked():
+            submit(project, key, 1, task_id="job")
+            project.await_job()
+            project.run("-c", f"import tasks; tasks.app.control.revoke('job', terminate=True, signal={signal!r})")
+            await_release(client, f"account/{key}")
+    project.assert_jobs(1)
+
+
+@pytest.mark.nightly
+def test_eager_mode(tmp_path, cluster, client, key):
+    project = Project(tmp_path, cluster)
+    project.insert("tasks.py", "work.run()", before='return f"synced')
+    program = f"""
+import tasks
+tasks.app.conf.task_always_eager = True
+try:
+    print(tasks.sync_account.delay({key!r}).get())
+except RecursionError:
+    print("endless retries")
+"""
+    assert project.run("-c", program).startswith("synced")
+    with client.lock(f"account/{key}", wait=0):
+        assert project.run("-c", program).endswith("endless retries\n")
+    project.assert_jobs(1)
 
 
 @pytest.mark.nightly

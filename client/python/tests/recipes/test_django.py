@@ -81,8 +81,8 @@ for path in ["/sync/{key}", "/async/{key}"] * 2:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("command, view, leaves", [
-    (ASGI, "async", False), (ASGI, "async", True), (WSGI, "sync", False),
-], ids=["uvicorn", "uvicorn-after-a-disconnect", "gunicorn"])
+    (ASGI, "async", False), (ASGI, "async", True), (WSGI, "sync", False), (WSGI, "sync", True),
+], ids=["uvicorn", "uvicorn-after-a-disconnect", "gunicorn", "gunicorn-after-a-disconnect"])
 def test_sigterm_lets_the_job_finish(tmp_path, cluster, client, key, command, view, leaves):
     project = site(tmp_path, cluster)
     with project.serving(command) as server:
@@ -91,7 +91,7 @@ def test_sigterm_lets_the_job_finish(tmp_path, cluster, client, key, command, vi
             project.await_job()
             if leaves:
                 request.close()
-                until(lambda: "http.disconnect" in project.events())
+                until(lambda: command == WSGI or "http.disconnect" in project.events())  # WSGI has no such event
             server.process.terminate()
             project.await_log("Waiting for" if command == ASGI else "Handling signal: term")
             assert client.holders(f"report/{key}")
@@ -130,9 +130,10 @@ def test_a_job_keeps_its_key_while_the_leader_is_frozen(tmp_path, key, command, 
 
 
 @pytest.mark.nightly
-def test_a_pause_of_grants_is_no_conflict(tmp_path, key):
+@each_server
+def test_a_pause_of_grants_is_no_conflict(tmp_path, key, command, view):
     with paused_node(tmp_path) as node:
         project = site(tmp_path, node)
-        with project.serving(ASGI) as server:
-            assert server.fetch(f"GET /async/{key}") == "500"
+        with project.serving(command) as server:
+            assert server.fetch(f"GET /{view}/{key}") == "500"
     project.assert_jobs(0)

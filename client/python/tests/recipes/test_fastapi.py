@@ -12,7 +12,9 @@ import holdfast
 SITE = """
 import gc
 gc.disable()
+from downloads import download
 from exports import app
+app.get("/prepared")(download)
 """
 MIDDLEWARE = """
 @app.middleware("http")
@@ -22,12 +24,19 @@ async def passing(request, call_next):
 SERVER = f"{UVICORN} web:app"
 ROWS = "row 0\nrow 1\nrow 2\n"
 REPORT = "POST /reports/daily"
+PREPARED = "GET /prepared"
+each_recipe = pytest.mark.parametrize("request_line, key, jobs, body", [
+    (REPORT, "report/daily", 1, '{"token"'),
+    ("GET /export", "export", 3, ROWS),
+    (PREPARED, "export", 1, "exported with token"),
+], ids=["view", "download", "prepared"])
 
 
 def site(directory, cluster, job="import anyio; await anyio.to_thread.run_sync(work.run)"):
     project = Project(directory, cluster)
     project.insert("api.py", job, before='return {"token"')
     project.insert("exports.py", "work.run()", before='yield f"row')
+    project.insert("downloads.py", "work.run()", before="data = io")
     project.write("web.py", SITE)
     return project
 
@@ -100,6 +109,35 @@ def test_more_downloads_than_threads(tmp_path, cluster, client, change):
 
 
 @pytest.mark.nightly
+def test_more_prepared_downloads_than_threads(tmp_path, cluster, client):
+    project = site(tmp_path, cluster)
+    with project.serving(SERVER) as server:
+        with client.lock("export"):
+            downloads = [server.send(PREPARED) for _ in range(60)]
+            until(lambda: client.holders("export").waiters >= 40)
+        assert all(answer(download).startswith("exported") for download in downloads)
+        assert not client.holders("export")
+    project.assert_jobs(60)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("request_line, key", [(REPORT, "report/daily"), (PREPARED, "export")],
+                         ids=["view", "prepared"])
+def test_a_job_keeps_its_key_when_its_caller_leaves(tmp_path, cluster, client, request_line, key):
+    project = site(tmp_path, cluster)
+    with project.serving(SERVER) as server:
+        with project.blocked():
+            first = server.send(request_line)
+            project.await_job()
+            first.close()
+            second = server.send(request_line)
+            until(lambda: client.holders(key).waiters == 1)
+        assert "token" in answer(second)
+        await_release(client, key)
+    project.assert_jobs(2)
+
+
+@pytest.mark.nightly
 def test_fastapi_0_117_sends_no_item_without_the_lock(tmp_path, cluster, client):
     project = site(tmp_path, cluster)
     project.use_packages("fastapi-0.117.txt")
@@ -118,14 +156,15 @@ from fastapi.testclient import TestClient
 from web import app
 
 def visit(visitor):
-    print(visitor.post("/reports/{key}").status_code, visitor.get("/export").status_code)
+    responses = visitor.post("/reports/{key}"), visitor.get("/export"), visitor.get("/prepared")
+    print(*(response.status_code for response in responses))
 
 for _ in range(2):
     visit(TestClient(app))
     with TestClient(app) as visitor:
         visit(visitor)
 """
-    assert project.run("-c", program) == "200 200\n" * 4
+    assert project.run("-c", program) == "200 200 200\n" * 4
     assert not client.holders(f"report/{key}") and not client.holders("export")
 
 
@@ -156,9 +195,8 @@ def test_other_requests_are_served_while_some_wait_or_leave(tmp_path, cluster, c
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("command", [SERVER, f"{GUNICORN} --worker-class asgi web:app"], ids=["uvicorn", "gunicorn"])
-@pytest.mark.parametrize("request_line, key, jobs", [(REPORT, "report/daily", 1), ("GET /export", "export", 3)],
-                         ids=["view", "download"])
-def test_sigterm_lets_the_holder_and_the_waiters_finish(tmp_path, cluster, client, command, request_line, key, jobs):
+@each_recipe
+def test_sigterm_lets_all_requests_finish(tmp_path, cluster, client, command, request_line, key, jobs, body):
     project = site(tmp_path, cluster)
     with project.serving(command) as server:
         with project.blocked():
@@ -166,25 +204,26 @@ def test_sigterm_lets_the_holder_and_the_waiters_finish(tmp_path, cluster, clien
             until(lambda: client.holders(key).waiters == 3, 120)
             server.process.terminate()
             project.await_log("Waiting for connections" if command == SERVER else "Handling signal: term")
-        assert all(answer(request).startswith((ROWS, '{"token"')) for request in requests)
+        assert all(answer(request).startswith(body) for request in requests)
         server.process.wait(60)
     assert not client.holders(key)
     project.assert_jobs(4 * jobs)
 
 
 @pytest.mark.nightly
-def test_downloads_continue_while_the_leader_is_frozen(tmp_path):
+@each_recipe
+def test_requests_continue_while_the_leader_is_frozen(tmp_path, request_line, key, jobs, body):
     with start_cluster(tmp_path) as cluster, holdfast.Client(cluster.endpoints) as client:
         project = site(tmp_path, cluster)
         with project.serving(SERVER) as server:
-            with client.lock("export") as first:
-                downloads = [server.send("GET /export") for _ in range(10)]
-                until(lambda: client.holders("export").waiters == 10, 120)
+            with client.lock(key) as first:
+                requests = [server.send(request_line) for _ in range(10)]
+                until(lambda: client.holders(key).waiters == 10, 120)
                 with frozen_leader(cluster):
                     first.release(delay=1)
-                    assert [answer(download) for download in downloads] == [ROWS] * 10
-            await_release(client, "export")
-    project.assert_jobs(10 * 3)
+                    assert all(answer(request).startswith(body) for request in requests)
+            await_release(client, key)
+    project.assert_jobs(10 * jobs)
 
 
 @pytest.mark.nightly
@@ -192,8 +231,8 @@ def test_a_pause_of_grants_fails_before_the_response_starts(tmp_path):
     with paused_node(tmp_path) as node:
         project = site(tmp_path, node)
         with project.serving(SERVER) as server:
-            requests = [server.send(REPORT), server.send("GET /export")]
-            assert [answer(request) for request in requests] == ["500", "500"]
+            requests = [server.send(REPORT), server.send("GET /export"), server.send(PREPARED)]
+            assert [answer(request) for request in requests] == ["500"] * 3
     project.assert_jobs(0)
 
 

@@ -4,11 +4,13 @@ import asyncio
 import re
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 
 import anyio
 import pytest
-from conftest import until
-from harness import GUNICORN, README, Project, await_release
+from conftest import start_cluster, until
+from harness import GUNICORN, README, Project, await_release, frozen_leader, paused_node
 
 import holdfast
 import holdfast.aio
@@ -49,6 +51,49 @@ def test_a_job_is_skipped_only_if_its_own_key_is_taken(client, key, capsys):
         exec(recipe, dict(holdfast=holdfast, client=client, key=key))
     output = capsys.readouterr().out
     assert re.findall("backing up|another machine", output) == ["backing up", "another machine"]
+
+
+def back_up(client, key):
+    """Run the job that is skipped if its key is taken, and return what it prints."""
+    output = []
+    exec(example('"backup"').replace('"backup"', "key"),
+         dict(holdfast=holdfast, client=client, key=key, print=output.append))
+    return output[0]
+
+
+def test_one_of_many_callers_runs_the_job(client, key):
+    with ThreadPoolExecutor(20) as callers:
+        outputs = list(callers.map(back_up, [client] * 60, [key] * 60))
+    assert outputs.count("backing up") == 1
+
+
+@pytest.mark.nightly
+def test_a_job_that_sigterm_has_ended_is_not_run_again(cluster, client, key):
+    recipe = example('"backup"').replace('"backup"', repr(key))
+    with cluster.python(recipe.replace('print("backing up")', "print(flush=True); sys.stdin.read()")) as process:
+        assert process.stdout.readline() == "\n"
+        process.terminate()
+        process.wait(60)
+    assert client.holders(key)[0].remaining > 15  # more than a lease
+    assert back_up(client, key) == "another machine has run it"
+
+
+@pytest.mark.nightly
+def test_no_job_is_skipped_in_a_pause_of_grants_or_an_outage(tmp_path, key):
+    with paused_node(tmp_path) as node, holdfast.Client(node.endpoints) as client, pytest.raises(holdfast.Busy):
+        back_up(client, key)
+    with closing(holdfast.Client(node.endpoints)) as client, pytest.raises(holdfast.Unavailable):
+        back_up(client, key)
+
+
+@pytest.mark.nightly
+def test_no_job_is_skipped_while_the_leader_is_frozen(tmp_path, key):
+    def outcome():
+        with suppress(holdfast.Indeterminate, holdfast.Unavailable):
+            return back_up(client, f"{key}/{time.monotonic_ns()}")  # an indeterminate call may hold an earlier key
+
+    with start_cluster(tmp_path) as cluster, holdfast.Client(cluster.endpoints) as client, frozen_leader(cluster):
+        assert until(outcome, 120) == "backing up"
 
 
 def test_a_leader_on_a_daemon_thread_exits_quietly(tmp_path, cluster, client):
@@ -116,3 +161,36 @@ def test_a_thread_keeps_its_key_in_a_cancelled_scope_without_a_busy_loop(cluster
     with asyncio.Runner(loop_factory=lambda: loop) as runner:
         runner.run(main())
     assert seen["holders"] == 1 and seen["iterations"] < 100
+
+
+def test_more_jobs_than_threads_stay_under_their_locks_when_callers_leave(cluster, client, key):
+    recipe = {}
+    exec(example("# threaded.py"), recipe)
+    keys = [f"{key}/{number}" for number in range(6)]
+    may_end = threading.Event()
+    held = []
+
+    async def request(locks, name, entered):
+        def job(stop):
+            may_end.wait(60)
+            held.append(lock.held)
+
+        async with locks.lock(name) as lock:
+            entered.release()
+            await recipe["run_in_thread"](job)
+
+    async def main():
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(2))
+        entered = asyncio.Semaphore(0)
+        async with asyncio.timeout(120), holdfast.aio.Client(cluster.endpoints) as locks:
+            requests = [asyncio.create_task(request(locks, name, entered)) for name in keys]
+            for _ in requests:
+                await entered.acquire()
+            for task in requests:
+                task.cancel()
+            await locks.ping()  # by now, each has seen its cancellation
+            may_end.set()
+            await asyncio.wait(requests)
+
+    asyncio.run(main())
+    assert held == [True] * len(keys) and not any(map(client.holders, keys))

@@ -1,6 +1,9 @@
 """The README's plugin for pytest, in a project whose application creates its client at import."""
 
+import socket
+
 import pytest
+from conftest import until
 from harness import Project
 
 MODELS = """
@@ -15,6 +18,14 @@ from shop.models import locks
 def test_the_application_and_the_command_use_the_same_node():
     with pytest.raises(holdfast.LockLost), locks.lock("report", wait=0):
         subprocess.run(["holdfast", "break", "report"], check=True)
+"""
+ENDLESS_TEST = """
+import os, pathlib, work
+
+def test_job(locks):
+    pathlib.Path("endpoint").write_text(os.environ["HOLDFAST_ENDPOINTS"])
+    with locks.lock("report"):
+        work.run()
 """
 SETTINGS = 'INSTALLED_APPS = ["shop"]\nSECRET_KEY = "test"\n'
 
@@ -46,3 +57,20 @@ def test_a_suite_leaves_the_shells_cluster_alone(tmp_path, cluster, client, impo
     with client.lock("report"):
         # As the command pytest does, -P keeps the current directory off the import path.
         assert "2 passed" in project.run("-P", "-m", "pytest", "-W", "error")
+
+
+@pytest.mark.nightly
+def test_sigterm_leaves_no_node_running(tmp_path, cluster):
+    project = Project(tmp_path, cluster)
+    project.write("test_job.py", ENDLESS_TEST)
+
+    def listens():
+        host, port = project.read("endpoint").split(":")
+        with socket.socket() as probe:
+            return probe.connect_ex((host, int(port))) == 0
+
+    with project.blocked(), project.started("{python} -m pytest test_job.py") as suite:
+        project.await_job()
+        assert listens()
+        suite.terminate()
+        until(lambda: not listens())
