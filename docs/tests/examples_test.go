@@ -73,21 +73,53 @@ func shellEnv(t *testing.T, node *clustertest.Node) []string {
 }
 
 func runReadmeProgram(t *testing.T, node *clustertest.Node) {
-	const endpoints = `"127.0.0.1:7420", "127.0.0.1:7430", "127.0.0.1:7440"`
-	blocks := codeBlocks(read(t, "README.md"), "go")
-	if len(blocks) != 1 || !strings.Contains(blocks[0].code, endpoints) {
-		t.Fatalf("want one Go program in the README, with the endpoints %s", endpoints)
-	}
-	file := filepath.Join(t.TempDir(), "main.go")
-	source := strings.Replace(blocks[0].code, endpoints, `"`+node.Client+`"`, 1)
-	source = strings.Replace(source, "return nil", "syscall.Kill(syscall.Getpid(), syscall.SIGTERM); <-ctx.Done(); return nil", 1)
-	if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	out, err := exec.CommandContext(t.Context(), "go", "run", file).CombinedOutput()
+	program := buildReadmeProgram(t, "syscall.Kill(syscall.Getpid(), syscall.SIGTERM); <-ctx.Done(); return nil")
+	out, err := exec.CommandContext(t.Context(), program, node.Client).CombinedOutput()
 	if err != nil || !regexp.MustCompile(`holding with token [1-9]`).Match(out) {
 		t.Errorf("error %v, output:\n%s", err, out)
 	}
+}
+
+// buildReadmeProgram builds the README's program in an empty directory, with the commands that begin the Go client's page.
+// The program takes its endpoints as arguments. Its work ends with the given statements, which may need further imports.
+func buildReadmeProgram(t *testing.T, work string, imports ...string) (path string) {
+	t.Helper()
+	blocks := codeBlocks(read(t, "README.md"), "go")
+	if len(blocks) != 1 {
+		t.Fatalf("found %d Go programs in the README, want 1", len(blocks))
+	}
+	const endpoints = `[]string{"127.0.0.1:7420", "127.0.0.1:7430", "127.0.0.1:7440"}`
+	source := replaceOnce(t, blocks[0].code, endpoints, "os.Args[1:]")
+	source = replaceOnce(t, source, "return nil", work)
+	for _, name := range append(imports, "os") {
+		source = replaceOnce(t, source, "import (", fmt.Sprintf("import (\n%q", name))
+	}
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	clone, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := codeBlocks(read(t, "client/README.md"), "sh", "go")[0]
+	install := replaceOnce(t, first.code, "$HOME/holdfast", clone)
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", install+"go build -o program")
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off") // this test's own build has filled the module cache
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", install, err, out)
+	}
+	return filepath.Join(dir, "program")
+}
+
+func replaceOnce(t *testing.T, text, old, replacement string) string {
+	t.Helper()
+	if strings.Count(text, old) != 1 {
+		t.Fatalf("want %s once in:\n%s", old, text)
+	}
+	return strings.Replace(text, old, replacement, 1)
 }
 
 func runGoFunctions(t *testing.T, node *clustertest.Node) {
@@ -223,6 +255,9 @@ func report(ctx context.Context, token uint64) error {
 }
 
 func schedule(ctx context.Context, token uint64) error {
+	if userCode != nil {
+		return report(ctx, token)
+	}
 	<-ctx.Done()
 	return errors.Join(ctx.Err(), report(ctx, token))
 }
@@ -232,7 +267,9 @@ func testAgainst(ctx context.Context, database string, token uint64) error {
 }
 
 func move(ctx context.Context, from string, fromToken uint64, to string, toToken uint64) error {
-	return errors.Join(processIfPending(ctx, from, fromToken), processIfPending(ctx, to, toToken))
+	done := ctx.Value(workLog{}).(*[]string)
+	*done = append(*done, from, to)
+	return report(ctx, min(fromToken, toToken))
 }
 
 func processIfPending(ctx context.Context, job string, token uint64) error {
@@ -256,7 +293,8 @@ func nightlyReport(ctx context.Context, endpoints []string) error {
 }
 
 func runReport(ctx context.Context, cl *client.Client) error {
-	lock, err := cl.Acquire(ctx, "report", client.WithWait(5*time.Second), client.WithLease(15*time.Second))
+	lock, err := cl.Acquire(ctx, "report", client.WithWait(5*time.Second), client.WithLease(15*time.Second),
+		client.WithRetry()) // keep waiting through a failover
 	if errors.Is(err, client.ErrTimeout) {
 		return nil // another process is running the report
 	}
