@@ -73,6 +73,32 @@ fun loseTheLock() = runBlocking {
     println(outcome)
 }
 
+/** Sixteen callers wait, and eight of them are cancelled when the input ends. */
+fun halfLeaveOnInput(recipe: Recipe) = runBlocking(Dispatchers.Default) {
+    val callers = List(16) { launch { recipe(keys[0]) { block(20) } } }
+    withContext(Dispatchers.IO) { System.`in`.read() }
+    callers.take(8).forEach { it.cancel() }
+}
+
+/** Eight callers run until SIGTERM. Their work blocks until the input ends, and then waits to be cancelled. */
+fun serve(recipe: Recipe, prepare: (Job) -> Unit): Unit = runBlocking {
+    val callers = launch(Dispatchers.IO, CoroutineStart.LAZY) {
+        repeat(8) {
+            launch {
+                recipe(keys[0]) {
+                    println("working")
+                    System.`in`.read()
+                    println("worked")
+                    awaitCancellation()
+                }
+            }
+        }
+    }
+    prepare(callers)
+    callers.join()
+    awaitCancellation()
+}
+
 fun main(args: Array<String>) {
     val recipe = recipes.getValue(args[0])
     println("started")
@@ -82,6 +108,10 @@ fun main(args: Array<String>) {
         "crowd" -> crowd(recipe)
         "launchInTheWork" -> launchInTheWork()
         "loseTheLock" -> loseTheLock()
+        "halfLeaveOnInput" -> halfLeaveOnInput(recipe)
+        "callOnce" -> println(runCatching { runBlocking { recipe(keys[0]) { block(1) } } })
+        "serve" -> serve(recipe) { }
+        "serveWithTheHook" -> serve(recipe) { client.closeOnShutdown(it) }
         "runTest" -> runTest { recipe(keys[0]) { block(1) } }
     }
 

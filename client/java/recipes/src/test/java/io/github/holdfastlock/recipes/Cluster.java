@@ -1,10 +1,12 @@
 package io.github.holdfastlock.recipes;
 
+import io.github.holdfastlock.Holders;
 import io.github.holdfastlock.HoldfastClient;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Path;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -26,6 +28,16 @@ final class Cluster implements AutoCloseable {
     Cluster(Path dir, String... serveFlags) throws IOException, InterruptedException {
         this.dir = dir;
         start(serveFlags);
+    }
+
+    /** Starts nodes whose pause of grants ends by itself, within the default wait of 30 s. */
+    static Cluster brieflyPaused(Path dir) throws IOException, InterruptedException {
+        return new Cluster(dir, "--no-grants-until=" + Instant.now().plusSeconds(25));
+    }
+
+    /** Starts nodes whose pause of grants outlasts every wait. */
+    static Cluster paused(Path dir) throws IOException, InterruptedException {
+        return new Cluster(dir, "--no-grants-until=2200-01-01T00:00:00Z");
     }
 
     private static int freePorts() {
@@ -65,6 +77,18 @@ final class Cluster implements AutoCloseable {
 
     HoldfastClient client() {
         return HoldfastClient.builder().endpoints(endpoints()).build();
+    }
+
+    /** Returns the key's holders once at least so many callers wait for it. */
+    Holders awaitWaiters(String key, int count) throws InterruptedException {
+        try (var client = client()) {
+            Holders holders = client.holders(key);
+            while (holders.waiters() < count) {
+                Thread.sleep(50);
+                holders = client.holders(key);
+            }
+            return holders;
+        }
     }
 
     /** Sends KILL or STOP to the leader. */

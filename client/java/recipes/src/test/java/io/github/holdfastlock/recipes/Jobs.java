@@ -1,16 +1,17 @@
 package io.github.holdfastlock.recipes;
 
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.time.Duration;
 import net.javacrumbs.shedlock.core.LockExtender;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+import org.springframework.context.event.EventListener;
+import org.springframework.integration.leader.event.OnGrantedEvent;
 import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.scheduling.annotation.Scheduled;
 
-/** The jobs of the Spring application. Each works until the file "finish" exists. */
+/** The jobs of the Spring application. */
 public class Jobs {
-    private static final String EVERY_SECOND = "* * * * * *";
+    /** Every second, unless the property "tick" turns the schedule off. */
+    public static final String TICK = "${tick:* * * * * *}";
 
     private final LockRegistry<?> registry;
 
@@ -18,29 +19,25 @@ public class Jobs {
         this.registry = registry;
     }
 
-    @Scheduled(cron = EVERY_SECOND)
+    @Scheduled(cron = TICK)
     public void registry() throws InterruptedException {
-        registry.executeLocked("jobs/registry", () -> work("registry", () -> { }));
+        registry.executeLocked("jobs/registry", () -> Work.named("registry").run());
     }
 
-    @Scheduled(cron = EVERY_SECOND)
+    @Scheduled(cron = TICK)
     @SchedulerLock(name = "plain")
-    public void plain() throws InterruptedException {
-        work("plain", () -> { });
+    public void plain() {
+        Work.named("plain").run();
     }
 
-    @Scheduled(cron = EVERY_SECOND)
+    @Scheduled(cron = TICK)
     @SchedulerLock(name = "extending")
-    public void extending() throws InterruptedException {
-        work("extending", () -> LockExtender.extendActiveLock(Duration.ofHours(1), Duration.ZERO));
+    public void extending() {
+        Work.named("extending").run(0, () -> LockExtender.extendActiveLock(Duration.ofHours(1), Duration.ZERO));
     }
 
-    private static void work(String name, Runnable lastStep) throws InterruptedException {
-        System.out.println("working: " + name);
-        while (!Files.exists(Path.of("finish"))) {
-            Thread.sleep(50);
-        }
-        lastStep.run();
-        System.out.println("finished: " + name);
+    @EventListener(OnGrantedEvent.class)
+    public void elected() {
+        System.out.println("elected: leader");
     }
 }

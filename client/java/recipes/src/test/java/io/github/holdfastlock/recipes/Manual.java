@@ -25,7 +25,11 @@ record Manual(Path page) {
 
     /** Returns a recipe as someone would have it who has skipped a step. */
     static String without(String step, String recipe) {
-        assertTrue(recipe.contains(step), step + " is not in " + recipe);
-        return recipe.replace(step, "");
+        return replace(step, "", recipe);
+    }
+
+    static String replace(String text, String replacement, String recipe) {
+        assertTrue(recipe.contains(text), text + " is not in " + recipe);
+        return recipe.replace(text, replacement);
     }
 }

@@ -11,6 +11,8 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Predicate;
+import java.util.regex.Pattern;
+import java.util.spi.ToolProvider;
 import java.util.stream.Collectors;
 
 /** A child process and its output. The test's timeout bounds each wait. */
@@ -35,6 +37,15 @@ final class Program implements AutoCloseable {
         return new Program(dir, Map.of("HOLDFAST_ENDPOINTS", endpoints), command.command());
     }
 
+    static void compile(Path source, String classPath) {
+        ToolProvider javac = ToolProvider.findFirst("javac").orElseThrow();
+        assertEquals(0, javac.run(System.out, System.err, "-parameters", "-cp", classPath, source.toString()));
+    }
+
+    static void assertPrints(String pattern, String output) {
+        assertTrue(Pattern.compile(pattern).matcher(output).find(), () -> pattern + " is not in:\n" + output);
+    }
+
     /** Returns a class path of the working directory and of some of this JVM's libraries. */
     static String classPath(Predicate<String> wanted) {
         return Arrays.stream(System.getProperty("java.class.path").split(File.pathSeparator)).filter(wanted)
@@ -43,6 +54,10 @@ final class Program implements AutoCloseable {
 
     String output() throws IOException {
         return Files.readString(log);
+    }
+
+    long count(String line) throws IOException {
+        return output().lines().filter(line::equals).count();
     }
 
     void await(String text) throws IOException, InterruptedException {

@@ -1,5 +1,6 @@
 package io.github.holdfastlock.recipes;
 
+import static io.github.holdfastlock.recipes.Program.assertPrints;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -16,9 +17,9 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.spi.ToolProvider;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -26,11 +27,15 @@ import org.springframework.context.annotation.AnnotationConfigApplicationContext
 import org.springframework.integration.support.locks.DistributedLock;
 import org.springframework.integration.support.locks.LockRegistry;
 
-/** Runs {@link Jobs} in Spring Boot with the beans of the adapters' README. The controls leave out a step. */
+/** Runs {@link Jobs} in Spring Boot with the beans of both READMEs. The controls get a step wrong. */
 @Tag("nightly")
 class SpringTest {
     private static final String CLASS_PATH = Program.classPath(library -> !library.contains("jetbrains"));
-    private static final Set<String> JOBS = Set.of("registry", "plain", "extending");
+    private static final Set<String> JOBS = Set.of("registry", "plain", "extending", "deposit");
+    private static final Map<String, String> KEYS = Map.of("registry", "billing/jobs/registry",
+            "plain", "billing/jobs/plain", "extending", "billing/jobs/extending", "deposit", "account/1",
+            "leader", "billing/leader");
+    private static final String ELECTED = "elected: leader";
     private static final Harm NONE = new Harm(Set.of(), Set.of(), Set.of());
     /** Longer than the default lease. */
     private static final LockOptions RIVAL = LockOptions.waiting(Duration.ofSeconds(20));
@@ -42,6 +47,7 @@ class SpringTest {
     private String scheduler = Manual.ADAPTERS.block("taskScheduler");
     private String provider = Manual.ADAPTERS.block("lockProvider");
     private String registry = Manual.ADAPTERS.block("leaderInitiator");
+    private String deposits = Manual.CLIENT.block("class Deposits");
     private String properties = "";
 
     /** The jobs whose key a rival got while they worked, that did not finish, and whose key outlasted the process. */
@@ -71,7 +77,11 @@ class SpringTest {
         provider = provider.replace("renewing", "expiring");
         scheduler = Manual.without("@DependsOn(\"holdfast\")", scheduler);
         registry = Manual.without(".withRenewalUntilRelease()", registry);
-        assertEquals(new Harm(Set.of("registry"), Set.of("extending"), Set.of("plain", "extending")), sigterm());
+
+        // A closed client still sends releases while a withLock runs, which would hide the keys that are left held.
+        deposits = Manual.replace("client.withLock(\"account/\" + id, lock -> ", "(", deposits);
+        var harm = new Harm(Set.of("registry", "deposit"), Set.of("extending"), Set.of("plain", "extending"));
+        assertEquals(harm, sigterm());
     }
 
     @Test
@@ -113,18 +123,78 @@ class SpringTest {
     void jobsOutlastAFrozenLeader() throws Exception {
         try (var cluster = new Cluster(dir); var application = start(cluster, "Application")) {
             assertEquals(NONE, harm(cluster, application, (nodes, program) -> nodes.signalLeader("STOP")));
+            assertEquals(1, application.count(ELECTED), application.output());
         }
     }
 
     @Test
+    void expiringJobsOutlastAFrozenLeader() throws Exception {
+        provider = provider.replace("renewing", "expiring");
+        jobsOutlastAFrozenLeader();
+    }
+
+    @Test
     void jobsFailVisiblyInAPauseOfGrantsAndThenRun() throws Exception {
-        try (var cluster = new Cluster(dir, "--no-grants-until=2200-01-01T00:00:00Z");
-                var application = start(cluster, "Application")) {
+        try (var cluster = Cluster.paused(dir); var application = start(cluster, "Application")) {
             application.await("lock job plain: io.github.holdfastlock.BusyException");
+            application.await("BusyException: acquire \"account/1\"");
+            application.await("acquire \"billing/leader\"");
             assertFalse(application.output().contains("working: "), application.output());
+            assertFalse(application.output().contains(ELECTED), application.output());
             cluster.restart();
             assertEquals(NONE, harm(cluster, application, (nodes, program) -> program.terminate()));
         }
+    }
+
+    @Test
+    void expiringJobsFailVisiblyInAPauseOfGrantsAndThenRun() throws Exception {
+        provider = provider.replace("renewing", "expiring");
+        jobsFailVisiblyInAPauseOfGrantsAndThenRun();
+    }
+
+    @Test
+    void moreCallersThanThreadsRunOneAtATime() throws Exception {
+        String output = crowd("stay");
+        String unharmed = ": overlaps=0 held=0 failed=0 finished=";
+        assertPrints("registry" + unharmed + Crowd.SIZE + "\\.", output);
+        assertPrints("deposit" + unharmed + Crowd.SIZE + "\\.\nbalance=" + Crowd.SIZE + "\\.", output);
+
+        // ShedLock skips a job whose key is taken.
+        assertPrints("plain" + unharmed + "[1-9]", output);
+        assertPrints("extending" + unharmed + "[1-9]", output);
+    }
+
+    @Test
+    void moreExpiringCallersThanThreadsRunOneAtATime() throws Exception {
+        provider = provider.replace("renewing", "expiring");
+        moreCallersThanThreadsRunOneAtATime();
+    }
+
+    @Test
+    void moreVirtualThreadsThanCarriersRunOneAtATime() throws Exception {
+        useVirtualThreads();
+        moreCallersThanThreadsRunOneAtATime();
+    }
+
+    @Test
+    void controlThatLocksInsideTheTransaction() throws Exception {
+        deposits = Manual.replace("public long deposit", "@Transactional public long deposit", deposits);
+        String output = crowd("stay");
+        assertPrints("deposit: .* finished=" + Crowd.SIZE + "\\.\nbalance=(?!" + Crowd.SIZE + ")", output);
+    }
+
+    @Test
+    void interruptedCallersLeaveNoKey() throws Exception {
+        String output = crowd("leave");
+        JOBS.forEach(job -> assertPrints(job + ": overlaps=0 held=0 ", output));
+        assertPrints("failed with java.lang.InterruptedException", output);
+        assertPrints("deposit: .* finished=(\\d+)\\.\nbalance=\\1\\.", output);
+    }
+
+    @Test
+    void interruptedExpiringCallersLeaveNoKey() throws Exception {
+        provider = provider.replace("renewing", "expiring");
+        interruptedCallersLeaveNoKey();
     }
 
     @Test
@@ -133,6 +203,7 @@ class SpringTest {
         try (var cluster = new Cluster(dir); var client = cluster.client()) {
             String output = start(cluster, "ApplicationTests").succeed();
             assertTrue(output.contains("closed client 1") && output.contains("closed client 2"), output);
+            JOBS.forEach(job -> assertPrints("(?s)finished: " + job + ".*closed client 1.*finished: " + job, output));
             assertEquals(Set.of(), held(client));
         }
     }
@@ -156,15 +227,21 @@ class SpringTest {
     }
 
     /** The scheduler is declared first, so that Spring destroys it last unless it is told otherwise. */
-    private Program start(Cluster cluster, String main) throws IOException {
+    private Program start(Cluster cluster, String... arguments) throws IOException {
         String template = Files.readString(Path.of("src/test/resources/Application.java.template"));
         Path source = dir.resolve("Application.java");
-        Files.writeString(source, template.formatted(scheduler + provider + registry));
+        Files.writeString(source, template.formatted(scheduler + provider + registry, deposits));
         Files.writeString(dir.resolve("application.properties"), properties);
 
-        ToolProvider javac = ToolProvider.findFirst("javac").orElseThrow();
-        assertEquals(0, javac.run(System.out, System.err, "-parameters", "-cp", CLASS_PATH, source.toString()));
-        return Program.java(dir, cluster.endpoints(), CLASS_PATH, main);
+        Program.compile(source, CLASS_PATH);
+        return Program.java(dir, cluster.endpoints(), CLASS_PATH, arguments);
+    }
+
+    private String crowd(String event) throws Exception {
+        Files.createFile(dir.resolve("finish"));
+        try (var cluster = new Cluster(dir)) {
+            return start(cluster, "ApplicationCallers", event).succeed();
+        }
     }
 
     private Harm sigterm() throws Exception {
@@ -178,12 +255,13 @@ class SpringTest {
         for (String job : JOBS) {
             application.await("working: " + job);
         }
+        application.await(ELECTED);
         event.happen(cluster, application);
 
         try (var rival = cluster.client()) {
             var granted = new HashMap<String, CompletableFuture<Boolean>>();
             for (String job : JOBS) {
-                granted.put(job, rival.withLockAsync(key(job), RIVAL,
+                granted.put(job, rival.withLockAsync(KEYS.get(job), RIVAL,
                         lock -> CompletableFuture.completedFuture(application.process.isAlive())));
             }
             var overlapped = new HashSet<>(JOBS);
@@ -206,15 +284,11 @@ class SpringTest {
 
     private static Set<String> held(HoldfastClient client) throws InterruptedException {
         var held = new HashSet<String>();
-        for (String job : JOBS) {
-            if (!client.holders(key(job)).list().isEmpty()) {
+        for (String job : KEYS.keySet()) {
+            if (!client.holders(KEYS.get(job)).list().isEmpty()) {
                 held.add(job);
             }
         }
         return held;
-    }
-
-    private static String key(String job) {
-        return "billing/jobs/" + job;
     }
 }
