@@ -1,4 +1,4 @@
-"""Callers skip their work after a Timeout, so an outage must not look like one."""
+"""Callers skip their work after a Timeout, so a call that has reached no leader must not raise one."""
 
 import asyncio
 from contextlib import closing
@@ -83,17 +83,18 @@ def test_a_later_key_without_any_wait_left(fails, error):
 @pytest.mark.parametrize("wait", [0.05, 2])
 @pytest.mark.parametrize("left", [0.001, 0.045])  # the wait ends in the pause before a new attempt, or after it
 @pytest.mark.parametrize("granted", [False, True])
-def test_a_wait_that_ends_in_a_failover_is_no_timeout(wait, left, granted):
+@pytest.mark.parametrize("outage, error", [(1, holdfast.Timeout), (10, holdfast.Indeterminate)])
+def test_a_wait_that_ends_in_a_failover_times_out_only_if_the_next_leader_confirms(wait, left, granted, outage, error):
     leader = Leader()
     call = leader.acquire(wait=wait, limit=2)
     leader.advance(wait - left)
     if granted:
         leader.grants[leader.owners[0]] = 7
     leader.fail()
-    leader.advance(1)
+    leader.advance(outage)
     leader.down = False
-    leader.serve(2)
-    assert type(call.task.error) is holdfast.Indeterminate and not leader.grants
+    leader.serve(4)
+    assert type(call.task.error) is error and not leader.grants
 
 
 def test_both_clients_are_unavailable_without_a_node_however_short_the_wait():

@@ -189,11 +189,15 @@ class Acquire:
 
     def _account_for_orphans(self, error: Error, orphans: Orphans) -> Steps[Error]:
         """Return the call's error. A definite failure of the last attempt says nothing about the earlier ones."""
-        if isinstance(error, Timeout):
+        wait_ended = isinstance(error, (Timeout, Unavailable)) and self.engine.now() >= self.send_until
+        if wait_ended or isinstance(error, Timeout):
             confirmed = yield from orphans.confirm_timeout(self.deadline)
             if confirmed:
-                return error
+                return self._timeout() if wait_ended else error
         return Indeterminate(f"an earlier attempt may hold the key, and then: {error}")
+
+    def _timeout(self) -> Timeout:
+        return Timeout(f"not granted within {self.spec.wait:g} s" if self.spec.wait else "the key is taken")
 
     def _attempt(self, key: bytes, orphans: Orphans, again: bool) -> Steps[Lease]:
         """Send one owner until a node may have executed it, and never after that."""
@@ -238,7 +242,7 @@ class Acquire:
             return refusal(reply)
         if self.task.cancelled:  # the server confirms a cancellation with a timeout
             return self.engine.interruption()
-        return Timeout(f"not granted within {self.spec.wait:g} s" if self.spec.wait else "the key is taken")
+        return self._timeout()
 
     def _encode(self, session: Session, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
         """Return the frame to write now, and the wait in it."""
