@@ -1,5 +1,6 @@
 // Calls the README's function "locked", or a control, and prints the harm done. KotlinTest compiles and runs it.
 
+import io.github.holdfastlock.ClientClosedException
 import io.github.holdfastlock.HoldfastClient
 import java.util.concurrent.TimeUnit
 import java.util.concurrent.atomic.AtomicInteger
@@ -99,6 +100,13 @@ fun serve(recipe: Recipe, prepare: (Job) -> Unit): Unit = runBlocking {
     awaitCancellation()
 }
 
+/** Keeps the process alive after the README's hook has given up, as a framework's slower hook would. */
+fun addSlowHook(callers: Job) = Runtime.getRuntime().addShutdownHook(Thread {
+    while (runCatching { client.holders(keys[0]) }.exceptionOrNull() !is ClientClosedException) Thread.sleep(100)
+    println("closed")
+    runBlocking { callers.join() }
+})
+
 fun main(args: Array<String>) {
     val recipe = recipes.getValue(args[0])
     println("started")
@@ -112,6 +120,10 @@ fun main(args: Array<String>) {
         "callOnce" -> println(runCatching { runBlocking { recipe(keys[0]) { block(1) } } })
         "serve" -> serve(recipe) { }
         "serveWithTheHook" -> serve(recipe) { client.closeOnShutdown(it) }
+        "serveWithTwoHooks" -> serve(recipe) {
+            client.closeOnShutdown(it)
+            addSlowHook(it)
+        }
         "runTest" -> runTest { recipe(keys[0]) { block(1) } }
     }
 

@@ -2,6 +2,7 @@ package io.github.holdfastlock.recipes;
 
 import static io.github.holdfastlock.recipes.Program.assertPrints;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.holdfastlock.HeldLock;
 import io.github.holdfastlock.LockOptions;
@@ -109,6 +110,19 @@ class KotlinTest {
     @Test
     void controlWithoutTheShutdownHook() throws Exception {
         assertEquals("overlapped=false finished=0 held=1", sigterm("serve"));
+    }
+
+    @Test
+    void workThatOutlastsTheShutdownHookKeepsItsKey() throws Exception {
+        try (var cluster = new Cluster(dir); var rival = cluster.client();
+                var callers = start(cluster, "locked", "serveWithTwoHooks")) {
+            callers.await("working");
+            callers.terminate();
+            callers.await("closed");
+
+            var longerThanTheLease = LockOptions.waiting(Duration.ofSeconds(20));
+            assertTrue(rival.tryLock(KEY, longerThanTheLease).isEmpty(), callers.output());
+        }
     }
 
     /** Sends SIGTERM while one caller works and seven wait, lets a rival wait for the key, and then ends the work. */
