@@ -296,7 +296,7 @@ func runReport(ctx context.Context, cl *client.Client) error {
 	lock, err := cl.Acquire(ctx, "report", client.WithWait(5*time.Second), client.WithLease(15*time.Second),
 		client.WithRetry()) // keep waiting through a failover
 	if errors.Is(err, client.ErrTimeout) {
-		return nil // another process is running the report
+		return nil // normally, another process is running the report
 	}
 	if err != nil {
 		return err
