@@ -263,33 +263,52 @@ func TestGoProgramsThroughFaults(t *testing.T) {
 	t.Run("frozen leader", func(t *testing.T) {
 		c := clustertest.Start(t, 3)
 		finish := startNightlyReports(t, c, program, time.Time{})
-		awaitQueue := func() (token uint64) {
-			clustertest.Eventually(t, func() error {
-				state := c.Query(nightlyReportKey)
-				token = state.Token
-				if token == 0 || state.Waiters != 3 {
-					return fmt.Errorf("token %d and %d waiters, want a holder and 3 waiters", token, state.Waiters)
-				}
-				return nil
-			})
-			return token
-		}
-
-		before := awaitQueue()
+		before := awaitQueue(t, c)
 		c.WaitLeader().Pause()
-		if after := awaitQueue(); after != before {
+		if after := awaitQueue(t, c); after != before {
 			t.Errorf("the key has passed from token %d to %d during the work", before, after)
 		}
 		finish()
 	})
 
+	// A pause ends at a fixed time, so a machine that starts the callers after it needs a longer one.
 	t.Run("pause", func(t *testing.T) {
-		until := time.Now().Add(3 * time.Second).Truncate(time.Second)
-		c := clustertest.Start(t, 1, "--no-grants-until", until.Format(time.RFC3339))
-		finish := startNightlyReports(t, c, program, until)
-		clustertest.At(until.Add(time.Second / 2)) // the first job works until then
-		finish()
+		for pause := 3 * time.Second; pause < client.DefaultWait; pause *= 2 {
+			until := time.Now().Add(pause).Truncate(time.Second)
+			c := clustertest.Start(t, 1, "--no-grants-until", until.Format(time.RFC3339))
+			finish := startNightlyReports(t, c, program, until)
+			var allWaited bool
+			clustertest.Eventually(t, func() error {
+				state := c.Query(nightlyReportKey)
+				allWaited = state.Token == 0 && state.Waiters == 4
+				if !allWaited && time.Now().Before(until) {
+					return fmt.Errorf("token %d and %d waiters, want only 4 waiters", state.Token, state.Waiters)
+				}
+				return nil
+			})
+
+			awaitQueue(t, c)
+			finish()
+			if allWaited {
+				return
+			}
+		}
+		t.Error("the callers never waited together in a pause")
 	})
+}
+
+// awaitQueue waits until one of the nightly reports works and the others wait, and returns the holder's token.
+func awaitQueue(t *testing.T, c *clustertest.Cluster) (token uint64) {
+	t.Helper()
+	clustertest.Eventually(t, func() error {
+		state := c.Query(nightlyReportKey)
+		token = state.Token
+		if token == 0 || state.Waiters != 3 {
+			return fmt.Errorf("token %d and %d waiters, want a holder and 3 waiters", token, state.Waiters)
+		}
+		return nil
+	})
+	return token
 }
 
 // startNightlyReports starts the README's program and the function nightlyReport twice each. Their jobs last until finish
