@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
@@ -73,7 +75,10 @@ func (c cluster) open(ctx context.Context, opts ...client.Option) (*client.Clien
 	return client.Open(ctx, c.addrs(0), opts...)
 }
 
-// fill acquires n more locks with 255 s leases and does not renew them. It then drops its references to
+// fillLease outlasts every measurement, also on a slow machine.
+const fillLease = time.Hour
+
+// fill acquires n more locks and does not renew them. It then drops its references to
 // them, because this process's garbage collection would otherwise be measured as cluster latency.
 func (c cluster) fill(ctx context.Context, n int) error {
 	defer runtime.GC()
@@ -82,8 +87,22 @@ func (c cluster) fill(ctx context.Context, n int) error {
 		return err
 	}
 	defer cl.Close()
-	_, err = bench.Hold(ctx, cl, n, false)
-	return err
+
+	prefix := "held/" + rand.Text()[:8]
+	opts := []client.AcquireOption{client.WithLease(fillLease), client.WithoutRenewal(), client.WithWait(startTimeout), client.WithRetry()}
+	for n > 0 {
+		tickets := make([]*client.Ticket, min(n, 4096))
+		for i := range tickets {
+			tickets[i] = cl.Submit(fmt.Sprintf("%s/%d", prefix, n), opts...)
+			n--
+		}
+		for _, ticket := range tickets {
+			if _, err := ticket.Result(); err != nil {
+				return fmt.Errorf("fill the lock table: %w", err)
+			}
+		}
+	}
+	return nil
 }
 
 // measure runs the benchmark. Any failed request invalidates the result.

@@ -158,7 +158,7 @@ func (t *trial) lagging(ctx context.Context, c cluster) error {
 	up, start := (down+1)%3, time.Now()
 	w.sample(up, filepath.Join(c.data, nodeName(up)))
 	before := len(w.snapshots[up])
-	outage, cancel := context.WithTimeout(ctx, 3*startTimeout)
+	outage, cancel := context.WithTimeout(ctx, fillLease/4)
 	defer cancel()
 	if err := w.until(outage, c, func() bool { return len(w.snapshots[up]) >= before+outageSnapshots }); err != nil {
 		return fmt.Errorf("wait for %d snapshots: %w", outageSnapshots, err)
