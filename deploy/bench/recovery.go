@@ -30,7 +30,7 @@ func (c cluster) churn(ctx context.Context) (stop func(), err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		bench.Run(ctx, bench.Holdfast(cl), bench.Config{Workers: churnKeys, Duration: 5 * time.Minute})
+		bench.Run(ctx, bench.Holdfast(cl), bench.Config{Workers: churnKeys, Duration: fillLease})
 	}()
 	return func() { cancel(); cl.Close(); <-done }, nil
 }
