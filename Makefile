@@ -40,8 +40,12 @@ test: ## the fast tests, which need only Go
 	$(TEST) -short ./cluster ./cluster/systemtest ./...
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
+# The system tests need most of the time, so two processes share them.
+RACE_TEST = $(RACE) $(TEST) -short -race -cpu 1 -timeout 30m
 test-race: ## the concurrent ones among those, with the race detector
-	$(RACE) $(TEST) -short -race -cpu 1 -timeout 30m -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd)$$')
+	$(RACE_TEST) -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd|systemtest)$$')
+	$(RACE_TEST) -run '^Test[A-L]' ./cluster/systemtest & first=$$!; \
+		$(RACE_TEST) -skip '^Test[A-L]' ./cluster/systemtest; second=$$?; wait $$first && exit $$second
 test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
 NIGHTLY = test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
 	test-recipes test-redis-libraries test-bun-deno
