@@ -43,9 +43,10 @@ test: ## the fast tests, which need only Go
 # The system tests need most of the time, so two processes share them.
 RACE_TEST = $(RACE) $(TEST) -short -race -cpu 1 -timeout 30m
 test-race: ## the concurrent ones among those, with the race detector
-	$(RACE_TEST) -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd|systemtest)$$')
-	$(RACE_TEST) -run '^Test[A-L]' ./cluster/systemtest & first=$$!; \
-		$(RACE_TEST) -skip '^Test[A-L]' ./cluster/systemtest; second=$$?; wait $$first && exit $$second
+	$(RACE_TEST) -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd|systemtest)$$') || failed=1; \
+		$(RACE_TEST) -run '^Test[A-L]' ./cluster/systemtest & first=$$!; \
+		$(RACE_TEST) -skip '^Test[A-L]' ./cluster/systemtest || failed=1; \
+		wait $$first && [ -z "$$failed" ]
 test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
 NIGHTLY = test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
 	test-recipes test-redis-libraries test-bun-deno

@@ -42,3 +42,20 @@ func TestPlainMakeStartsACluster(t *testing.T) {
 		t.Errorf("plain make would run:\n%s", out)
 	}
 }
+
+// The target runs several commands, and the failure of one must neither be lost nor skip another.
+func TestRaceTargetReportsEachPart(t *testing.T) {
+	parts := []string{"-skip TestEveryBitOf", "-run ^Test[A-L]", "-skip ^Test[A-L]"}
+	for _, failing := range append(parts, "no part") {
+		gotest := `sh -c 'echo "$$*"; echo "$$*" | grep -qvF -e "` + failing + `"' sh`
+		out, err := exec.Command("make", "-s", "-C", "../..", "test-race", "GO=true", "GOTEST="+gotest).CombinedOutput()
+		if (err != nil) != slices.Contains(parts, failing) {
+			t.Errorf("%s fails, and make returns %v:\n%s", failing, err, out)
+		}
+		for _, part := range parts {
+			if !strings.Contains(string(out), part) {
+				t.Errorf("%s fails, and %s has not run:\n%s", failing, part, out)
+			}
+		}
+	}
+}
