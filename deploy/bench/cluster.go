@@ -90,7 +90,7 @@ func (c cluster) fill(ctx context.Context, n int) error {
 
 	prefix := "held/" + rand.Text()[:8]
 	opts := []client.AcquireOption{client.WithLease(fillLease), client.WithoutRenewal(), client.WithWait(startTimeout), client.WithRetry()}
-	for n > 0 {
+	for n > 0 && ctx.Err() == nil {
 		tickets := make([]*client.Ticket, min(n, 4096))
 		for i := range tickets {
 			tickets[i] = cl.Submit(fmt.Sprintf("%s/%d", prefix, n), opts...)
@@ -102,7 +102,7 @@ func (c cluster) fill(ctx context.Context, n int) error {
 			}
 		}
 	}
-	return nil
+	return ctx.Err()
 }
 
 // measure runs the benchmark. Any failed request invalidates the result.
