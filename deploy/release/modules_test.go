@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -48,5 +49,25 @@ func TestGoGet(t *testing.T) {
 	match(t, sums, "/gocronlock "+v.tag()+" ")
 	if strings.Contains(sums, "hashicorp") {
 		t.Errorf("the adapters bring in the server's dependencies:\n%s", sums)
+	}
+}
+
+// The first commands in the adapter's README must work before any release is published.
+func TestGocronFromAClone(t *testing.T) {
+	t.Parallel()
+	clone, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	readme := read(t, filepath.Join(clone, "client/gocronlock/README.md"))
+	install := regexp.MustCompile("```sh\n([^`]*)").FindStringSubmatch(readme)[1]
+
+	app := t.TempDir()
+	writeFiles(t, app, map[string]string{"main.go": read(t, filepath.Join(clone, "client/examples/gocron/main.go"))})
+	// Neither a proxy nor git may supply the module.
+	env := []string{"GOPRIVATE=" + strings.TrimPrefix(repository, "https://"), "GIT_ALLOW_PROTOCOL=file", "GOSUMDB=off"}
+	script := strings.ReplaceAll(install, "$HOME/holdfast", clone) + "go build"
+	if _, err := run(t.Context(), app, env, "sh", "-ec", script); err != nil {
+		t.Fatal(err)
 	}
 }
