@@ -225,7 +225,17 @@ func rollBackStuckRollout(r *liveRelease) {
 	r.fails(r.commands(kubernetesPage, replaceHeading,
 		"exec $name-1", "exec $name-2", "pod=$name-2", "pod=$name-1"), "container")
 	r.await("kubectl -n locks get pvc data-locks-holdfast-1", "Bound")
-	r.overwrite(r.commands(chartPage, "## Roll back", "REVISION", "1", "holdfast-0", "holdfast-2"))
+
+	rollBack := r.commands(chartPage, "## Roll back", "REVISION", "1", "holdfast-0", "holdfast-2")
+	// A rollback that leaves the stuck pod in place can cost the quorum, so a wrong name must not start one.
+	history := r.run("helm -n locks history locks")
+	r.fails(r.edit(rollBack, "holdfast-2", "holdfast2"), "NotFound")
+	if r.run("helm -n locks history locks") != history {
+		r.t.Fatal("the rollback has started with a wrong name")
+	}
+	// The StatefulSet's controller races with the deletion, which may then find no pod.
+	r.run("stuck=gone\n" + regexp.MustCompile(`kubectl.* delete pod [^&]*`).FindString(rollBack))
+	r.overwrite(rollBack)
 }
 
 // uninstallCopy copies Helm's Secrets and the StatefulSet into another namespace, as a backup tool does.
