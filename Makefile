@@ -43,7 +43,8 @@ test: ## the fast tests, which need only Go
 # The system tests need most of the time, so two processes share them.
 RACE_TEST = $(RACE) $(TEST) -short -race -cpu 1 -timeout 30m
 test-race: ## the concurrent ones among those, with the race detector
-	$(RACE_TEST) -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd|systemtest)$$') || failed=1; \
+	trap 'exit 130' INT; \
+		$(RACE_TEST) -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd|systemtest)$$') || failed=1; \
 		$(RACE_TEST) -run '^Test[A-L]' ./cluster/systemtest & first=$$!; \
 		$(RACE_TEST) -skip '^Test[A-L]' ./cluster/systemtest || failed=1; \
 		wait $$first && [ -z "$$failed" ]
