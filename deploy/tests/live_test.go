@@ -234,7 +234,7 @@ func rollBackStuckRollout(r *liveRelease) {
 		r.t.Fatal("the rollback has started with a wrong name")
 	}
 	// The StatefulSet's controller races with the deletion, which may then find no pod.
-	r.run("stuck=gone\n" + regexp.MustCompile(`kubectl.* delete pod [^&]*`).FindString(rollBack))
+	r.run("stuck=gone\n" + documented(r.t, "../deploy/"+chartPage, "## Roll back", `(kubectl.* delete pod [^&]*)`)[0])
 	r.overwrite(rollBack)
 }
 

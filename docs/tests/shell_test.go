@@ -78,6 +78,10 @@ func lockRecipes(t *testing.T) (all []example) {
 
 // hiddenFailure explains how a script can miss the failure of a command, or returns nil.
 func hiddenFailure(script string) error {
+	if line := regexp.MustCompile(`.*(&&|\|\|) +#.*`).FindString(script); line != "" {
+		return fmt.Errorf("an interactive zsh runs the comment as a command, which ends the chain: %s", line)
+	}
+
 	const critical = `(holdfast (lock|acquire|keep|renew|snapshot save)|curl) `
 	unquoted := regexp.MustCompile(`'[^'\n]*'|\s#.*`).ReplaceAllString(strings.ReplaceAll(script, "\\\n", " "), "")
 	for line := range strings.Lines(unquoted) {
@@ -106,6 +110,7 @@ func TestShellExamplesHideNoFailure(t *testing.T) {
 		"export token=$(holdfast acquire k -o token)",
 		`echo "token=$(holdfast acquire k -o token)" >> out`,
 		"holdfast snapshot save - | gzip > locks.tar.gz",
+		"holdfast status && # must have a leader\n./job",
 		"curl -f $api/acquire -d '{}' && ./job",
 		"curl -L \\\n  http://n1/v1/renew -d '{}' && ./job",
 	} {
