@@ -32,7 +32,9 @@ describe("the package", { concurrency: true }, () => {
   it("can be unpacked and installed as a folder", async (t) => {
     const other = new Project();
     t.after(() => other.remove());
-    await other.run("sh", ["-ec", 'tar -xf "$FROM"/holdfast-*.tgz; npm install --offline ./package'], { FROM: project.dir });
+    // For a link, npm would fetch the folder's development dependencies. It runs the prepare script for a copy too.
+    const install = 'tar -xf "$FROM"/holdfast-*.tgz; npm install --offline --install-links ./package';
+    await other.run("sh", ["-ec", install], { FROM: project.dir, npm_config_cache: join(other.dir, "empty-cache") });
     await other.run(process.execPath, ["--eval", 'require("holdfast")']);
   });
 
