@@ -37,14 +37,20 @@ final class Clock {
     private record Offsets(long wall, long uptime, long suspended) {
         /** Returns the offsets that follow from a new measurement. */
         Offsets after(Offsets fresh) {
+            long jump = fresh.wall - wall;
             if (uptime != PAST && fresh.uptime != PAST) {
-                // Only a suspend raises the uptime's offset, and only rounding lowers it. Counting from the highest
-                // offset so far keeps the rounding errors from adding up.
+                // After a restore on a host with less uptime, only the wall clock tells how much time has passed.
+                boolean restored = fresh.uptime < uptime - TOLERANCE;
+                if (restored) {
+                    return new Offsets(fresh.wall, fresh.uptime, suspended + Math.max(jump, 0));
+                }
+
+                // On one host, only a suspend raises the uptime's offset, and only rounding lowers it. Counting from
+                // the highest offset so far keeps the rounding errors from adding up.
                 long highest = Math.max(uptime, fresh.uptime);
                 return new Offsets(fresh.wall, highest, suspended + highest - uptime);
             }
 
-            long jump = fresh.wall - wall;
             if (Math.abs(jump) < TOLERANCE) {
                 return this; // it stays part of the next jump
             }

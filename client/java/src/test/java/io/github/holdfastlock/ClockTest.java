@@ -89,6 +89,46 @@ class ClockTest {
         }
     }
 
+    @Test
+    void aRestoreOnAHostWithLessUptimeHidesNoSuspend() {
+        for (long fall : new long[] {21 * MILLI, SECOND, 90 * SECOND}) {
+            for (long wallJump : new long[] {30 * SECOND, 0, -30 * SECOND}) {
+                var clock = new Clock(() -> monotonic, () -> wall / MILLI, () -> uptime);
+                uptime -= fall;
+                wall += wallJump;
+                long restored = clock.read();
+                assertEquals(Math.max(wallJump, 0), restored);
+
+                for (long step : new long[] {-3600 * SECOND, 7200 * SECOND}) {
+                    wall += step;
+                    assertEquals(restored, clock.read());
+                }
+                pass(SECOND, 60 * SECOND);
+                assertEquals(restored + 61 * SECOND, clock.read());
+            }
+        }
+    }
+
+    @Test
+    void aRestoreOnAHostWithMoreUptimeCountsAsASuspend() {
+        var clock = new Clock(() -> monotonic, () -> wall / MILLI, () -> uptime);
+        uptime += 900 * SECOND;
+        wall += 30 * SECOND;
+        assertEquals(900 * SECOND, clock.read());
+        pass(0, 60 * SECOND);
+        assertEquals(960 * SECOND, clock.read());
+    }
+
+    @Test
+    void aFallWithinTheToleranceIsNoRestore() {
+        var clock = new Clock(() -> monotonic, () -> wall / MILLI, () -> uptime);
+        for (long rounding : new long[] {-20 * MILLI, 20 * MILLI}) {
+            uptime += rounding;
+            wall += 3600 * SECOND;
+            assertEquals(0, clock.read());
+        }
+    }
+
     private long procUptime() {
         return uptime / (10 * MILLI) * (10 * MILLI);
     }
