@@ -18,7 +18,7 @@ final class AsyncCall<T, V, R> {
     private final Function<T, V> deliver;
     private final BiPredicate<CompletableFuture<R>, V> accept;
     private final long began = Clock.now();
-    private final Stage<R> future = new Stage<>(null, this::giveUp);
+    private final Stage<R> future;
     /** Whether the choice between delivery and cancellation has been made. */
     private final AtomicBoolean decided = new AtomicBoolean();
 
@@ -31,6 +31,9 @@ final class AsyncCall<T, V, R> {
         this.job = job;
         this.deliver = deliver;
         this.accept = accept;
+
+        boolean deliversLock = job instanceof Acquire acquire && !acquire.scoped();
+        future = new Stage<>(null, this::giveUp, deliversLock);
     }
 
     CompletableFuture<R> start() {

@@ -5,6 +5,7 @@ import static io.github.holdfastlock.Clock.SECOND;
 
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.locks.LockSupport;
 
 /**
@@ -13,20 +14,20 @@ import java.util.concurrent.locks.LockSupport;
  * thread instead, and lets the pool add another, because the future may depend on a task in the pool's queue.
  */
 final class PoolWait implements ForkJoinPool.ManagedBlocker {
-    private final CompletableFuture<?> future;
+    private final Stage<?> future;
     private final long until;
     private final boolean interruptible;
     /** Whether the thread was interrupted. Its flag stays clear during the wait, so that it can park. */
     private boolean interrupted;
 
-    private PoolWait(CompletableFuture<?> future, long nanos, boolean interruptible) {
+    private PoolWait(Stage<?> future, long nanos, boolean interruptible) {
         this.future = future;
         this.interruptible = interruptible;
         until = Clock.monotonic() + Math.max(0, Math.min(nanos, NEVER));
     }
 
     /** Returns when the future is done or the time has passed. */
-    static void await(CompletableFuture<?> future, long nanos) throws InterruptedException {
+    static void await(Stage<?> future, long nanos) throws InterruptedException {
         new PoolWait(future, nanos, true).run();
         if (!future.isDone()) {
             Calls.checkInterrupt();
@@ -34,7 +35,7 @@ final class PoolWait implements ForkJoinPool.ManagedBlocker {
     }
 
     /** Returns when the future is done, and preserves an interrupt. */
-    static void awaitUninterruptibly(CompletableFuture<?> future) {
+    static void awaitUninterruptibly(Stage<?> future) {
         new PoolWait(future, NEVER, false).run();
     }
 
@@ -50,6 +51,12 @@ final class PoolWait implements ForkJoinPool.ManagedBlocker {
         } catch (InterruptedException poolIsStopping) {
             interrupted = true;
             block();
+        } catch (RejectedExecutionException | OutOfMemoryError noSpareThread) {
+            // Parking without a spare thread could deadlock the pool.
+            boolean abandoned = future.abandonWait(noSpareThread);
+            if (abandoned) {
+                throw noSpareThread;
+            }
         } finally {
             if (interrupted) {
                 thread.interrupt();

@@ -15,15 +15,18 @@ final class Stage<T> extends CompletableFuture<T> {
     /** The future that the call returned, or null if this is that one. */
     private final Stage<?> root;
     private final Runnable giveUp;
+    /** Whether this is the future that lockAsync or lockAllAsync returned, whose lock only the caller releases. */
+    private final boolean deliversLock;
 
-    Stage(Stage<?> root, Runnable giveUp) {
+    Stage(Stage<?> root, Runnable giveUp, boolean deliversLock) {
         this.root = root;
         this.giveUp = giveUp;
+        this.deliversLock = deliversLock;
     }
 
     @Override
     public <U> CompletableFuture<U> newIncompleteFuture() {
-        return new Stage<>(root == null ? this : root, giveUp);
+        return new Stage<>(root == null ? this : root, giveUp, false);
     }
 
     @Override
@@ -58,6 +61,20 @@ final class Stage<T> extends CompletableFuture<T> {
     /** Reports whether the inherited get and join would run tasks of a pool on this thread while they wait. */
     private boolean wouldRunOtherTasks() {
         return !isDone() && ForkJoinTask.inForkJoinPool();
+    }
+
+    /**
+     * Handles a wait that a pool has refused, and returns whether the waiter should throw the error.
+     *
+     * <p>A future that delivers a lock fails, because its waiter will not be there to release the lock. If that future
+     * has completed first, the waiter takes its outcome instead. Every other future goes on, because failing it could
+     * cancel a release, or the stage that is to make one.
+     */
+    boolean abandonWait(Throwable error) {
+        if (!deliversLock) {
+            return true;
+        }
+        return completeExceptionally(error);
     }
 
     @Override
