@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import aclosing, asynccontextmanager, closing
+from itertools import islice
 from typing import Any, TypeVar, assert_type, overload
 
 import holdfast
@@ -188,6 +189,12 @@ async def watches_can_be_closed() -> None:
         assert_type(next(changes), holdfast.Holders)
     async with aclosing(client.watch("primary")) as async_changes:
         assert_type(await anext(async_changes), holdfast.Holders)
+
+
+def a_reassigned_watch_needs_an_annotation() -> Iterator[holdfast.Holders]:
+    changes: Iterator[holdfast.Holders] = threaded.watch("primary")
+    changes = islice(changes, 3)
+    return changes
 
 
 def watches_are_iterators() -> tuple[Iterator[holdfast.Holders], AsyncIterator[holdfast.Holders]]:
