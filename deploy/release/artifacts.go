@@ -87,13 +87,22 @@ func (r *release) pythonPackage(ctx context.Context, python, project, name strin
 	return a.write(sdist, r.version.time)
 }
 
-// npmPackage relies on "npm pack", which installs the pinned compiler, and fixes the times and owners itself.
+// npmPackage relies on build.mjs to install the pinned compiler, and on "npm pack" to fix the times and owners.
 func (r *release) npmPackage(ctx context.Context) error {
 	dir := filepath.Join(r.source, "client/typescript")
 	if err := stamp(filepath.Join(dir, "package.json"), `  "version": `, r.version.semver); err != nil {
 		return err
 	}
-	_, err := run(ctx, dir, nil, "npm", "pack", "--no-update-notifier", "--ignore-scripts=false", "--pack-destination", r.out)
+	if _, err := run(ctx, dir, nil, "node", "build.mjs"); err != nil {
+		return err
+	}
+
+	// Only a clone needs these fields. Under strict-allow-scripts, npm refuses a file with a prepare script, and it
+	// fetches the development dependencies of an unpacked one.
+	if _, err := run(ctx, dir, nil, "npm", "pkg", "delete", "--no-update-notifier", "scripts", "devDependencies"); err != nil {
+		return err
+	}
+	_, err := run(ctx, dir, nil, "npm", "pack", "--no-update-notifier", "--pack-destination", r.out)
 	return err
 }
 

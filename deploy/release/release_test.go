@@ -111,11 +111,28 @@ func checkArtifacts(t *testing.T, dir string, v version, python string) {
 	expect("cat holdfast/Chart.yaml", "\nappVersion: \""+v.tag()+`"`)
 	expect("tar -xOf holdfast_client-"+v.python+".tar.gz --wildcards '*/PKG-INFO'", "\nName: holdfast-client\nVersion: "+v.python+"\n")
 	expect(`PYTHONPATH=$(echo holdfast_client*.whl) "$0" -c 'import importlib.metadata as m; from holdfast import Client; print(m.version("holdfast-client"))'`, v.python)
-	expect("tar -xf holdfast-"+v.semver+`.tgz; node -p 'require("./package").Client.name + " " + require("./package/package.json").version'`, "Client "+v.semver)
 	expect(`"$0" -m zipfile -e holdfast_tooz-`+v.python+`-*.whl tooz; cat tooz/*/entry_points.txt`, "holdfast_tooz:")
 	expect("cat tooz/holdfast_tooz.py", "class HoldfastDriver")
+	checkNPMInstall(t, dir, v)
 	checkMavenInstall(t, dir, v)
 	checkJar(t, dir, v, filepath.Join(unpacked, "holdfast"))
+}
+
+// checkNPMInstall installs the TypeScript client from its file and from the unpacked folder, with no registry, an empty
+// cache and no approval of scripts.
+func checkNPMInstall(t *testing.T, dir string, v version) {
+	t.Helper()
+	const script = `
+		export npm_config_cache="$PWD/cache" npm_config_strict_allow_scripts=true
+		echo {} >package.json
+		tar -xf "$0"
+		npm install --offline --no-audit --no-update-notifier "$1" >&2
+		node -p 'const { version, scripts, devDependencies } = require("holdfast/package.json");
+			[require("holdfast").Client.name, version, ...Object.keys({ ...scripts, ...devDependencies })].join(" ")'`
+	file := filepath.Join(dir, "holdfast-"+v.semver+".tgz")
+	for _, source := range []string{file, "./package"} {
+		match(t, must(t, t.TempDir(), "sh", "-ec", script, file, source), "(?m)^Client "+regexp.QuoteMeta(v.semver)+"$")
+	}
 }
 
 // checkMavenInstall installs the adapters in both of the manual's ways: from their jars, and from their source.

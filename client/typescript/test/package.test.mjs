@@ -7,7 +7,7 @@ import { after, describe, it } from "node:test";
 import * as holdfast from "../dist/index.js";
 import { startApp } from "./express.mjs";
 import { startCluster, tokens, tool, waiters } from "./harness.mjs";
-import { Project, recipe } from "./project.mjs";
+import { inlineCode, Project, recipe } from "./project.mjs";
 import { compileExamples, runExamples } from "./types.mjs";
 
 const [project, cluster] = await Promise.all([Project.withClient(), startCluster()]);
@@ -35,6 +35,17 @@ describe("the package", { concurrency: true }, () => {
     // For a link, npm would fetch the folder's development dependencies. It runs the prepare script for a copy too.
     const install = 'tar -xf "$FROM"/holdfast-*.tgz; npm install --offline --install-links ./package';
     await other.run("sh", ["-ec", install], { FROM: project.dir, npm_config_cache: join(other.dir, "empty-cache") });
+    await other.run(process.execPath, ["--eval", 'require("holdfast")']);
+  });
+
+  it("can be approved under strict-allow-scripts as the manual says", async (t) => {
+    const { stdout: commands } = await project.run("sh", ["-c", "npm --help || true"]);
+    if (!commands.includes("install-scripts")) return t.skip("this npm has no approvals");
+
+    const other = new Project();
+    t.after(() => other.remove());
+    const script = `cp "$FROM"/holdfast-*.tgz .; ${inlineCode("npm install --ignore-scripts")}; npm install ./holdfast-*.tgz`;
+    await other.run("sh", ["-ec", script], { FROM: project.dir, npm_config_offline: "true", npm_config_strict_allow_scripts: "true" });
     await other.run(process.execPath, ["--eval", 'require("holdfast")']);
   });
 

@@ -18,6 +18,9 @@ export function recipe(text) {
   return found[0];
 }
 
+/** Returns the first code span of the manual that starts with the text. */
+export const inlineCode = (text) => readFileSync(manual, "utf8").split("`").find((code) => code.startsWith(text));
+
 /** Returns the manuals' TypeScript examples as whole programs. */
 export function examples() {
   const [first, ...rest] = blocks(manual, "ts");

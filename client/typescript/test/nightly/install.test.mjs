@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { it } from "node:test";
-import { manual, packageDir, run, startCluster } from "../harness.mjs";
-import { Project, recipe } from "../project.mjs";
+import { packageDir, run, startCluster } from "../harness.mjs";
+import { inlineCode, Project, recipe } from "../project.mjs";
 import { nightlyModules } from "./tools.mjs";
 
 /** Resolves to a project beside a git repository that has the package's sources, and nothing built or installed. */
@@ -26,15 +26,13 @@ async function besideClone(t) {
   return project;
 }
 
-const cell = (text) => readFileSync(manual, "utf8").split("`").find((code) => code.startsWith(text));
-
 const COMMANDS = {
   "npm pack": recipe("npm pack"),
   "npm pack in production": `export NODE_ENV=production; ${recipe("npm pack")}`,
   "npm and the folder": "npm install ../holdfast/client/typescript",
   // npm 12 runs a dependency's scripts only after an approval.
-  "a link, without scripts": `export npm_config_ignore_scripts=true; ${cell("node ../")}`,
-  "pnpm and git": cell("source="),
+  "a link, without scripts": `export npm_config_ignore_scripts=true; ${inlineCode("node ../")}`,
+  "pnpm and git": inlineCode("source="),
 };
 
 for (const [name, command] of Object.entries(COMMANDS)) {
