@@ -57,7 +57,13 @@ type openFailure struct{ error }
 
 func (e openFailure) Unwrap() error { return e.error }
 
-func isOpenFailure(err error) bool { return errors.As(err, &openFailure{}) }
+// silentLeader is the verdict that nothing answers at the leader's address. An outage of that port looks the same.
+type silentLeader struct{ wrongAddress }
+
+// provesWrongSetting reports whether err ends even a campaign or a watch, which keep trying through any outage.
+func provesWrongSetting(err error) bool {
+	return errors.As(err, &openFailure{}) && !errors.As(err, &silentLeader{})
+}
 
 func hasCode(err error, code wire.Code) bool {
 	var why *wire.Refusal
@@ -244,6 +250,7 @@ func (d *diagnosis) unreachableLeader() error {
 
 	// Any address that may yet lead to the leader ends the diagnosis.
 	var why error
+	wrongServer := false // something other than the leader's client port has answered at its address
 	for t, a := range d.addrs.withoutMembers {
 		moved, _ := errors.AsType[*movedError](a.err)
 		switch {
@@ -260,10 +267,14 @@ func (d *diagnosis) unreachableLeader() error {
 				return nil // a leader names itself too, on a session that it has redirected before
 			}
 			why = errors.New("from here that address leads to a follower")
+			wrongServer = true
 		case d.isEndpoint(t, a): // the caller expects it to be reachable, so it is merely down
 			return nil
+		case isDialError(a.err) || isTimeout(a.err):
+			why = cmp.Or(why, a.err)
 		case unreachable(a.err):
 			why = cmp.Or(why, a.err)
+			wrongServer = true
 		default: // such as a closed connection, which is how a leader at its session limit responds
 			return nil
 		}
@@ -272,9 +283,13 @@ func (d *diagnosis) unreachableLeader() error {
 		return nil
 	}
 
-	return wrongAddress(fmt.Sprintf("%s redirects to the leader at %s, which this client cannot reach: %v; "+
+	verdict := wrongAddress(fmt.Sprintf("%s redirects to the leader at %s, which this client cannot reach: %v; "+
 		"give every node an endpoint that works from here, or set --advertise-client-addr on each node to an address that clients can reach",
 		r.from, r.leader, why))
+	if wrongServer {
+		return verdict
+	}
+	return silentLeader{verdict}
 }
 
 // isEndpoint reports whether t was passed to Open, under its own name or another.

@@ -69,7 +69,7 @@ func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context
 			c.logUnlocked(slog.LevelWarn, "lost leadership, campaigning again", "key", key, "token", l.token, "err", err)
 		case ctx.Err() != nil:
 			return &Error{Op: "campaign", Key: key, Kind: ctx.Err(), Cause: opaque{err}}
-		case errors.Is(err, ErrRefused) || errors.Is(err, ErrClosed) || isOpenFailure(err):
+		case errors.Is(err, ErrRefused) || errors.Is(err, ErrClosed) || provesWrongSetting(err):
 			return err
 		default:
 			c.logUnlocked(slog.LevelDebug, "not elected yet", "key", key, "err", err)

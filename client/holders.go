@@ -83,7 +83,7 @@ func (c *Client) Watch(ctx context.Context, key string) iter.Seq2[Holders, error
 					return
 				}
 				known = holders.Version
-			case errors.Is(err, ErrUnavailable) && !isOpenFailure(err):
+			case errors.Is(err, ErrUnavailable) && !provesWrongSetting(err):
 				c.logUnlocked(slog.LevelDebug, "watch interrupted, retrying", "key", key, "err", err)
 				select {
 				case <-time.After(campaignPause/2 + rand.N(campaignPause/2)):

@@ -3,12 +3,15 @@ package client
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // firstCalls are the calls that can be the first of a client. Each returns nil once a leader has served it.
@@ -91,7 +94,7 @@ func TestLazyConnectReportsWrongSettingsInTheFirstCall(t *testing.T) {
 		"secret":  {prod, refusing(wire.CodeBadSecret), ErrRefused},
 		"cluster": {staging, obliging, ErrWrongCluster},
 		"TLS":     {prod, refusing(wire.CodeForbidden), ErrTLS},
-		"address": {prod, redirectTo("internal:1"), ErrWrongAddress},
+		"address": {prod, redirectTo("b:1"), ErrWrongAddress}, // the leader's address leads to a follower
 	} {
 		for name, call := range firstCalls {
 			t.Run(mistake+"/"+name, func(t *testing.T) {
@@ -123,6 +126,101 @@ func serving(req wire.Request) wire.Reply {
 		return wire.Reply{Op: wire.OpPage, HoldersVersion: 1, Text: []byte("[]")}
 	}
 	return obliging(req)
+}
+
+// A client with one endpoint cannot tell an outage of the leader's port from a wrong advertised address.
+func TestLazyConnectWhileTheLeaderIsUnreachable(t *testing.T) {
+	const outage = time.Minute
+	for fault, begin := range unreachablePorts {
+		for name, call := range firstCalls {
+			t.Run(fault+"/"+name, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					w := newNetwork(t)
+					w.run("a:1", redirectTo("leader:1"))
+					begin(w)
+					lines := make(lineWriter, 100)
+					logger := slog.New(slog.NewTextHandler(lines, &slog.HandlerOptions{Level: slog.LevelWarn}))
+					cl, _, err := w.timeOpen("a:1", WithLazyConnect(), WithLogger(logger))
+					if err != nil {
+						t.Fatal(err)
+					}
+
+					repair := time.AfterFunc(outage, func() { w.run("leader:1", serving) })
+					defer repair.Stop()
+					ctx, cancel := context.WithTimeout(t.Context(), outage+transportTimeout)
+					defer cancel()
+					err = call(ctx, cl)
+					if name != "Campaign" && name != "Watch" {
+						wantErr(t, err, ErrUnavailable, ErrWrongAddress)
+						return
+					}
+
+					if err != nil {
+						t.Fatal(err)
+					}
+					if n := w.dialled("leader:1"); n > 10*int(outage.Seconds()) {
+						t.Errorf("%d connections in %v", n, outage)
+					}
+					warned := len(lines) > 0 && strings.Contains(<-lines, "leader:1")
+					if name == "Campaign" && !warned {
+						t.Error("no warning names the leader's address")
+					}
+				})
+			})
+		}
+	}
+}
+
+// unreachablePorts are the ways in which nothing answers at leader:1.
+var unreachablePorts = map[string]func(*network){
+	"refused":    func(*network) {},
+	"black hole": func(w *network) { w.blackHole("leader:1") },
+	"mute": func(w *network) {
+		w.run("leader:1", func(r wire.Request) wire.Reply {
+			<-w.t.Context().Done()
+			return asLeader(r)
+		})
+	},
+}
+
+func TestLazyConnectReportsWrongPorts(t *testing.T) {
+	for port, greeting := range map[string]string{"admin": "HTTP/1.1 400 Bad Request\r\n\r\n", "peer": tcp.PeerPortNotice} {
+		for role, endpoint := range map[string]string{"endpoint": "wrong:1", "advertised": "a:1"} {
+			for name, call := range firstCalls {
+				t.Run(port+"/"+role+"/"+name, func(t *testing.T) {
+					bubble(t, func(t *testing.T) {
+						w := newNetwork(t)
+						w.run("a:1", redirectTo("wrong:1"))
+						dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+							if addr == "wrong:1" {
+								return foreignServer(greeting), nil
+							}
+							return w.dial(ctx, network, addr)
+						}
+						cl, _, err := w.timeOpen(endpoint, WithLazyConnect(), WithDialer(dial))
+						if err != nil {
+							t.Fatal(err)
+						}
+
+						ctx, cancel := context.WithTimeout(t.Context(), transportTimeout-time.Second)
+						defer cancel()
+						wantErr(t, call(ctx, cl), ErrUnavailable, ErrWrongAddress)
+					})
+				})
+			}
+		}
+	}
+}
+
+// foreignServer returns a connection to a server that answers the first request with greeting, and then closes.
+func foreignServer(greeting string) net.Conn {
+	ours, theirs := net.Pipe()
+	go func() {
+		defer theirs.Close()
+		_, _ = theirs.Read(make([]byte, 4096))
+		_, _ = theirs.Write([]byte(greeting))
+	}()
+	return ours
 }
 
 // A campaign or a watch gives up only where Open has proof of a wrong setting.

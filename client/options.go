@@ -71,8 +71,8 @@ func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTi
 //
 // Until the client has reached a leader, a call fails as soon as all endpoints show that a setting is wrong: with
 // [ErrRefused] for a wrong secret, or with [ErrWrongCluster], [ErrTLS] or [ErrWrongAddress]. That includes
-// [Client.Campaign] and [Client.Watch]. While an endpoint is down, those two keep trying as in any outage, so pass
-// [WithLogger] to see why.
+// [Client.Campaign] and [Client.Watch]. While an endpoint is down, or nothing answers at the leader's address, those two
+// keep trying as in any outage, so pass [WithLogger] to see why.
 func WithLazyConnect() Option { return func(c *config) { c.lazyConnect = true } }
 
 // WithDialer sets the function that opens connections. It is called with network "tcp" and the unresolved
