@@ -56,7 +56,8 @@
 //
 // During a grant pause ([Config.NoGrantsUntil], grantpause.go) no acquire fits, and only a cancelled one is answered
 // Timeout: any other gets Busy in its place. One whose wait ends within the pause waits for at most busyDelay, and
-// gets Busy in place of Moved too when the term ends. The end of the pause lists the keys whose head may fit.
+// gets Busy in place of Moved too when the term ends. In a gateway's call, it gets Busy at once. The end of the pause
+// lists the keys whose head may fit.
 //
 // Key states and waiters are reused, so a request for a recently used key allocates nothing between the
 // socket and the log (TestAllocations).

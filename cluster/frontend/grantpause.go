@@ -69,10 +69,14 @@ func (q *sequencer) delayBusy(s *session, r *request, key string) {
 	// report a timeout if a request that was sent near that end were still queued.
 	r.wait = min(r.wait, busyDelay-r.waited)
 
+	// A gateway's call occupies a whole connection. Delayed calls would fill the caller's pool, and block its renewals.
+	_, isCall := s.conn.(*callConn)
+	wantsDelay := r.wait > 0 && !isCall
+
 	k := q.stateFor(key)
 	bytes := acquireBytes(s, r, key)
 	sessionHasRoom := len(s.waiters.all) < min(maxDelayedPerSession, q.cfg.MaxInflightPerSession/2)
-	if r.wait > 0 && sessionHasRoom && q.limitFor(s, r, k, bytes, false) == noLimit {
+	if wantsDelay && sessionHasRoom && q.limitFor(s, r, k, bytes, false) == noLimit {
 		w := q.newWaiter(s, r, k, bytes)
 		w.awaitsBusy = true
 		q.enqueue(w, false)

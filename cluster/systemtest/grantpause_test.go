@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -114,6 +115,39 @@ func TestCampaignsInAGrantPauseCostNoRenewal(t *testing.T) {
 		check(t, held.Err())
 		if s := c.Leader().Parts().FrontEnd.Stats(); s.Busy != 2*campaigns || s.EntryOps > campaigns/10 {
 			t.Errorf("%d Busy replies, and %d operations in the log", s.Busy, s.EntryOps)
+		}
+	})
+}
+
+// An HTTP/1.1 connection carries one request at a time, so refused acquires must leave a pool free for renewals.
+func TestHTTPPoolRenewsInAGrantPause(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		pool := &http.Client{Transport: &http.Transport{DialContext: c.Net.Host(ClientHost).Dial, MaxConnsPerHost: 3}}
+		defer pool.CloseIdleConnections()
+		post := func(route, request string, want int) string {
+			url := c.URL(c.Nodes[0].HTTP, "/v1/"+route)
+			code, body, err := ReadResponse(pool.Post(url, "application/json", strings.NewReader(request)))
+			if code != want {
+				t.Errorf("%s %s: HTTP %d, want %d: %s, %v", route, request, code, want, body, err)
+			}
+			return body
+		}
+
+		var grant struct{ Token string }
+		granted := post("acquire", `{"key": "held", "lease": "5s"}`, http.StatusOK)
+		check(t, json.Unmarshal([]byte(granted), &grant))
+		pauseGrants(c, time.Now().Add(30*time.Second))
+
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		callers.Go(func() { post("acquire", `{"key": "outlasts the pause", "wait": "2m"}`, http.StatusOK) })
+		for range 5 {
+			post("renew", fmt.Sprintf(`{"key": "held", "token": %q, "lease": "5s"}`, grant.Token), http.StatusOK)
+			for range 5 {
+				callers.Go(func() { post("acquire", `{"key": "new", "wait": "5s"}`, http.StatusTooManyRequests) })
+				time.Sleep(200 * time.Millisecond)
+			}
 		}
 	})
 }
