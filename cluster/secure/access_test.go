@@ -161,7 +161,7 @@ func TestHosts(t *testing.T) {
 		in bool
 	}{
 		{"10.0.0.1", true}, {"10.0.0.1", true}, {"10.0.0.1", false}, {"::ffff:10.0.0.1", false}, {"10.0.0.2", true},
-		{"2001:db8::1", true}, {"2001:db8::2", true}, {"2001:db8::3", false}, {"2001:db8:0:1::1", true},
+		{"2001:db8::1", true}, {"2001:db8::1", true}, {"2001:db8::1", false}, {"2001:db8::2", true},
 	} {
 		if got := h.Enter(at(tc.ip, i)); got != tc.in {
 			t.Errorf("%d, %s: %v", i, tc.ip, got)

@@ -172,21 +172,16 @@ func (w *Crowd) remove(entry *pendingConn) {
 	}
 }
 
-// hostOf returns c's remote IP address. An IPv6 address is truncated to its /64 prefix, because a
-// single machine can use the whole prefix.
+// hostOf returns c's remote IP address. An IPv6 address counts in full: the machines of a subnet share
+// its /64 prefix, so a limit on the prefix would let one of them lock out the others.
 func hostOf(c net.Conn) (netip.Addr, bool) {
 	tcp, ok := c.RemoteAddr().(*net.TCPAddr)
 	if !ok {
 		return netip.Addr{}, false
 	}
 
-	// A dual-stack listener reports IPv4 peers as mapped IPv6 addresses, which all have the same /64 prefix.
-	ip := tcp.AddrPort().Addr().Unmap()
-	if ip.Is6() {
-		p, _ := ip.WithZone("").Prefix(64)
-		ip = p.Addr()
-	}
-	return ip, true
+	// A dual-stack listener reports IPv4 peers as mapped IPv6 addresses.
+	return tcp.AddrPort().Addr().Unmap(), true
 }
 
 // Local reports whether c comes from a loopback address.

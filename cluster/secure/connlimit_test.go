@@ -3,6 +3,7 @@ package secure
 import (
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"slices"
 	"testing"
 )
@@ -83,6 +84,36 @@ func TestCrowdTakesUncomparableConnections(t *testing.T) {
 		}
 		if want := []string{"10.0.0.1:0", "10.0.0.0:0", "10.0.0.2:0"}; !slices.Equal(got, want) {
 			t.Errorf("removed %v, want %v", got, want)
+		}
+	}
+}
+
+// Neither limit charges a host for its neighbor's connections.
+func TestLimitsCountFullAddresses(t *testing.T) {
+	from := func(addr string) net.Conn {
+		return fakeConn{addr: net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
+	}
+	for _, c := range []struct {
+		first, second string
+		sameHost      bool
+	}{
+		{"10.0.0.1:1", "[::ffff:10.0.0.1]:2", true},
+		{"[::ffff:10.0.0.1]:1", "[::ffff:10.0.0.2]:1", false},
+		{"[2001:db8::1]:1", "[2001:db8::1]:2", true},
+		{"[2001:db8::1]:1", "[2001:db8::2]:1", false},
+		{"[fe80::1%eth0]:1", "[fe80::1%eth0]:2", true},
+		{"[fe80::1%eth0]:1", "[fe80::1%eth1]:1", false},
+	} {
+		open := Hosts{Max: 1}
+		open.Enter(from(c.first))
+		refused := !open.Enter(from(c.second))
+
+		var pending Crowd
+		pending.Join(from(c.first))
+		evicts := pending.OldestLike(from(c.second)) != nil
+
+		if refused != c.sameHost || evicts != c.sameHost {
+			t.Errorf("%s after %s: refused %v and evicts %v, want both %v", c.second, c.first, refused, evicts, c.sameHost)
 		}
 	}
 }
