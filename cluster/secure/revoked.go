@@ -27,7 +27,7 @@ func parseRevocations(doc map[string]yaml.Node) (map[string]time.Time, error) {
 		var before time.Time
 		err := value.Decode(&before)
 		if err != nil {
-			before, err = time.Parse(opensslTime, strings.TrimPrefix(value.Value, "notBefore="))
+			before, err = parseOpenSSLTime(value.Value)
 		}
 		if err != nil || before.IsZero() {
 			return nil, fmt.Errorf("line %d: expected the time from which the certificates of %s are accepted, such as 2030-01-31T12:00:00Z", value.Line, name)
@@ -37,8 +37,14 @@ func parseRevocations(doc map[string]yaml.Node) (map[string]time.Time, error) {
 	return revoked, nil
 }
 
-// opensslTime is the layout of "openssl x509 -startdate".
-const opensslTime = "Jan _2 15:04:05 2006 GMT"
+// parseOpenSSLTime parses the output of "openssl x509 -startdate", with or without "-dateopt iso_8601".
+func parseOpenSSLTime(text string) (time.Time, error) {
+	text = strings.TrimPrefix(text, "notBefore=")
+	if strings.HasSuffix(text, "Z") {
+		return time.Parse("2006-01-02 15:04:05Z", text)
+	}
+	return time.Parse("Jan _2 15:04:05 2006 GMT", text)
+}
 
 // RevokedBefore returns the earliest NotBefore that a client certificate with this identity may have. It is the zero
 // time if none is revoked.

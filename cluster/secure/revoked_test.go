@@ -104,6 +104,8 @@ func TestRevocationTimes(t *testing.T) {
 	for text, valid := range map[string]bool{
 		"2030-01-02T00:00:00Z": true, `"2030-01-02T01:00:00+01:00"`: true, "2030-01-02": true, "Jan  2 00:00:00 2030 GMT": true,
 		"notBefore=Jan  2 00:00:00 2030 GMT": true, "notAfter=Jan  2 00:00:00 2030 GMT": false,
+		"2030-01-02 00:00:00Z": true, `"2030-01-02 00:00:00Z"`: true, "2030-01-02 00:00:00": true,
+		"notBefore=2030-01-02 00:00:00Z": true, "notAfter=2030-01-02 00:00:00Z": false, "2030-02-30 00:00:00Z": false,
 		"": false, "true": false, "2030": false, "now": false, "[2030-01-02]": false, "{}": false,
 	} {
 		rules, err := ParseAccess([]byte("clients: {}\nrevoked-certificates:\n  a: " + text))
