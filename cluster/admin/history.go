@@ -66,10 +66,10 @@ func parseHistoryQuery(params url.Values) (q history.Query, err error) {
 	}
 
 	now := time.Now().UTC()
-	if q.Since, err = history.ParseTime(params.Get("since"), now); err != nil {
+	if q.Since, err = history.ParseSince(params.Get("since"), now); err != nil {
 		return q, fmt.Errorf("parameter since: %w", err)
 	}
-	if q.Until, err = history.ParseTime(params.Get("until"), now); err != nil {
+	if q.Until, err = history.ParseUntil(params.Get("until"), now); err != nil {
 		return q, fmt.Errorf("parameter until: %w", err)
 	}
 	if !q.Until.IsZero() && q.Since.After(q.Until) {

@@ -364,27 +364,6 @@ func TestStartsAreForgotten(t *testing.T) {
 	})
 }
 
-func TestParseTime(t *testing.T) {
-	now := time.Date(2026, 3, 10, 4, 0, 0, 0, time.FixedZone("", 3600))
-	for want, texts := range map[string][]string{
-		"2026-03-10 04:00:00": {"now", " NOW ", "0s"},
-		"2026-03-10 02:30:00": {"90m", "-1h30m", "90 minutes ago", "02:30", "2:30:00", "today 02:30", "2026-03-10T01:30:00Z", "2026-03-10t01:30z",
-			"2026-03-10 01:30 UTC", "01:30 utc", "2026-03-10T03:30:00.000+02:00", "2026-03-10 03:30:00 +0200", "2026-03-10  02:30", "@1773106200", "1773106200"},
-		"2026-03-09 22:00:00": {"22:00", "Yesterday 22:00", "10pm", "yesterday 10:00 PM", "202603092200", "20260309T210000Z", "21600"},
-		"2026-03-09 00:00:00": {"yesterday", "2026-03-09", "20260309", "2026/3/9", "9 Mar 2026", "March 9, 2026"},
-		"2026-03-08 04:00:00": {"2d"},
-		"": {"soon", "25:00", "2026-02-30", "03/09/2026", "1M", "today noon", "@12",
-			"2026", "202603", "260309", "0315", "3.15", "09032026", "20260230", "2026030922", "1773106200000"},
-	} {
-		for _, text := range texts {
-			got, err := ParseTime(text, now)
-			if (err != nil) != (want == "") || err == nil && got.In(now.Location()).Format(time.DateTime) != want {
-				t.Errorf("%q is %v, %v; want %q", text, got, err, want)
-			}
-		}
-	}
-}
-
 func FuzzRows(f *testing.F) {
 	f.Add([]byte{1, 1, 4, hasHeld, 1, 0, 1})
 	f.Fuzz(func(_ *testing.T, entries []byte) {

@@ -10,50 +10,85 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/duration"
 )
 
-// ParseTime parses the bound of a period as people write it: a duration before now ("90m", "2 days ago"), a date with
+// ParseSince parses the start of a period as people write it: a duration before now ("90m", "2 days ago"), a date with
 // or without a time and an offset, a time of day (its latest occurrence), Unix seconds after "@", or "now", "today" or
 // "yesterday", the last two optionally with a time of day. Without an offset, the location is that of now. It returns
 // the zero time for "".
-func ParseTime(text string, now time.Time) (time.Time, error) {
+//
+// A local time occurs twice if the clocks go back over it. ParseSince returns the earlier reading.
+func ParseSince(text string, now time.Time) (time.Time, error) {
+	r, err := parseTime(text, now)
+	return r.earlier, err
+}
+
+// ParseUntil is [ParseSince] for the end of a period. It returns the later reading, so that the period covers both.
+func ParseUntil(text string, now time.Time) (time.Time, error) {
+	r, err := parseTime(text, now)
+	return r.later, err
+}
+
+// readings are the instants that a text can mean. They differ only for a local time that occurs twice.
+type readings struct{ earlier, later time.Time }
+
+func exactly(t time.Time) readings { return readings{earlier: t, later: t} }
+
+// localReadings returns the instants at which the clocks of t's location show the same date and time as at t. Package
+// time does not specify which of the two it chooses, and not every location goes back by one hour.
+func localReadings(t time.Time) readings {
+	_, offset := t.Zone()
+	withOffsetAt := func(nearby time.Time) time.Time {
+		_, nearbyOffset := nearby.Zone()
+		candidate := t.Add(time.Duration(offset-nearbyOffset) * time.Second)
+		if candidate.Format(time.DateTime) != t.Format(time.DateTime) {
+			return t
+		}
+		return candidate
+	}
+
+	const day = 24 * time.Hour
+	return readings{earlier: withOffsetAt(t.Add(-day)), later: withOffsetAt(t.Add(day))}
+}
+
+func parseTime(text string, now time.Time) (readings, error) {
 	s := strings.Join(strings.Fields(text), " ")
 	day, clock, _ := strings.Cut(strings.ToLower(s), " ")
 	switch {
 	case s == "":
-		return time.Time{}, nil
+		return readings{}, nil
 	case strings.EqualFold(s, "now"):
-		return now, nil
+		return exactly(now), nil
 	case day == "today":
 		s = strings.TrimSpace(now.Format(time.DateOnly) + " " + clock)
 	case day == "yesterday":
 		s = strings.TrimSpace(now.AddDate(0, 0, -1).Format(time.DateOnly) + " " + clock)
 	}
 
-	if t, ok := parseDate(s, now.Location()); ok {
-		return t, nil
+	if r, ok := parseDate(s, now.Location()); ok {
+		return r, nil
 	}
 	if ambiguous.MatchString(s) {
-		return time.Time{}, fmt.Errorf("%.40q is not a time, or is ambiguous: write a date as 2026-01-31, a time of day as 03:15, "+
+		return readings{}, fmt.Errorf("%.40q is not a time, or is ambiguous: write a date as 2026-01-31, a time of day as 03:15, "+
 			"a duration with its unit, or Unix seconds after @", text)
 	}
 
 	// As a duration, a number of this size would be more than 30 years.
 	seconds, err := strconv.ParseInt(strings.TrimPrefix(s, "@"), 10, 64)
 	if err == nil && seconds >= 1e9 && seconds < 1e10 {
-		return time.Unix(seconds, 0), nil
+		return exactly(time.Unix(seconds, 0)), nil
 	}
 
 	ago := strings.TrimPrefix(strings.TrimSuffix(s, " ago"), "-")
 	if d, err := duration.Parse(ago); err == nil {
-		return now.Add(-d), nil
+		return exactly(now.Add(-d)), nil
 	}
 
 	// A time of day that has not come yet is yesterday's.
 	for _, day := range []time.Time{now, now.AddDate(0, 0, -1)} {
-		if t, ok := parseDate(day.Format(time.DateOnly)+" "+s, now.Location()); ok && !t.After(now) {
-			return t, nil
+		if r, ok := parseDate(day.Format(time.DateOnly)+" "+s, now.Location()); ok && !r.earlier.After(now) {
+			return r, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("%.40q is not a time: use for example 90m, 2d, yesterday, 03:15, \"2026-01-31 03:15\" or 2026-01-31T03:15:00Z", text)
+	return readings{}, fmt.Errorf("%.40q is not a time: use for example 90m, 2d, yesterday, 03:15, \"2026-01-31 03:15\" or 2026-01-31T03:15:00Z", text)
 }
 
 // ambiguous matches the numbers that are more likely a date or a time of day than seconds, and dates whose order of day
@@ -67,7 +102,7 @@ var ambiguous = regexp.MustCompile(`^(` + strings.Join([]string{
 }, "|") + `)$`)
 
 // parseDate parses a date with an optional time and offset. loc applies if there is no offset.
-func parseDate(s string, loc *time.Location) (time.Time, bool) {
+func parseDate(s string, loc *time.Location) (readings, bool) {
 	s = strings.NewReplacer(" UTC", "Z", ", ", " ", " AM", "AM", " PM", "PM").Replace(strings.ToUpper(s))
 
 	layouts := []string{"200601021504", "20060102150405"}
@@ -90,11 +125,17 @@ func parseDate(s string, loc *time.Location) (time.Time, bool) {
 
 		// A bare number may be something else, so it counts only with every digit of the layout and a year 20xx.
 		plausible := t.Year()/100 == 20 && len(s) == len(layout)
-		if !digitsOnly || plausible {
-			return t, true
+		if digitsOnly && !plausible {
+			continue
 		}
+
+		hasOffset := strings.Contains(layout, "Z07")
+		if hasOffset {
+			return exactly(t), true
+		}
+		return localReadings(t), true
 	}
-	return time.Time{}, false
+	return readings{}, false
 }
 
 // DescribePeriod says how the bounds of a period were understood. It returns "" if both are zero.

@@ -196,7 +196,7 @@ func (r keyRun) wholeDuration(strayNumber bool) string {
 	return ""
 }
 
-// restOfTime matches what people write after a time or a day, beyond what history.ParseTime accepts.
+// restOfTime matches what people write after a time or a day, beyond what history.ParseSince accepts.
 var restOfTime = regexp.MustCompile(`^(` + strings.Join([]string{
 	`(?i:ago|[ap]\.?m\.?|noon|midnight|morning|afternoon|evening|night|today|yesterday|utc|gmt)`,
 	`[CEMP][SD]?T|[CEW]ES?T|[BIJK]ST|AE[SD]T`, // time zones
@@ -208,7 +208,7 @@ func (r keyRun) wholeTime() string {
 	name := "--" + r.flag.Name
 	for n := len(r.words); n > 0; n-- {
 		whole := r.value + " " + strings.Join(r.words[:n], " ")
-		if _, err := history.ParseTime(whole, time.Now()); err == nil {
+		if _, err := history.ParseSince(whole, time.Now()); err == nil {
 			return name + " " + ShellWord(whole)
 		}
 	}

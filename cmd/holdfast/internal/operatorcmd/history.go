@@ -26,7 +26,9 @@ prefix or a period, current holders come first, as "still held". Times are local
 --since and --until select the grants that were held at some time in that period.
 Each takes a duration before now (90m, 2d), a time of day (03:15), today or
 yesterday with an optional time of day, or a date such as "2026-01-31 03:15" or
-2026-01-31T03:15:00Z. A day without a time means its beginning.
+2026-01-31T03:15:00Z. A day without a time means its beginning. If a local time
+occurs twice, as when summer time ends, --since takes the earlier one and --until
+the later.
 
 Every node keeps its own history, within --history-bytes, and the leader's is
 shown. A line that starts with "gap:" marks a period for which that node has no
@@ -46,7 +48,7 @@ records. Another node may have them: see --node.`,
 	t.Int(&q.Limit, "limit", "Maximum number of ended grants to show, 1 to 100000")
 	t.String(&q.Before, "before", "cursor", "Continue where an earlier call reached its --limit")
 	t.String(&q.Node, "node", "name", "Show this member's history instead of the leader's")
-	cmd.Args = cobra.MatchAll(cmd.Args, func(*cobra.Command, []string) error { return setPeriod(&q, since, until) })
+	cmd.Args = cobra.MatchAll(cmd.Args, func(*cobra.Command, []string) error { return setPeriod(&q, since, until, time.Now()) })
 	return listing(env, cmd, &q, maxListRows, (*adminclient.Client).History, func(list history.List) (lines, notes []string) {
 		if period := history.DescribePeriod(q.Since, q.Until, time.Local); period != "" {
 			notes = append(notes, "showing grants held "+period)
@@ -59,12 +61,11 @@ records. Another node may have them: see --node.`,
 }
 
 // setPeriod validates the flags that select a period, and adds it to q.
-func setPeriod(q *adminclient.Query, since, until string) (err error) {
-	now := time.Now()
-	if q.Since, err = history.ParseTime(since, now); err != nil {
+func setPeriod(q *adminclient.Query, since, until string, now time.Time) (err error) {
+	if q.Since, err = history.ParseSince(since, now); err != nil {
 		return exit.Usagef("--since: %v", err)
 	}
-	if q.Until, err = history.ParseTime(until, now); err != nil {
+	if q.Until, err = history.ParseUntil(until, now); err != nil {
 		return exit.Usagef("--until: %v", err)
 	}
 	if !q.Until.IsZero() && q.Since.After(q.Until) {
