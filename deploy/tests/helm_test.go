@@ -360,7 +360,7 @@ func TestChartNodePorts(t *testing.T) {
 		checkPodConfig(t, pod, env)
 		for _, p := range s.Spec.Ports {
 			got := envMap(env)["HOLDFAST_ADVERTISE_"+strings.ToUpper(p.Name)+"_ADDR"]
-			if want := fmt.Sprint(machineIP, ":", p.NodePort); got != want {
+			if want := fmt.Sprintf("[%s]:%d", machineIP, p.NodePort); got != want {
 				t.Errorf("%s advertises %s, want %s", pod, got, want)
 			}
 		}
@@ -368,6 +368,48 @@ func TestChartNodePorts(t *testing.T) {
 	if seen != 5 {
 		t.Errorf("%d NodePort Services for five pods", seen)
 	}
+}
+
+// Nodes accept the address that they advertise with each kind of machine and of external.host.
+func TestChartNodePortHosts(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ host, machine, want string }{
+		{"", "192.0.2.7", "[192.0.2.7]:30421"},
+		{"", "2001:db8::7", "[2001:db8::7]:30421"},
+		{"locks.example.com", "2001:db8::7", "locks.example.com:30421"},
+		{"192.0.2.9", "2001:db8::7", "192.0.2.9:30421"},
+		{"2001:db8::9", "192.0.2.7", "[2001:db8::9]:30421"},
+	} {
+		set := helmRelease{values: nodePortValues(c.host)}.render(t).set(t)
+		env := podEnv(t, set, set.Name+"-1")
+		for i := range env {
+			env[i] = strings.ReplaceAll(env[i], machineIP, c.machine)
+		}
+
+		checkPodConfig(t, c.want, env)
+		if got := envMap(env)["HOLDFAST_ADVERTISE_CLIENT_ADDR"]; got != c.want {
+			t.Errorf("the pod advertises %s, want %s", got, c.want)
+		}
+	}
+}
+
+func TestChartCertifiesExternalHost(t *testing.T) {
+	t.Parallel()
+	for host, isIP := range map[string]bool{"locks.example.com": false, "cafe": false, "192.0.2.9": true, "2001:DB8::9": true} {
+		out := helmRelease{values: secureValues + nodePortValues(host)}.render(t)
+		var addresses, names []string
+		for _, cert := range allOf[*certsv1.Certificate](out.objects) {
+			addresses = append(addresses, cert.Spec.IPAddresses...)
+			names = append(names, cert.Spec.DNSNames...)
+		}
+		if slices.Contains(addresses, host) != isIP || slices.Contains(names, host) == isIP {
+			t.Errorf("for %s, the certificates have the addresses %v and the names %v", host, addresses, names)
+		}
+	}
+}
+
+func nodePortValues(host string) string {
+	return fmt.Sprintf("external: {enabled: true, type: NodePort, host: %q}", host)
 }
 
 // Pods restart for a changed setting, but not for files that they reload or for more nodes.

@@ -37,6 +37,10 @@ func TestChartRejectsMistakes(t *testing.T) {
 		"clusterName: my locks":                        "/clusterName",
 		"fullnameOverride: " + strings.Repeat("x", 46): "/fullnameOverride",
 		"external: {enabled: true}":                    "external.domain is empty",
+		"external: {host: 'locks.example.com:7420'}":   "/external/host",
+		"external: {host: '192.0.2.1:7420'}":           "/external/host",
+		"external: {host: '[2001:db8::1]'}":            "/external/host",
+		"external: {host: 'fe80::1%eth0'}":             "/external/host",
 		"external: {nodePort: 30001}":                  "/external/nodePort",
 
 		"tls: {certManager: {enabled: true}}":                                          "cert-manager needs an issuer",

@@ -116,7 +116,7 @@ external:
   domain: ""
   sourceRanges: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10] # include the pods
   # NodePort: pod N advertises host and port nodePort+N, and nodePort+10+N for HTTP.
-  host: "" # the default is the IP address of the pod's machine
+  host: "" # a name, or an IP address without brackets; the default is the address of the pod's machine
   nodePort: 30420 # a multiple of 10
   annotations: {}
 

@@ -10,8 +10,13 @@ $(HOLDFAST_NODE_ID).{{ include "holdfast.name" $ }}-peers.$(OWN_NAMESPACE).svc:{
 {{- else if eq $external.type "LoadBalancer" -}}
 $(HOLDFAST_NODE_ID).{{ $external.domain }}:{{ index . 1 }}
 {{- else -}}
+{{- /* The machine's address may be IPv6. A node removes the brackets from an IPv4 address. */ -}}
+{{- $host := $external.host | default "[$(HOST_IP)]" -}}
+{{- if contains ":" $host -}}
+{{- $host = printf "[%s]" $host -}}
+{{- end -}}
 {{- /* The pod's ordinal is the last digit of its node port. */ -}}
-{{ $external.host | default "$(HOST_IP)" }}:{{ div (add $external.nodePort (last .)) 10 }}$(POD_INDEX)
+{{ $host }}:{{ div (add $external.nodePort (last .)) 10 }}$(POD_INDEX)
 {{- end -}}
 {{- end }}
 

@@ -117,6 +117,7 @@ TLS, identities are certificates. Otherwise the network policy alone protects th
 {{/* external.host if it is in use and is an IP address. */}}
 {{- define "holdfast.externalIP" -}}
 {{- with .Values.external -}}
-{{ if and .enabled (eq .type "NodePort") (regexMatch "^[0-9.]+$" .host) }}{{ .host }}{{ end }}
+{{- $isIP := or (regexMatch "^[0-9.]+$" .host) (contains ":" .host) -}}
+{{ if and .enabled (eq .type "NodePort") $isIP }}{{ .host }}{{ end }}
 {{- end -}}
 {{- end }}
