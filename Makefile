@@ -14,7 +14,8 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath
 export GO PYTHON
 COMPILE = $(GO) build -tags $(TAGS) -ldflags '$(LDFLAGS)'
 GOTEST ?= $(GO) test
-TEST    = $(GOTEST) -count=1 -vet=off -tags $(TAGS)
+NOCACHE = -count=1
+TEST    = $(GOTEST) $(NOCACHE) -vet=off -tags $(TAGS)
 RACE   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
 .PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile)
@@ -36,7 +37,8 @@ help: ## list the targets
 ##@ Test, in four tiers
 # The slowest packages start first, so that none of them is left running alone at the end.
 # With -short, the slowest tests omit their repeated cases, which test-seeds runs.
-test: ## the fast tests, which need only Go
+test: NOCACHE = $(if $(filter-out 0 false,$(CI) $(FRESH)),-count=1)
+test: ## the fast tests, which need only Go; FRESH=1 ignores cached results
 	$(TEST) -short ./cluster ./cluster/systemtest ./...
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.

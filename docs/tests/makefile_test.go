@@ -59,3 +59,15 @@ func TestRaceTargetReportsEachPart(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyLocalFastTestsAreCached(t *testing.T) {
+	for args, wantCached := range map[string]bool{
+		"test": true, "test FRESH=0": true, "test CI=false": true,
+		"test FRESH=1": false, "test CI=true": false, "test CI=true FRESH=0": false, "test-race": false, "test-processes": false,
+	} {
+		out := runMake(t, strings.Fields("--dry-run CI= FRESH= "+args)...)
+		if cached := !strings.Contains(out, " -count=1 "); cached != wantCached {
+			t.Errorf("make %s would run:\n%s", args, out)
+		}
+	}
+}
