@@ -151,15 +151,30 @@ func (t *Table) Hash() uint64 {
 }
 
 // Hash returns the digest of the view. See Table.Hash.
-func (f *Frozen) Hash() uint64 {
+func (f *Frozen) Hash() uint64 { return f.PacedHash(func() {}) }
+
+// hashChunkBytes is how many bytes of grants PacedHash hashes between two pauses.
+const hashChunkBytes = 64 << 10
+
+// PacedHash is Hash, but calls pause at regular intervals of its work.
+//
+// Nodes of different releases compare the result, so it must not change for a state that they both can hold.
+func (f *Frozen) PacedHash(pause func()) uint64 {
 	s := &f.state
 	var sum uint64
+	var sincePause int
 	buf := make([]byte, 0, 1024)
 	f.Grants(func(g Grant) bool {
 		h := fnv.New64a()
 		buf = appendGrant(buf[:0], &g, s.snapshotVersion())
 		_, _ = h.Write(buf)
 		sum += mix(h.Sum64()) // addition is commutative, and grants are unordered
+
+		sincePause += len(buf)
+		if sincePause >= hashChunkBytes {
+			sincePause = 0
+			pause()
+		}
 		return true
 	})
 
