@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/advisory"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/replicacheck"
 )
 
 // features are the optional parts of Node, Clients and Locks, which are released and cannot gain methods. A field
@@ -26,6 +27,7 @@ type features struct {
 	drift       interface{ Drift() drift.Report }            // package node adds it
 	expiries    interface{ Expiries() []secure.Expiry }      // likewise
 	rejections  interface{ Rejections() []secure.Rejection } // likewise
+	replicas    interface{ Replicas() replicacheck.Result }  // likewise
 	ages        interface {                                  // likewise
 		GrantAge(token uint64) (age time.Duration, exact bool)
 	}
@@ -72,6 +74,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.expiries, cfg.Node)
 	resolve(&f.ages, cfg.Node)
 	resolve(&f.rejections, cfg.Node)
+	resolve(&f.replicas, cfg.Node)
 	resolve(&f.advisor, cfg.Node)
 	resolve(&f.relay, cfg.Node)
 
@@ -95,4 +98,12 @@ func (f *features) recorder() *history.Recorder {
 		return nil
 	}
 	return f.history.History()
+}
+
+// replicaResult returns the result of the node's comparisons with the other members, which is zero if it makes none.
+func (f *features) replicaResult() replicacheck.Result {
+	if f.replicas == nil {
+		return replicacheck.Result{}
+	}
+	return f.replicas.Replicas()
 }

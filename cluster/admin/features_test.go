@@ -13,7 +13,7 @@ import (
 // A changed signature must not turn a feature off in silence.
 func TestARealNodeHasEveryFeature(t *testing.T) {
 	f := featuresOf(Config{Node: new(cluster.Node), Clients: new(frontend.Server), Locks: new(fsm.Table)})
-	addedByNode := []string{"drift", "expiries", "rejections", "ages", "advisor"} // tests of whole nodes cover these
+	addedByNode := []string{"drift", "expiries", "rejections", "ages", "advisor", "replicas"} // tests of whole nodes cover these
 	for field, value := range reflect.ValueOf(f).Fields() {
 		if value.IsNil() && !slices.Contains(addedByNode, field.Name) {
 			t.Errorf("%s is missing", field.Name)

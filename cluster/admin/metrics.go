@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/handshake"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/replicacheck"
 )
 
 // scrapeSample is the node's state at one scrape.
@@ -33,6 +34,7 @@ type scrapeSample struct {
 	history      history.Stats
 	lastBackup   int64
 	backupMaxAge time.Duration
+	replicas     replicacheck.Result
 }
 
 // metric is one time series. Its value is taken from the sample at scrape time.
@@ -70,6 +72,8 @@ var nodeMetrics = []metric{
 	{"holdfast_failures_tolerated", "Voters that may fail, whichever they are, leaving a quorum that is connected and caught up; -1 if the node sees none now.", gauge, "", func(r *scrapeSample) float64 { return float64(r.tolerated) }},
 	{"holdfast_peers_undialable", "Voters that are running, but to which this node cannot open a new connection.", gauge, "", func(r *scrapeSample) float64 { return float64(r.undialable) }},
 	{"holdfast_files_missing", "1 while files of the data directory are no longer at their paths, so that a restart would lose the node's data.", gauge, "", func(r *scrapeSample) float64 { return boolValue(problem.Has(r.node.Problems, problem.FilesMissing)) }},
+	{"holdfast_replicas_differ", "1 while another member's lock table differs from this node's after the same log entries.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.replicas.Groups != "") }},
+	{"holdfast_replicas_agreed_timestamp_seconds", "Unix time at which the lock tables of all members last agreed; 0 if they have not since the process started, or the node is alone.", gauge, "", func(r *scrapeSample) float64 { return float64(max(r.replicas.LastAgreement.Unix(), 0)) }},
 	{"holdfast_stop_delayed", "1 while the node has been told to stop and keeps running because the quorum needs it.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.stopDelayed) }},
 	{"holdfast_leader", "1 if the node is the leader and serves clients.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.node.Role == cluster.RoleLeader) }},
 	{"holdfast_term", "Current Raft term.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.Term) }},
@@ -220,7 +224,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	r := scrapeSample{
 		node: c.cfg.Node.Status(), ready: c.cfg.Node.Ready() == nil,
 		grants: c.cfg.Locks.Len(), clients: c.cfg.Clients.Stats(),
-		lastBackup: c.lastBackup.Load(), backupMaxAge: c.cfg.BackupMaxAge,
+		lastBackup: c.lastBackup.Load(), backupMaxAge: c.cfg.BackupMaxAge, replicas: c.has.replicaResult(),
 	}
 	if recorder := c.has.recorder(); recorder != nil {
 		r.history = recorder.Stats()

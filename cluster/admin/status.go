@@ -125,6 +125,9 @@ func (h *handler) newStatus() Status {
 	s.CertificatesDue = h.certificatesDue(node.NodeID)
 	s.RejectedFiles = h.rejectedFiles(node.NodeID)
 	s.Problems = node.Problems
+	if groups := h.has.replicaResult().Groups; groups != "" {
+		s.Problems = append(s.Problems, replicasProblem(groups))
+	}
 	if clients.GrantPauseLeft > 0 {
 		s.Problems = append(s.Problems, grantPauseProblem(node.NodeID, clients.NoGrantsUntil, clients.GrantPauseLeft))
 	}

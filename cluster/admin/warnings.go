@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/replicacheck"
 )
 
 // warning is a problem that does not affect the quorum. Without sentences, there is none.
@@ -43,20 +44,21 @@ func withWarnings(health Health, warnings ...warning) Health {
 func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] + "." }
 
 var problemTitles = map[problem.Kind]string{
-	problem.FilesMissing:  "The data files are missing",
-	problem.SecondCluster: "There is a second cluster",
-	problem.Outdated:      "A node has outdated data",
-	problem.OtherCluster:  "A peer belongs to another cluster",
-	problem.SessionLimit:  "Connections are at their limit",
-	problem.Undialable:    "The next leader change may fail",
-	problem.GrantsPaused:  "Grants are paused",
+	problem.FilesMissing:   "The data files are missing",
+	problem.SecondCluster:  "There is a second cluster",
+	problem.Outdated:       "A node has outdated data",
+	problem.OtherCluster:   "A peer belongs to another cluster",
+	problem.SessionLimit:   "Connections are at their limit",
+	problem.Undialable:     "The next leader change may fail",
+	problem.GrantsPaused:   "Grants are paused",
+	problem.ReplicasDiffer: "Replicas differ",
 }
 
 // withProblems adds a node's problems to its summary. One that can lose locks is more urgent than the quorum, so it
 // heads the summary. The others are warnings.
 func withProblems(health Health, problems []problem.Problem) Health {
 	for _, p := range problems {
-		canLoseLocks := p.Kind == problem.FilesMissing || p.Kind == problem.SecondCluster
+		canLoseLocks := p.Kind == problem.FilesMissing || p.Kind == problem.SecondCluster || p.Kind == problem.ReplicasDiffer
 		if canLoseLocks {
 			health = Health{"bad", problemTitles[p.Kind], sentence(p.Text) + " " + health.Title + ". " + health.Text}
 		} else {
@@ -70,6 +72,12 @@ func grantPauseProblem(node string, until time.Time, left time.Duration) problem
 	text := fmt.Sprintf("node %s grants no new locks until %s (--no-grants-until), which is in %s by its clock; "+
 		"renewals and releases go on", node, until.UTC().Format(time.RFC3339Nano), max(left.Round(time.Second), time.Second))
 	return problem.Problem{Kind: problem.GrantsPaused, Text: text}
+}
+
+func replicasProblem(groups string) problem.Problem {
+	text := fmt.Sprintf("the lock table differs between groups of nodes (%s), so a held key can be granted again; %s",
+		groups, replicacheck.Advice)
+	return problem.Problem{Kind: problem.ReplicasDiffer, Text: text}
 }
 
 // rejectedFiles lists the failed reloads of the whole cluster or, if the node does not know the other members', its own.

@@ -4,6 +4,7 @@ package clustertest
 
 import (
 	"bufio"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -18,9 +19,11 @@ import (
 
 // TestMemoryStaysBounded fills the budget with the costliest locks, has a follower install a snapshot over its full
 // table, and restarts all nodes. No node may ever exceed its pod's limit, which at -scale long is the shipped 1 GiB.
+// The nodes hash their tables so often that the comparisons coincide with the snapshots.
 func TestMemoryStaysBounded(t *testing.T) {
 	podMiB := amount{test: 256, long: 1024, soak: 1024}.now(t)
-	c := startWithMemory(t, podMiB, "--log-level", "debug", // raft reports snapshots at that level
+	sampleOften := func(n *Node) { n.Env = append(n.Env, frequentSamples) }
+	c := startWithMemory(t, podMiB, sampleOften, "--log-level", "debug", // raft reports snapshots at that level
 		"--snapshot-interval", "1s", "--snapshot-threshold", "200", "--trailing-logs", "64")
 	checkPeaks := func(when string) {
 		for _, n := range c.Nodes {
@@ -61,6 +64,7 @@ func TestMemoryStaysBounded(t *testing.T) {
 	follower.Continue()
 	c.WaitApplied(follower)
 	awaitLogLine(t, follower, "Installed remote snapshot")
+	checkAgreement(t, c, time.Now())
 	checkPeaks("after a snapshot was installed")
 
 	for _, n := range c.Nodes {
@@ -79,7 +83,7 @@ var compacted = regexp.MustCompile(`compacting logs.* to=(\d+)`)
 // while a bystander locks and unlocks. Run it with -benchtime 1x.
 func BenchmarkBreakAMillion(b *testing.B) {
 	const grants = 999_999 // leaves the bystander one
-	c := startWithMemory(b, 1024)
+	c := startWithMemory(b, 1024, func(*Node) {})
 	for b.Loop() {
 		leader := c.Leader()
 		if n := flood(b, leader, "host/app/1234", grants, func(i int) wire.Request {
@@ -105,12 +109,53 @@ func BenchmarkBreakAMillion(b *testing.B) {
 	}
 }
 
+// BenchmarkLoadBesideAMillion compares the working tree with the last release, in pods of 1 GiB that hold a million locks.
+// The load lasts a minute, so each node hashes its table once. Short leases on new keys meanwhile change all
+// shards, which a view forces the table to copy. Run it with -benchtime 1x.
+func BenchmarkLoadBesideAMillion(b *testing.B) {
+	const grants, rounds = 1_000_000, 3
+	all := releases(b)
+	last := all[len(all)-1]
+	measure := func(b *testing.B, program string) {
+		c := startWithMemory(b, 1024, func(n *Node) { n.Program = program }, "--max-grants", "2000000")
+		c.awaitProtocol2()
+		if n := flood(b, c.Leader(), "host/app/1234", grants, func(i int) wire.Request {
+			return wire.Request{Op: wire.OpAcquireExt, Text: fmt.Appendf(nil, "a/%062d", i), Limit: 1, LeaseMS: 3_600_000}
+		}); n != grants {
+			b.Fatalf("only %d locks fit", n)
+		}
+
+		load := c.CLI("bench", "--clients", "256", "--duration", "1m", "-o", "json")
+		for tick := time.Tick(250 * time.Millisecond); !load.Ended(); <-tick {
+			flood(b, c.Leader(), "host/app/1234", 4000, func(int) wire.Request {
+				return wire.Request{Op: wire.OpAcquireExt, Text: fmt.Appendf(nil, "b/%062d", NewOwner()), Limit: 1, LeaseMS: 1000}
+			})
+		}
+
+		var result struct {
+			Rate float64 `json:"pairs_per_s"`
+			P99  float64 `json:"lock_p99_ms"`
+		}
+		if load.Wait(Patience) != 0 || json.Unmarshal([]byte(load.Out.String()), &result) != nil {
+			b.Fatal(load.Out, load.Err)
+		}
+		b.ReportMetric(result.Rate, "pairs/s")
+		b.ReportMetric(result.P99, "p99-ms")
+		b.ReportMetric(float64(max(peakMiB(b, c.Nodes[0]), peakMiB(b, c.Nodes[1]), peakMiB(b, c.Nodes[2]))), "peak-MiB")
+	}
+	for range rounds {
+		b.Run(last.String(), func(b *testing.B) { measure(b, last.binary(b)) })
+		b.Run("tree", func(b *testing.B) { measure(b, Binary(b)) })
+	}
+}
+
 // startWithMemory starts three nodes with the GOMEMLIMIT that the chart derives from a pod's limit.
-func startWithMemory(t testing.TB, podMiB int, flags ...string) *Cluster {
+func startWithMemory(t testing.TB, podMiB int, tune func(*Node), flags ...string) *Cluster {
 	c := New(t, 3, flags...)
 	c.useTransport(*transportFlag)
 	for _, n := range c.Nodes {
 		n.Env = append(n.Env, fmt.Sprintf("GOMEMLIMIT=%dMiB", podMiB*900/1024))
+		tune(n)
 	}
 	c.Start()
 	c.WaitReady()

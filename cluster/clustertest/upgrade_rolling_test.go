@@ -51,6 +51,7 @@ func (u *upgrade) run() {
 	u.step("transfer from new to old", last, func() { u.c.transfer(last) })
 	u.step("second follower is upgraded", last, func() { second.Stop(); u.start(second, "") })
 	u.step("leader is upgraded", nil, func() { last.Stop(); u.start(last, "") })
+	upgraded := time.Now()
 
 	u.load.verify(u.load.calm())
 	for _, lock := range u.held {
@@ -59,6 +60,7 @@ func (u *upgrade) run() {
 		}
 	}
 	sameState(u.t, u.c)
+	checkAgreement(u.t, u.c, upgraded)
 }
 
 // upgrade is a cluster under load whose nodes start on a release.
@@ -79,6 +81,7 @@ func startUpgrade(t *testing.T, r release, store string) *upgrade {
 		"--snapshot-threshold", "32", "--snapshot-interval", "200ms", "--trailing-logs", fmt.Sprint(upgradeTrailingLogs))
 	for _, n := range u.c.Nodes {
 		n.Program = u.old
+		n.Env = append(n.Env, frequentSamples)
 	}
 	u.c.Start()
 	u.c.WaitReady()

@@ -619,6 +619,23 @@ tests:
         alertname: HoldfastPeerUndialable
         exp_alerts: []
 
+  - name: the tables of n1 and n2 differ, until one is replaced
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_replicas_differ{job="holdfast", instance="n1"}', values: '0 1x4 0x4'}
+      - {series: 'holdfast_replicas_differ{job="holdfast", instance="n2"}', values: '0 1x4 0x4'}
+      - {series: 'holdfast_replicas_differ{job="holdfast", instance="n3"}', values: '0x10'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastReplicasDiffer
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast}
+            exp_annotations:
+              summary: The nodes of holdfast have different lock tables
+              description: A held key can be granted again. Restart no node and transfer no leadership before you have read the runbook.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastreplicasdiffer
+      - {eval_time: 8m, alertname: HoldfastReplicasDiffer, exp_alerts: []}
+
   - name: the files of n2 are moved away, and back
     interval: 1m
     input_series:

@@ -51,6 +51,13 @@ func TestLive(t *testing.T) {
 			r.step("lose all disks again", loseAllDisks)
 		})
 	}
+	t.Run("replicas differ", func(t *testing.T) {
+		t.Parallel()
+		r := newLiveRelease(t, c)
+		r.step("install", installRelease)
+		r.step("start a job with a long lease", startLongJob)
+		r.whileHeld("restart without the leader", restartWithoutLeader)
+	})
 	t.Run("copy", func(t *testing.T) {
 		t.Parallel()
 		newLiveRelease(t, c).step("uninstall a copy", uninstallCopy)

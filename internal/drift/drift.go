@@ -69,7 +69,9 @@ type Monitor struct {
 	Members func() []string
 	// Fetch returns another member's settings, or nil if it is unreachable.
 	Fetch func(ctx context.Context, node string) Settings
-	Log   *slog.Logger
+	// Polled, if not nil, is called after each round of Fetch.
+	Polled func()
+	Log    *slog.Logger
 
 	streaks map[string]int // consecutive comparisons in which a setting has differed
 
@@ -96,6 +98,9 @@ func (m *Monitor) Run(ctx context.Context) {
 		case <-tick.C:
 			known = m.poll(ctx, known)
 			m.record(Compare(known))
+			if m.Polled != nil {
+				m.Polled()
+			}
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/advisory"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/holds"
+	"github.com/holdfast-lock/holdfast/internal/replicacheck"
 )
 
 // settingsRequest asks a member for its memberReport. To older versions it is a relayed read of an unknown route.
@@ -22,15 +23,19 @@ type memberReport struct {
 	drift.Report
 	credentialReport
 	Advisory *advisory.Report `json:"advisory,omitempty"`
+	// Replica has the results of fsm.Frozen.Hash. Another hash function would need another field.
+	Replica *replicacheck.Report `json:"replica,omitempty"`
 }
 
-// monitoredMember is a cluster member that polls the others for their settings, certificates and advisories.
+// monitoredMember is a cluster member that polls the others for their settings, certificates, advisories and
+// hashes of the lock table.
 type monitoredMember struct {
 	*cluster.Node
 	*holds.Ages // GrantAge is an optional method of admin.Node and frontend.Log
 	*advisor
 	monitor     *drift.Monitor
 	credentials *clusterCredentials
+	replicas    *replicaWatch
 }
 
 func newMonitoredMember(member *cluster.Node, cfg *Config, sessions func() int) *monitoredMember {
@@ -39,15 +44,20 @@ func newMonitoredMember(member *cluster.Node, cfg *Config, sessions func() int) 
 	m.credentials = &clusterCredentials{
 		node: cfg.Cluster.NodeID, files: cfg.Admin.Files, byMember: map[string]credentialReport{},
 	}
+	log := cmp.Or(cfg.Admin.Logger, slog.New(slog.DiscardHandler))
+	m.replicas = newReplicaWatch(member, cfg.SamplePeriod, log)
 	m.monitor = &drift.Monitor{
 		Node: cfg.Cluster.NodeID, Own: func() drift.Settings { return sharedSettings(cfg) }, Members: m.names, Fetch: m.fetch,
-		Log: cmp.Or(cfg.Admin.Logger, slog.New(slog.DiscardHandler)),
+		Polled: m.replicas.compare, Log: log,
 	}
 	return m
 }
 
 // Drift is an optional method of admin.Node.
 func (m *monitoredMember) Drift() drift.Report { return m.monitor.Report() }
+
+// Replicas is an optional method of admin.Node.
+func (m *monitoredMember) Replicas() replicacheck.Result { return m.replicas.comparer.Result() }
 
 // Expiries is an optional method of admin.Node.
 func (m *monitoredMember) Expiries() []secure.Expiry { return m.credentials.expiries(m.names()) }
@@ -74,6 +84,7 @@ func (m *monitoredMember) fetch(ctx context.Context, node string) drift.Settings
 	_ = json.Unmarshal(answer, &report) // an older version's answer has no settings
 	m.credentials.learn(node, report.credentialReport)
 	m.advisor.learn(node, report.Advisory)
+	m.replicas.comparer.Learn(node, report.Replica)
 	return report.Settings
 }
 
@@ -83,7 +94,8 @@ func (m *monitoredMember) OnRelay(next cluster.RelayFunc) {
 		if string(request) != settingsRequest {
 			return next(ctx, from, request)
 		}
-		answer, _ := json.Marshal(memberReport{m.Drift(), m.credentials.local(), m.advisor.local()}) // it has only plain values
+		report := memberReport{m.Drift(), m.credentials.local(), m.advisor.local(), m.replicas.local()}
+		answer, _ := json.Marshal(report) // it has only plain values
 		return answer
 	})
 }

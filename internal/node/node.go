@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/advisory"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/holds"
+	"github.com/holdfast-lock/holdfast/internal/replicacheck"
 )
 
 // Config configures the parts of a node.
@@ -33,6 +34,8 @@ type Config struct {
 	Prefixes []holds.Prefix
 	// MeasureDisk, if not nil, replaces advisory.MeasureDisk.
 	MeasureDisk func(dir string) advisory.Disk
+	// SamplePeriod, if not 0, replaces replicacheck.Period.
+	SamplePeriod time.Duration
 }
 
 // Listeners are a node's ports, except the peer port, which is in cluster.Config. A nil listener turns its
@@ -61,6 +64,7 @@ type Node struct {
 	drift    *drift.Monitor
 	ages     *holds.Ages
 	advisor  *advisor
+	replicas *replicaWatch
 	failed   chan error
 	stopping atomic.Bool     // from here on, a listener that ends is no failure
 	ctx      context.Context // ends when the node has stopped
@@ -80,6 +84,7 @@ func Open(cfg Config) (*Node, error) {
 	n.ages = monitored.Ages
 	n.drift = monitored.monitor
 	n.advisor = monitored.advisor
+	n.replicas = monitored.replicas
 	web := cfg.Admin
 	web.Node = monitored
 	web.Clients = n.FrontEnd
@@ -112,6 +117,7 @@ func (n *Node) Start(ln Listeners) error {
 	}
 	go n.drift.Run(n.ctx)
 	go n.ages.Run(n.ctx)
+	go n.replicas.sampler.Run(n.ctx)
 	go n.advisor.watchDisk(n.ctx, &n.cfg)
 	n.serve(n.FrontEnd.Serve, ln.Client)
 	n.serve(n.Admin.Serve, ln.Admin)
@@ -148,6 +154,9 @@ func (n *Node) fail(err error) {
 	default:
 	}
 }
+
+// Replicas returns the result of the node's last comparison with the other members.
+func (n *Node) Replicas() replicacheck.Result { return n.replicas.comparer.Result() }
 
 // Failed delivers an error when the storage, the state machine or a listener has failed. A process must then
 // exit; any other caller calls Kill.

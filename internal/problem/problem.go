@@ -21,6 +21,8 @@ const (
 	Undialable Kind = "undialable"
 	// GrantsPaused means that the node, as the leader, grants no new locks until the time in --no-grants-until.
 	GrantsPaused Kind = "grants_paused"
+	// ReplicasDiffer means that the lock table of another member differs from the node's after the same log entries.
+	ReplicasDiffer Kind = "replicas_differ"
 )
 
 // Problem is one such condition.

@@ -18,7 +18,7 @@ type mutant struct {
 	test     string
 }
 
-var mutants = slices.Concat(leaseMutants, fsmMutants, frontendMutants, transportMutants, storageMutants, nodeMutants,
+var mutants = slices.Concat(leaseMutants, fsmMutants, frontendMutants, transportMutants, storageMutants, nodeMutants, replicaMutants,
 	identityMutants, secureMutants, historyMutants, clientMutants, redisMutants, superviseMutants, drillMutants,
 	recoveryMutants)
 

@@ -69,7 +69,7 @@ func (rp *Replica) OpenStateMachine(applied func()) {
 		self:         rp.self,
 		applied:      applied,
 		snapshotAt:   rp.store.SetSnapshotIndex,
-		restored:     rp.resumeOutages,
+		restored:     rp.noteRestored,
 		snapshotting: make(chan struct{}, 1),
 	}
 }

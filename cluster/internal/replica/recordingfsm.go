@@ -12,7 +12,7 @@ import (
 // historyDir is the directory of the lock history, within the data directory.
 const historyDir = "history"
 
-// recordingFSM tells the history and the outage detector about entries and snapshots.
+// recordingFSM tells the history, the outage detector and the observer of OnEntry about entries and snapshots.
 type recordingFSM struct {
 	adapter *fsm.Adapter
 	history *history.Recorder // nil if it is turned off
@@ -27,6 +27,9 @@ func (f recordingFSM) Apply(l *raft.Log) any {
 	res := f.applyAndRecord(l, e)
 	if res.Err == nil && !res.Stale {
 		f.replica.outages.Observe(e, res.Clock, f.adapter.Table.Len() > 0)
+	}
+	if f.replica.onEntry != nil {
+		f.replica.onEntry(l.AppendedAt)
 	}
 	return res
 }
@@ -63,6 +66,15 @@ func (f recordingFSM) Restore(r io.ReadCloser) error {
 		f.history.Restored()
 	}
 	return err
+}
+
+// noteRestored is called after a snapshot has replaced the lock table. A snapshot from the leader copies any damage of the
+// leader's table, so an operator must be able to find it in the log.
+func (rp *Replica) noteRestored(meta *raft.SnapshotMeta) {
+	if rp.Raft() != nil { // a starting node restores its own snapshot before Publish
+		rp.log.Info("installed the leader's snapshot", "index", meta.Index)
+	}
+	rp.resumeOutages(meta)
 }
 
 // resumeOutages lets the outage detector go on from a restored snapshot. A snapshot has no wall time, so the detector is

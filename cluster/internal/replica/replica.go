@@ -55,7 +55,11 @@ type Replica struct {
 	raft    atomic.Pointer[raft.Raft] // nil before Publish
 	appends AppendGate
 	outages history.Outages
+	onEntry func(appended time.Time) // may be nil
 }
+
+// OnEntry sets a function that raft's FSM goroutine calls after each entry of the lock table. Call it before StartRaft.
+func (rp *Replica) OnEntry(f func(appended time.Time)) { rp.onEntry = f }
 
 // Files returns the watch over the data directory, which the node must run.
 func (rp *Replica) Files() *FileWatch { return rp.files }

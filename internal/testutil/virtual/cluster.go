@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
@@ -181,7 +182,22 @@ func (c *Cluster) Voters() string {
 	return strings.Join(ids, " ")
 }
 
-// CheckReplicas waits until the running nodes have applied the same entries, and compares their state.
+// WaitAgreement waits until the running nodes have found by themselves, from now on, that all members' tables agree.
+func (c *Cluster) WaitAgreement() {
+	c.t.Helper()
+	since := time.Now()
+	Within(c.t, 3*time.Minute, func() error {
+		for _, n := range c.Running() {
+			if r := n.Parts().Replicas(); r.Groups != "" || !r.LastAgreement.After(since) {
+				return fmt.Errorf("%s has found no agreement since %v: %+v", n.ID, since, r)
+			}
+		}
+		return nil
+	})
+}
+
+// CheckReplicas waits until the running nodes have applied the same entries, and compares their state. The nodes must come to
+// the same result by themselves, and must never have reported a difference.
 func (c *Cluster) CheckReplicas() {
 	c.t.Helper()
 	nodes := c.Running()
@@ -203,6 +219,13 @@ func (c *Cluster) CheckReplicas() {
 		}
 		return nil
 	})
+
+	c.WaitAgreement()
+	for _, n := range c.Nodes {
+		if strings.Contains(n.Log(), "replicas differ") {
+			c.t.Errorf("%s has reported that the replicas differ", n.ID)
+		}
+	}
 }
 
 // Isolate cuts a node off from the other nodes, until c.Net.Heal. Clients still reach it.

@@ -21,6 +21,9 @@ import (
 // ShutdownGrace is the default of --shutdown-grace.
 const ShutdownGrace = 10 * time.Second
 
+// samplePeriod is short enough for the replicas to be compared during a test's faults.
+const samplePeriod = 3 * time.Second
+
 // Node is one machine with its data directory, across restarts.
 type Node struct {
 	ID                        string
@@ -59,7 +62,7 @@ func newNode(c *Cluster, id string) *Node {
 }
 
 func (n *Node) configure(dir string, peers []cluster.Peer) {
-	n.Config = node.Config{Cluster: cluster.DefaultConfig(), FrontEnd: frontend.DefaultConfig()}
+	n.Config = node.Config{Cluster: cluster.DefaultConfig(), FrontEnd: frontend.DefaultConfig(), SamplePeriod: samplePeriod}
 	seam.VirtualFrontEnd(&n.Config.FrontEnd)
 	member := &n.Config.Cluster
 	member.NodeID, member.ClusterName, member.DataDir, member.Peers = n.ID, n.c.Name, dir, peers

@@ -95,6 +95,15 @@ groups:
           description: Do not restart any node. Run "holdfast snapshot save FILE" first.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfilesmissing
 
+      - alert: HoldfastReplicasDiffer
+        # Intact nodes report the difference too, so the alert names no instance.
+        expr: max by (job) (holdfast_replicas_differ) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The nodes of {{ $labels.job }} have different lock tables
+          description: A held key can be granted again. Restart no node and transfer no leadership before you have read the runbook.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastreplicasdiffer
+
       - alert: HoldfastGrantsPaused
         # Followers count too, because any of them can become the leader.
         expr: max by (job) (holdfast_grant_pause_remaining_seconds) > 0

@@ -1,0 +1,43 @@
+//go:build integration
+
+package clustertest
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestReplicasPage runs the commands of "Replicas differ" for hosts. Package systemtest tests the remedies with damaged
+// tables and running jobs.
+func TestReplicasPage(t *testing.T) {
+	t.Parallel()
+	if !inNetworkNamespace(t) {
+		return
+	}
+	const page, onHosts = "replicas.md", "On hosts"
+	h := startRecoveryHosts(t)
+	h.expect(0, "", asOps+"holdfast leader transfer n1")
+	search := "for i in 1 2 3; do cp 10.0.0.$i/home/service.log n$i.log; done\n" + shellBlocks(t, page, "Find the damaged node")[0]
+	h.expect(0, "n1.log:.*leading", search)
+
+	steps := shellBlocks(t, page, onHosts)
+	stop, start := steps[0], asOps+steps[1]
+	leaders := "cat 10.0.0.?/home/service.log | grep -c msg=leading"
+	h.expect(0, "", leaders+" >leaders\n"+stop+"\n"+stop)
+	h.expect(1, "", start) // without the pause
+	h.expect(0, "", leaders+" | cmp - leaders")
+
+	h.expect(0, "", "date -u -d '+1 day' +%FT%TZ >until\n"+recoverySettings(t, page, onHosts)[0])
+	for range 2 {
+		h.expect(0, "grants no new locks", start)
+		h.on("10.0.0.1", 3, "", "systemctl is-active holdfast")
+	}
+	moveAside := shellBlocks(t, "damaged-nodes.md", "Move a node's data aside")[0]
+	h.on("10.0.0.1", 0, "node n1 grants no new locks", ". /etc/holdfast/holdfast.env\n"+strings.Replace(moveAside, "10.0.0.1", "10.0.0.3", 1))
+	h.expect(0, "", asOps+"holdfast renew long $(jq -r .token grant) --lease 7h")
+
+	// Now only n3 is intact.
+	h.expect(0, "", stop)
+	h.expect(0, `(?s)survivor +n3.*voters: n1 n2 n3\n`, "prod/cluster.sh recover --reverted n1,n2 --backup locks.tar --yes")
+	h.finish()
+}
