@@ -1,6 +1,7 @@
 package redisgateway
 
 import (
+	"crypto/fips140"
 	"crypto/sha1" //nolint:gosec // Redis names scripts by it
 	"encoding/hex"
 	"fmt"
@@ -60,8 +61,13 @@ func (c *scriptCache) flush() {
 	c.old = nil
 }
 
+// scriptSHA returns the name of a script, which the Redis protocol defines as its SHA-1. The name authenticates nothing, so
+// it is exempt from GODEBUG=fips140=only, under which SHA-1 panics.
 func scriptSHA(source string) string {
-	sum := sha1.Sum([]byte(source)) //nolint:gosec // as above
+	var sum [sha1.Size]byte
+	fips140.WithoutEnforcement(func() {
+		sum = sha1.Sum([]byte(source)) //nolint:gosec // as above
+	})
 	return hex.EncodeToString(sum[:])
 }
 
