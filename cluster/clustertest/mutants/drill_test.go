@@ -46,6 +46,22 @@ var drillMutants = []mutant{
 	{"a new grant is not waited for", "cmd/holdfast/internal/renewals/sample.go",
 		"likelyJob := g.isNewDefault()", "likelyJob := false",
 		"./cmd/holdfast/internal/rotation", "TestReleasesThatAVoterDelaysAreNoHabit"},
+	// A voter passes although a job with a busy event loop cannot reach it.
+	{"a nearly steady holder is not waited for", "cmd/holdfast/internal/renewals/sample.go",
+		" || g.nearlySteady()", "",
+		"./cmd/holdfast/internal/rotation", "TestBusyJobIsWaitedFor"},
+	// The same happens after a pause of the test.
+	{"a nearly steady holder is judged by unseen gaps", "cmd/holdfast/internal/renewals/grant.go",
+		"return g.nearlySteady() &&", "return false &&",
+		"./cmd/holdfast/internal/rotation", "TestBusyJobIsWaitedForAfterUnseenRenewals"},
+	// The test of a voter stops a worker with a short lease.
+	{"a nearly steady holder is not guarded", "cmd/holdfast/internal/rotation/trial.go",
+		"isIrregular(g) || ", "",
+		"./cmd/holdfast/internal/rotation", "TestNearlySteadyWorkerIsAlsoGuarded"},
+	// The same happens because the test waits for that worker.
+	{"a nearly steady holder may have any lease", "cmd/holdfast/internal/renewals/grant.go",
+		"canWait := g.usualInterval() >= MaxDelay", "canWait := true",
+		"./cmd/holdfast/internal/rotation", "TestShortLeaseNearTheUsualIntervalIsSpared"},
 	// A healthy voter fails because a job has crashed.
 	{"every overdue grant counts against the voter", "cmd/holdfast/internal/rotation/judge.go",
 		"t.proof(confirmed)", "append(confirmed, t.late...)",

@@ -62,8 +62,7 @@ func (s *Sample) observe(lock admin.Lock, clock time.Duration) *Grant {
 	}
 
 	if renewedAt > g.renewedAt+rounding {
-		mayHaveMissedOne := g.Steady() && sinceRead > g.interval
-		if mayHaveMissedOne {
+		if g.mayRenewTwiceIn(sinceRead) { // the list shows only the last renewal
 			g.Excuse()
 		}
 		g.program.add(g, renewedAt-g.renewedAt)
@@ -72,6 +71,22 @@ func (s *Sample) observe(lock admin.Lock, clock time.Duration) *Grant {
 		g.Lease = lease
 	}
 	return g
+}
+
+// nearlySteady reports whether the holder may be an official client whose timer fires late, as in a busy event loop. That is
+// enough to wait for it, but never counts against a voter, because work items of about that length look the same.
+func (g *Grant) nearlySteady() bool {
+	// With a shorter interval almost any gap is near it, and a wait under a faulty voter would use up the lease.
+	canWait := g.usualInterval() >= MaxDelay
+	return canWait && g.nearUsual()
+}
+
+// mayRenewTwiceIn reports whether two renewals of a holder with a schedule fit into d.
+func (g *Grant) mayRenewTwiceIn(d time.Duration) bool {
+	if g.Steady() {
+		return d > g.interval
+	}
+	return g.nearlySteady() && d > g.usualInterval()
 }
 
 // Holder names the holder of a lock for a message.

@@ -190,7 +190,7 @@ func (s *Sample) Unknown() *Watch {
 // whose job must be protected before its first renewal too.
 func (s *Sample) HasSchedule(g *Grant) bool {
 	likelyJob := g.isNewDefault() && s.silence[g.client] == 0
-	return likelyJob || (g.Steady() && g.interval <= MaxInterval)
+	return likelyJob || g.nearlySteady() || (g.Steady() && g.interval <= MaxInterval)
 }
 
 // Due returns a watch of the grants that should renew within the given time, or should have by now.

@@ -20,6 +20,7 @@ type schedule struct {
 	interval time.Duration // 0 unless the holder is steady
 	matches  int           // how many gaps have borne out the interval
 	excused  int           // how many further gaps may be off
+	strayed  bool          // an unexcused gap has differed from the usual interval by more than MaxDelay
 }
 
 // add takes the next gap. One gap is no schedule: it must equal the one before, or the usual interval of an official client.
@@ -43,6 +44,9 @@ func (s *schedule) add(gap, usual time.Duration) {
 		s.restart(0, 0)
 	}
 
+	if s.excused == 0 && (gap-usual).Abs() > MaxDelay {
+		s.strayed = true
+	}
 	s.lastGap = gap
 	s.gaps++
 	s.excused = max(s.excused-1, 0)
@@ -58,6 +62,9 @@ func (s *schedule) Renews() bool { return s.gaps > 0 }
 
 // Steady reports whether the holder seems to renew at equal intervals. That is enough to wait for it, but is no proof.
 func (s *schedule) Steady() bool { return s.matches > 0 }
+
+// nearUsual reports whether the holder renews, and all its unexcused gaps were within MaxDelay of the usual interval.
+func (s *schedule) nearUsual() bool { return s.Renews() && !s.strayed }
 
 // Excuse keeps the schedule through a renewal that the cluster may have delayed. That changes two gaps if the holder's
 // timer keeps its phase.

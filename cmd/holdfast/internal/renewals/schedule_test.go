@@ -42,3 +42,30 @@ func TestShortLeaseOnABusyMachineIsSteady(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 }
+
+func TestNearUsual(t *testing.T) {
+	const excuse = 0
+	for name, c := range map[string]struct {
+		gaps []int64
+		want bool
+	}{
+		"no renewal":            {nil, false},
+		"at the bounds":         {[]int64{7000, 3000}, true},
+		"once too late":         {[]int64{7001, 5500}, false},
+		"once too early":        {[]int64{2999, 5500}, false},
+		"a delay by a voter":    {[]int64{5500, excuse, 7300, 2700}, true},
+		"an excuse that is old": {[]int64{5500, excuse, 7300, 2700, 9000}, false},
+	} {
+		var s schedule
+		for _, gap := range c.gaps {
+			if gap == excuse {
+				s.Excuse()
+				continue
+			}
+			s.add(millis(gap), 5*time.Second)
+		}
+		if s.nearUsual() != c.want || s.Steady() {
+			t.Errorf("%s: %+v", name, s)
+		}
+	}
+}

@@ -2,14 +2,15 @@
 // "holdfast leader transfer --each", and the first step of a production drill.
 //
 //	check the cluster -> learn which holders are steady -> compare the settings -> for each fit voter, the first leader last:
-//	    transfer -> the steady holders renew -> check its advertised addresses
-//	             -> one is overdue -> retreat -> it resumes its schedule: the voter fails; if not, try again
+//	    transfer -> the holders with a schedule renew -> check its advertised addresses
+//	             -> a steady one is overdue -> retreat -> it resumes its schedule: the voter fails; if not, try again
+//	             -> a nearly steady one is overdue -> retreat -> clients not tested
 //	             -> another holder's lease is nearly over -> retreat -> clients not tested
 //	             -> the voter hands over -> retreat -> for slowness: a note; for another reason: the voter fails
 //
 // # Invariants
 //
-//  1. No request goes to a voter's client port until the steady holders have renewed under it. A leader that serves any client
+//  1. No request goes to a voter's client port until the awaited holders have renewed under it. A leader that serves any client
 //     turns off the rule "stranded" (see cluster/internal/failover), which saves the jobs if this process dies.
 //  2. Whatever goes wrong while an untested voter leads, the leadership moves first, and the cause is sought afterwards.
 //     That includes an interrupt and a leader whose locks cannot be read.

@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	firstSeed  = flag.Int("seed", 0, "first seed of TestHealthyFleets")
+	firstSeed  = flag.Int("seed", 0, "first seed of TestHealthyFleets and TestBusyFleets")
 	fleetSeeds = flag.Int("seeds", 21, "runs of each fleet in TestHealthyFleets")
 )
 

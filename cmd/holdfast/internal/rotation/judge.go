@@ -42,6 +42,13 @@ func (t *turn) judgeLate(ctx context.Context) error {
 		t.giveUp(irregular)
 		return nil
 	}
+
+	// A holder can seem steady in every attempt without ever confirming its schedule.
+	isLastAttempt := t.attempt == maxAttempts-1
+	if isLastAttempt && len(late.Renewed()) > 0 {
+		t.giveUp(late.Renewed())
+		return nil
+	}
 	return t.judgeDoubtful(ctx, late)
 }
 
@@ -68,7 +75,7 @@ func (t *turn) proofByPrograms(alive []*renewals.Grant) []*renewals.Grant {
 
 // judgeDoubtful deals with late holders that are alive, but prove nothing.
 func (t *turn) judgeDoubtful(ctx context.Context, late *renewals.Watch) error {
-	punctual := t.sample.Punctual()
+	punctual := renewals.Select(t.sample.Punctual(), (*renewals.Grant).Steady)
 	unproven := renewals.Select(late.Renewed(), func(g *renewals.Grant) bool { return !slices.Contains(punctual, g) })
 	released := late.Released()
 	doubtful := slices.Concat(unproven, released)
@@ -95,9 +102,17 @@ func (t *turn) warnOfDoubt(grants []*renewals.Grant, action string) {
 
 // giveUp ends the turn without an outcome.
 func (t *turn) giveUp(late []*renewals.Grant) {
+	overdue := renewals.Select(late, t.wasOverdue)
+	if len(overdue) > 0 {
+		t.voter.Reason = fmt.Sprintf("the renewal of %s was overdue, but its holder is not known to renew at equal intervals; check that it reaches %s",
+			renewals.Describe(overdue), t.voter.Node)
+		return
+	}
 	t.voter.Reason = fmt.Sprintf("the lease of %s was running out, and its holder has no known schedule; check that it reaches %s",
 		renewals.Describe(late), t.voter.Node)
 }
+
+func (t *turn) wasOverdue(g *renewals.Grant) bool { return slices.Contains(t.overdue, g) }
 
 // drop goes on without grants that have not renewed.
 func (t *turn) drop(grants []*renewals.Grant) {

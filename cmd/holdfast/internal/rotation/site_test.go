@@ -76,17 +76,21 @@ func (s *site) startJob(host string, options ...client.AcquireOption) *client.Lo
 		s.t.Fatal(err)
 	}
 	s.jobs[host] = lock
-
-	// "holdfast lock" gives up sooner than the Go client, to leave its command time to exit.
-	const minLeft = client.DefaultLease*2/3 - 6500*time.Millisecond
-	go func() {
-		for len(options) == 0 && sleep.For(s.t.Context(), 100*time.Millisecond) {
-			if time.Until(lock.Expires()) < minLeft {
-				s.late.Store(host, true)
-			}
-		}
-	}()
+	if len(options) == 0 {
+		go s.watchLease(host, lock)
+	}
 	return lock
+}
+
+// watchLease notes if "holdfast lock" would stop a job with the default lease. It gives up sooner than the Go client, to leave
+// its command time to exit.
+func (s *site) watchLease(host string, lock *client.Lock) {
+	const minLeft = client.DefaultLease*2/3 - 6500*time.Millisecond
+	for sleep.For(s.t.Context(), 100*time.Millisecond) {
+		if time.Until(lock.Expires()) < minLeft {
+			s.late.Store(host, true)
+		}
+	}
 }
 
 func (s *site) crash(host string) {

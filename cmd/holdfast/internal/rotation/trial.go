@@ -16,7 +16,7 @@ import (
 type trial struct {
 	*turn
 	awaited *renewals.Watch // the grants with a schedule
-	guarded *renewals.Watch // the others, which matter only if their lease is nearly over
+	guarded *renewals.Watch // the grants that end the attempt if their lease is nearly over
 	all     *renewals.Watch
 }
 
@@ -28,8 +28,12 @@ func newTrial(t *turn, punctual, unsteady []*renewals.Grant) *trial {
 		t.watched[g] = true
 	}
 
-	// The holders have worked under the first leader, so a guess is no reason to leave it.
-	guarded := renewals.Select(all, func(g *renewals.Grant) bool { return !t.isFirstLeader() && !slices.Contains(awaited, g) })
+	guarded := renewals.Select(all, func(g *renewals.Grant) bool {
+		// An irregular holder is guarded even if it is awaited, because a short lease can be nearly over before its renewal is overdue.
+		needsGuard := isIrregular(g) || !slices.Contains(awaited, g)
+		// The holders have worked under the first leader, so a guess is no reason to leave it.
+		return needsGuard && !t.isFirstLeader()
+	})
 	return &trial{turn: t, awaited: t.sample.Watch(awaited), guarded: t.sample.Watch(guarded), all: t.sample.Watch(all)}
 }
 
@@ -103,7 +107,9 @@ func (t *trial) review(readErr error) error {
 	t.finish(slices.Concat(renewed, released))
 	t.drop(t.toWatch(t.all.Expired()))
 
-	t.late = slices.Concat(renewals.Select(t.awaited.Overdue(), t.justifiesRetreat), t.guarded.NearlyOver())
+	t.overdue = renewals.Select(t.awaited.Overdue(), t.justifiesRetreat)
+	nearlyOver := renewals.Select(t.guarded.NearlyOver(), func(g *renewals.Grant) bool { return !t.wasOverdue(g) })
+	t.late = slices.Concat(t.overdue, nearlyOver)
 	if len(t.late) > 0 {
 		return errLate
 	}

@@ -39,6 +39,7 @@ type turn struct {
 	watched     map[*renewals.Grant]bool // in any attempt
 	finished    map[*renewals.Grant]bool // they have followed, or were dropped
 	late        []*renewals.Grant        // they have ended the last attempt
+	overdue     []*renewals.Grant        // those of late that missed their schedule; the leases of the others were nearly over
 	lateBefore  []*renewals.Grant        // see proof
 	aliveBefore []*renewals.Grant        // see proofByPrograms
 }
