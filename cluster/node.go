@@ -382,8 +382,15 @@ func (n *Node) Propose(entry []byte, done func(fsm.Result, error)) {
 func (n *Node) Table() *fsm.Table { return n.table }
 
 // OnEntry sets a function that is called after each entry has been applied to the lock table, with the time at which the
-// leader appended it. The next entry waits for f. Call OnEntry before Start.
-func (n *Node) OnEntry(f func(appended time.Time)) { n.replica.OnEntry(f) }
+// leader appended it. It omits the entries that a starting node replays, after which the table has a state of the past.
+// The next entry waits for f. Call OnEntry before Start.
+func (n *Node) OnEntry(f func(appended time.Time)) {
+	n.replica.OnEntry(func(appended time.Time) {
+		if n.replay.Check() {
+			f(appended)
+		}
+	})
+}
 
 // Failed delivers at most one error: the storage or the state machine has failed. The node has
 // disconnected from its peers, and the process must exit. The error is withheld while files of the data

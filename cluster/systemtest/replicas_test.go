@@ -130,6 +130,30 @@ func TestBusyReplicasAreCompared(t *testing.T) {
 	})
 }
 
+// The others still have samples from before the damage, which the states of a replay would match.
+func TestReplayProvesNoAgreement(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{Tune: func(c *node.Config) { c.SamplePeriod = 20 * time.Second }}, func(t *testing.T, c *Cluster) {
+		c.Transfer(c.Nodes[0])
+		holdUnrenewed(t, c)
+		c.WaitAgreement()
+		c.Nodes[0].DamageKey("held")
+		awaitGroups(t, c, "n1 | n2, n3")
+
+		n := c.Nodes[2]
+		for _, whileStopped := range []func(){func() {}, n.WipeDisk} {
+			n.Stop()
+			whileStopped()
+			n.Start()
+			time.Sleep(6 * time.Second) // for a comparison
+			if r := n.Parts().Replicas(); !r.LastAgreement.IsZero() {
+				t.Errorf("the restarted node reports %+v", r)
+			}
+		}
+		awaitGroups(t, c, "n1 | n2, n3")
+	})
+}
+
 func TestDifferenceEndsWithMembership(t *testing.T) {
 	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {

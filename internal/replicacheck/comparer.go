@@ -130,7 +130,7 @@ func (c *Comparer) updateVerdicts(r Round) {
 			}
 
 			next.samples[peer] = theirs[i]
-			// A restarted peer replays its log. Its samples from before a difference do not end that difference.
+			// A restarted peer can be back at its snapshot. An agreement there does not end a later difference.
 			if next.index >= c.verdicts[peer].index {
 				c.verdicts[peer] = next
 			}

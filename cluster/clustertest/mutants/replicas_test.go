@@ -12,7 +12,10 @@ var replicaMutants = []mutant{
 	{"an idle table is sampled once", "internal/replicacheck/sampler.go",
 		"unchanged%idleChecks == 0", "unchanged == idleChecks",
 		"./internal/replicacheck", "TestIdleTableIsSampledRepeatedly"},
-	{"a replayed sample ends a difference", "internal/replicacheck/comparer.go",
+	{"replayed entries are sampled", "cluster/node.go",
+		"if n.replay.Check() {", "if true {",
+		"./cluster/systemtest", "TestReplayProvesNoAgreement"},
+	{"an older sample ends a difference", "internal/replicacheck/comparer.go",
 		"next.index >= c.verdicts[peer].index", "true",
 		"./internal/replicacheck", "TestComparer"},
 
