@@ -53,7 +53,7 @@ func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context
 		go c.logOutages(key, done)
 	}
 
-	var busy busyStreak
+	busy := errorStreak{of: ErrBusy}
 	for {
 		l, err := c.Acquire(ctx, key, opts...)
 		if busy.warnsOf(err, c.now()) {
@@ -89,16 +89,17 @@ const (
 	outageWarningEvery = time.Minute
 )
 
-// busyStreak decides when a campaign warns that all its attempts are answered Busy.
-type busyStreak struct {
+// errorStreak decides when a campaign or a watch warns that all its attempts end with one kind of error.
+type errorStreak struct {
+	of     error
 	active bool
 	warnAt time.Duration
 }
 
 // warnsOf records the result of an attempt, and reports whether a warning is due.
-func (s *busyStreak) warnsOf(err error, now time.Duration) bool {
+func (s *errorStreak) warnsOf(err error, now time.Duration) bool {
 	switch {
-	case !errors.Is(err, ErrBusy):
+	case !errors.Is(err, s.of):
 		s.active = false
 	case !s.active:
 		s.active = true

@@ -74,8 +74,13 @@ func (c *Client) Watch(ctx context.Context, key string) iter.Seq2[Holders, error
 		}
 
 		known := uint64(noVersion)
+		unreachable := errorStreak{of: ErrWrongAddress}
 		for {
 			holders, err := c.listHolders(ctx, key, known)
+			if unreachable.warnsOf(err, c.now()) {
+				c.logUnlocked(slog.LevelWarn, "still watching, the leader is unreachable", "key", key, "err", err)
+			}
+
 			switch {
 			case err == nil:
 				changed := known == noVersion || holders.Version != known // otherwise the long poll has timed out

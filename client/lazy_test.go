@@ -162,7 +162,7 @@ func TestLazyConnectWhileTheLeaderIsUnreachable(t *testing.T) {
 						t.Errorf("%d connections in %v", n, outage)
 					}
 					warned := len(lines) > 0 && strings.Contains(<-lines, "leader:1")
-					if name == "Campaign" && !warned {
+					if !warned {
 						t.Error("no warning names the leader's address")
 					}
 				})
