@@ -50,7 +50,7 @@ def test_a_job_is_skipped_only_if_its_own_key_is_taken(client, key, capsys):
     for _ in range(2):
         exec(recipe, dict(holdfast=holdfast, client=client, key=key))
     output = capsys.readouterr().out
-    assert re.findall("backing up|another machine", output) == ["backing up", "another machine"]
+    assert re.findall("backing up|skipped", output) == ["backing up", "skipped"]
 
 
 def back_up(client, key):
@@ -75,7 +75,7 @@ def test_a_job_that_sigterm_has_ended_is_not_run_again(cluster, client, key):
         process.terminate()
         process.wait(60)
     assert client.holders(key)[0].remaining > 15  # more than a lease
-    assert back_up(client, key) == "another machine has run it"
+    assert back_up(client, key) == "skipped: the lock was not granted"
 
 
 @pytest.mark.nightly
