@@ -19,7 +19,7 @@ var manualPaths = []string{
 	"README.md", "docs", "wire/PROTOCOL.md", "cluster/httpapi/openapi.json",
 	"client/python/README.md", "client/typescript/README.md", "client/java/README.md", "client/conformance/README.md",
 	"client/gocronlock/README.md", "client/shards/README.md", "client/python/adapters/tooz/README.md",
-	"client/java/adapters/README.md", "client/README.md", "deploy/bench/results.md",
+	"client/java/adapters/README.md", "client/README.md", "client/python/frameworks.md", "deploy/bench/results.md",
 	"deploy/compose", "deploy/haproxy", "deploy/helm/holdfast", "deploy/kubernetes", "deploy/monitoring", "deploy/systemd",
 }
 

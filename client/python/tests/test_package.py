@@ -47,7 +47,7 @@ def test_wheel_runs_the_manual(tmp_path: Path, cluster: Cluster) -> None:
     with zipfile.ZipFile(wheel) as archive:
         assert "holdfast/py.typed" in archive.namelist()
         assert b"Requires-Dist" not in archive.read(next(n for n in archive.namelist() if n.endswith("METADATA")))
-    first, *others = examples(PROJECT / "README.md", cluster)
+    first, *others = examples(PROJECT / "README.md", cluster) + examples(PROJECT / "frameworks.md", cluster)
     program = "\n".join([first, f"client = holdfast.Client({cluster.endpoints})", *others])
     output = run(tmp_path, install(tmp_path, wheel), "-W", "error", "-c", program)
     assert output.count("writing with token") == 2 and "the primary is at 10.0.0.5:5432" in output

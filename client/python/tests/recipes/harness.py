@@ -1,4 +1,4 @@
-"""Turns the README's recipes into an application, runs it in real servers, and makes the cluster fail."""
+"""Turns the manual's recipes into an application, runs it in real servers, and makes the cluster fail."""
 
 import http.client
 import os
@@ -16,12 +16,13 @@ from pathlib import Path
 from conftest import BINARY, PROJECT, ROOT, start_node, until
 
 README = PROJECT / "README.md"
+FRAMEWORKS = PROJECT / "frameworks.md"
 UVICORN = "{python} -m uvicorn --fd {fd}"
 GUNICORN = "{python} -m gunicorn --bind fd://{fd}"
 
 
 class Project:
-    """A directory with work.py and each block of the README that starts with the name of a file."""
+    """A directory with work.py and each block of the manual that starts with the name of a file."""
 
     def __init__(self, directory, cluster):
         self.directory = directory / "project"
@@ -29,7 +30,8 @@ class Project:
         self.env = {**cluster.environment(), "PATH": f"{BINARY.parent}:{os.environ['PATH']}"}
         self.python = sys.executable
         shutil.copy(Path(__file__).with_name("work.py"), self.directory)
-        for text, name in re.findall(r"```\w+\n(# (\w+\.\w+).*?)```", README.read_text(), re.DOTALL):
+        manual = README.read_text() + FRAMEWORKS.read_text()
+        for text, name in re.findall(r"```\w+\n(# (\w+\.\w+).*?)```", manual, re.DOTALL):
             self.write(name, text)
 
     def use_packages(self, pins):
@@ -45,7 +47,7 @@ class Project:
         (self.directory / name).write_text(text)
 
     def replace(self, name, old, new):
-        assert old in self.read(name), f"the README's {name} has no {old!r}"
+        assert old in self.read(name), f"the manual's {name} has no {old!r}"
         self.write(name, self.read(name).replace(old, new))
 
     def insert(self, name, statement, *, before):

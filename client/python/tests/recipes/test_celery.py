@@ -1,4 +1,4 @@
-"""The README's task in a Celery worker, with Redis as the broker."""
+"""The manual's task in a Celery worker, with Redis as the broker."""
 
 import re
 from contextlib import ExitStack, contextmanager

@@ -1,4 +1,4 @@
-"""Streaming views under the lock's decorator, as the README advises for Django and Flask."""
+"""Streaming views under the lock's decorator, as the manual advises for Django and Flask."""
 
 import pytest
 from conftest import start_cluster, until

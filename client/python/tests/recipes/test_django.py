@@ -1,4 +1,4 @@
-"""The README's views in Django."""
+"""The manual's views in Django."""
 
 from concurrent.futures import ThreadPoolExecutor
 

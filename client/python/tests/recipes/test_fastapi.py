@@ -1,4 +1,4 @@
-"""The README's views and downloads in FastAPI."""
+"""The manual's views and downloads in FastAPI."""
 
 import http.client
 

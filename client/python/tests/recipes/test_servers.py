@@ -1,4 +1,4 @@
-"""The client in the workers of gunicorn and uWSGI, with the README's Django view."""
+"""The client in the workers of gunicorn and uWSGI, with the manual's Django view."""
 
 import importlib.metadata
 import sys
