@@ -81,8 +81,8 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 from %s: %s
 Start the node with this directory. Once it is the leader, start the lost nodes with empty
 directories and --join-only. Never start them with their old data.
-Unless this node was the last leader, grant no new lock until %v after the last old node
-stopped. That is the longest lease it knows of; wait longer if clients may have used a longer one.
+To protect the lost grants, grant no new lock until %v after the last old node stopped.
+That is the longest lease this node knows of; wait longer if clients may have used a longer one.
 `, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, plural.Count(r.Locks, "lock"),
 			escape.Text(args[0]), describeData(r), r.LongestLease)
 		printPause(env, r.LongestLease, isOutdated)
@@ -99,7 +99,9 @@ func printPause(env *cli.Env, longestLease time.Duration, isOutdated bool) {
 		fmt.Fprintln(env.Out, "This data may lack longer leases, so pause grants for the nodes' --max-lease, with --no-grants-until.")
 		return
 	}
-	fmt.Fprintf(env.Out, `If all old nodes are off by now, and none was reverted, give every node this setting before it starts.
+	fmt.Fprintf(env.Out, `You can omit the pause only if this node was the last leader and has reported no corrupt file,
+and no node was reverted, has diverged or is superseded.
+If all old nodes are off by now, and none was reverted, give every node this setting before it starts.
 It needs release 0.10 or later on all of them.
 no-grants-until: %s
 `, recovery.PauseEnd(time.Now(), longestLease).Format(time.RFC3339))

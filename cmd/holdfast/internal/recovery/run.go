@@ -283,4 +283,9 @@ func showResult(site Site, voters, absent nodeList, settings Settings) {
 		site.Say("its node joins without the pause, and grants locks if it becomes the leader.")
 	}
 	site.Say("Give the new cluster.yaml to your colleagues and your automation. Then resume the automation and the backups.")
+	if !settings.NoGrantsUntil.IsZero() {
+		site.Say("Before grants resume, check on the clients' machines that the jobs which reported a lost lock have ended.")
+		site.Say(`A job may run on if "holdfast locks --prefix KEY" lists its token.`)
+		site.Say(`If you cannot check in time, choose a longer pause: see "Pause grants" in the manual.`)
+	}
 }
