@@ -2,6 +2,7 @@ package tests
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,11 @@ import (
 // startCommands returns the commands with which a recovery starts the nodes of a Helm release.
 func startCommands(t *testing.T, heading string) string {
 	return documented(t, recoveryPage, heading, "```sh\n *(apply [^`]*)")[0]
+}
+
+// pauseCheck returns the command with which a recovery checks the pause.
+func pauseCheck(t *testing.T, heading string) string {
+	return documented(t, recoveryPage, heading, "```sh\n( *until [^`]*)")[0]
 }
 
 func pauseValues(until string) string {
@@ -77,6 +83,45 @@ func TestChartGuardsPause(t *testing.T) {
 		got := upgradeThrough(t, c.values...)
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%s: want %q in:\n%s", name, c.want, got)
+		}
+	}
+}
+
+func TestRecoveriesCheckThePauseAlike(t *testing.T) {
+	if pauseCheck(t, survivorHeading) != pauseCheck(t, rebuildHeading) {
+		t.Error("the two recoveries check the pause with different commands")
+	}
+}
+
+// A recovery saves the release's values, and goes on whatever the operator's file holds. A repeat overwrites no saved file.
+func TestRecoverySavesValues(t *testing.T) {
+	t.Parallel()
+	const values = "replicas: 5\n"
+	s := newAPIServer(t)
+	s.mustHelm(s.upgrade(chartDir, values, "--no-hooks")...)
+
+	dir := t.TempDir()
+	blocks := documented(t, recoveryPage, "## Before you begin", "```sh\n([^`]*)")
+	script := "set -e; export TMPDIR=" + dir + "\n" + blocks[1] + blocks[2]
+	outputs := map[string]string{
+		s.file(values):          dir,
+		s.file("replicas: 3\n"): "-replicas: 5\n+replicas: 3",
+		"missing.yaml":          "missing.yaml",
+	}
+	for file, want := range outputs {
+		out, err := s.script(strings.ReplaceAll(script, "locks.yaml", file))
+		if err != nil || !strings.Contains(out, want) {
+			t.Errorf("got %v, want success and %q in:\n%s", err, want, out)
+		}
+	}
+
+	saved, err := filepath.Glob(filepath.Join(dir, "tmp.*"))
+	if err != nil || len(saved) != len(outputs) {
+		t.Fatalf("got files %v and error %v, want one file for each run", saved, err)
+	}
+	for _, file := range saved {
+		if got := read(t, file); got != values {
+			t.Errorf("saved %q, want %q", got, values)
 		}
 	}
 }

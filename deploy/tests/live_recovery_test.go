@@ -4,6 +4,7 @@ package tests
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,10 +26,21 @@ type recovery struct {
 	lostBackups string // the backups' volume, if it is on a lost machine
 }
 
-// block returns the procedure's nth block of commands, with edits. The first is 1.
+// block returns the commands of step n, with edits. Each step has one block, apart from the check of the pause.
 func (p *recovery) block(n int, edits ...string) string {
 	p.t.Helper()
-	return p.edit(p.scripts(recoveryPage, p.heading)[n-1], edits...)
+	check := pauseCheck(p.t, p.heading)
+	steps := slices.DeleteFunc(p.scripts(recoveryPage, p.heading), func(block string) bool { return block == check })
+	return p.edit(steps[n-1], edits...)
+}
+
+// checkPause ends the step that starts the nodes. On a slow machine, the pause can be over before a node serves.
+func (p *recovery) checkPause() {
+	// A reader would interrupt the loop if no node served.
+	out := p.run("tries=0\n" + p.edit(pauseCheck(p.t, p.heading), "sleep 2", "sleep 2; [ $((tries += 1)) -lt 100 ] || exit 1"))
+	if time.Now().Before(p.until) && !strings.Contains(out, "grants no new locks") {
+		p.t.Fatal("the status does not warn of the pause")
+	}
 }
 
 // stop takes the first step, which must keep every volume.
@@ -148,6 +160,9 @@ func (p *recovery) replacePending(survivor string) {
 
 func recoverFromSurvivor(r *liveRelease) {
 	p := &recovery{liveRelease: r, heading: survivorHeading}
+	if !p.manifests {
+		p.run(p.scripts(recoveryPage, "## Before you begin")[2] + `grep antiAffinity "$saved" && rm "$saved"`)
+	}
 	p.stop()
 	// Without its claim, a lost pod could take the survivor's machine.
 	p.run("kubectl -n $ns get pvc data-$name-1 data-$name-2")
@@ -162,6 +177,7 @@ func recoverFromSurvivor(r *liveRelease) {
 		p.deployOldValues()
 	}
 	p.start("")
+	p.checkPause() // while two pods are pending
 	p.replacePending("0")
 	p.check()
 
@@ -192,6 +208,7 @@ func recoverWithSlips(r *liveRelease) {
 	p.fails(step2, "already exists")
 	p.start("/var/lib/holdfast/recovered/recovered")
 	p.run("apply")
+	p.checkPause()
 	p.replacePending("2")
 	p.check()
 }
@@ -204,6 +221,7 @@ func rebuild(r *liveRelease) {
 	p.run(p.commands(recoveryFile, "### Fetch the backups"))
 	p.run(p.block(3, "FILE", file))
 	p.start("")
+	p.checkPause()
 	p.check()
 	p.run(p.commands(kubernetesPage, "### Restore a backup", "FILE", file))
 }
