@@ -74,7 +74,7 @@ func (s *Sample) observe(lock admin.Lock, clock time.Duration) *Grant {
 }
 
 // nearlySteady reports whether the holder may be an official client whose timer fires late, as in a busy event loop. That is
-// enough to wait for it, but never counts against a voter, because work items of about that length look the same.
+// enough to wait for it, but is no proof against a voter, because work items of about that length look the same.
 func (g *Grant) nearlySteady() bool {
 	// With a shorter interval almost any gap is near it, and a wait under a faulty voter would use up the lease.
 	canWait := g.usualInterval() >= MaxDelay

@@ -52,6 +52,25 @@ func TestBusyJobIsWaitedFor(t *testing.T) {
 	})
 }
 
+// Whichever job is overdue first, a voter that a steady job cannot reach must fail. Otherwise a drill would go on, and stop them all.
+func TestBusyJobHidesNoSteadyJob(t *testing.T) {
+	for phase := 500 * time.Millisecond; phase < client.DefaultLease/3; phase += time.Second {
+		t.Run(phase.String(), func(t *testing.T) {
+			onSite(t, withoutHandovers, func(s *site) {
+				s.block("busy", 2)
+				s.block("steady", 2)
+				s.block("later", 2)
+				s.startBusyJob("busy", inTurn(200, 700, 450))
+				time.Sleep(phase)
+				s.startJob("steady")
+				time.Sleep(500 * time.Millisecond)
+				s.startBusyJob("later", inTurn(200, 700, 450))
+				s.expect(n2Fails, "n2 failed: the holder of ")
+			})
+		})
+	}
+}
+
 // One gap equals the usual interval, so the job counts as steady, but no further gap confirms that.
 func TestBusyJobThatIsNeverConfirmedIsNamed(t *testing.T) {
 	onSite(t, withoutHandovers, func(s *site) {

@@ -39,7 +39,9 @@ func (t *turn) judgeLate(ctx context.Context) error {
 	// One that has turned out to be steady is waited for in the next attempt.
 	irregular = renewals.Select(irregular, isIrregular)
 	if len(irregular) > 0 {
-		t.giveUp(irregular)
+		if !t.mayStillProve(irregular) {
+			t.giveUp(irregular)
+		}
 		return nil
 	}
 
@@ -50,6 +52,16 @@ func (t *turn) judgeLate(ctx context.Context) error {
 		return nil
 	}
 	return t.judgeDoubtful(ctx, late)
+}
+
+// mayStillProve reports whether another attempt is worthwhile, because a steady holder has not followed to the voter yet.
+// The retreat for the late holders may have come just before the steady one was overdue. The next attempt must wait for
+// all of them again, or the voter could pass without them.
+func (t *turn) mayStillProve(late []*renewals.Grant) bool {
+	awaited := t.toWatch(t.sample.Punctual())
+	missesLate := slices.ContainsFunc(late, func(g *renewals.Grant) bool { return !slices.Contains(awaited, g) })
+	hasAttempts := t.attempt+1 < openAttempts
+	return hasAttempts && !missesLate && slices.ContainsFunc(awaited, (*renewals.Grant).Steady)
 }
 
 func isIrregular(g *renewals.Grant) bool { return g.Renews() && !g.Steady() }
