@@ -14,7 +14,8 @@ var (
 	// errUnknown has a code that no driver retries.
 	errUnknown     = errors.New("INDETERMINATE the outcome is unknown: do not use the lock, and do not repeat a plain DEL")
 	errGone        = refusef("the caller has closed the connection; nothing was done")
-	errLateRelease = unavailable("the release waited so long that the lock may be a newer one; nothing was done, so send it again")
+	errLateRelease = unavailable("the release waited so long that the lock may be a newer one; nothing was done; " +
+		"repeat it only if it checks the value, and this process has not locked the key again")
 	errTimeout     = unavailable("no leader has answered in time (see --command-timeout); nothing was done")
 	// errMayHaveExpired is sent with the code HOLDFAST: see writer.mayResend.
 	errMayHaveExpired = unavailable("no leader has answered, and a lock of this connection may have expired; " +
