@@ -22,7 +22,8 @@
 //  1. Every check uses the latest files. A peer's certificate is verified in the handshake, and again
 //     after the connection is registered for re-verification on CA changes and revocations, so no
 //     connection escapes a concurrent reload.
-//  2. TLS sessions are never resumed. A session ticket would carry an old verification past a CA change.
+//  2. TLS sessions are never resumed. Tickets would help most after a restart, but to survive one they need
+//     a stored key, and anyone who obtained that key could forge a session with any identity.
 //  3. The empty identity has no rights. An empty name is rejected wherever one is parsed (certificate,
 //     rules file, log entry) and matches nothing when it is looked up.
 //  4. Only the SHA-256 hash of a secret is stored, and it is compared in constant time with every known
