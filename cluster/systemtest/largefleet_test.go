@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -26,7 +27,11 @@ var (
 	fleetCores    = flag.Int("fleet.cores", 0, "cores of each node; 0 = as the manual advises")
 	fleetShared   = flag.Bool("fleet.shared-core", false, "all nodes compute their handshakes on one core")
 	handshakeCost = flag.Duration("fleet.handshake", 2*slowHandshake, "a node's CPU time per handshake")
+	rejectionCost = flag.Duration("fleet.rejection", 900*time.Microsecond/8, "a node's CPU time per rejected connection")
 	fleetDelay    = flag.Duration("fleet.ready-delay", 35*time.Second, "wait for each restarted node; the default is that of the chart")
+	fleetDowntime = flag.Duration("fleet.downtime", 2*time.Second, "how long all nodes are down; the default is RestartSec of the systemd unit")
+	fleetLease    = flag.Duration("fleet.lease", client.DefaultLease, "lease of each job")
+	fleetWaits    = flag.Bool("fleet.waiters", false, "each client also waits for another job's key")
 )
 
 const (
@@ -43,30 +48,61 @@ const (
 func fleetCluster(size int, model HandshakeModel) Config {
 	return Config{Handshakes: &model, Tune: func(c *node.Config) {
 		c.FrontEnd.MaxSessions = max(c.FrontEnd.MaxSessions, 2*size)
+		c.FrontEnd.MaxWaiters = max(c.FrontEnd.MaxWaiters, 2*size)
 	}}
 }
 
-// A jobFleet is a number of clients that each run one job with the default lease.
+// A jobFleet is a number of clients that each run one job in Do.
 type jobFleet struct {
 	c        *Cluster
 	balanced bool // the only endpoint is a load balancer that picks a running node at random
 	clients  []*client.Client
-	jobs     []*client.Lock
+	jobs     []fleetJob
+}
+
+// A fleetJob runs until end is called, even if it is told to stop.
+type fleetJob struct {
+	*client.Lock
+	signal context.Context // Do cancels it shortly before the lock is lost
+	end    func()          // returns when Do has
+}
+
+// startFleetJob returns when the job runs.
+func startFleetJob(cl *client.Client, key string, lease time.Duration) (fleetJob, error) {
+	started, ending, done := make(chan context.Context), make(chan struct{}), make(chan error)
+	go func() {
+		done <- cl.Do(context.Background(), key, func(signal context.Context) error {
+			started <- signal
+			<-ending
+			return nil
+		}, client.WithLease(lease))
+	}()
+
+	select {
+	case err := <-done:
+		return fleetJob{}, err
+	case signal := <-started:
+		end := func() {
+			close(ending)
+			<-done // an error means that the job has lost its lock
+		}
+		return fleetJob{seam.HeldLock(cl, client.Token(signal)).(*client.Lock), signal, end}, nil
+	}
 }
 
 // startJobFleet spreads the starts over one interval between renewals, so that those come evenly.
-func startJobFleet(t *testing.T, c *Cluster, size int, balanced bool) *jobFleet {
-	f := &jobFleet{c: c, balanced: balanced, clients: make([]*client.Client, size), jobs: make([]*client.Lock, size)}
+func startJobFleet(t *testing.T, c *Cluster, size int, lease time.Duration, balanced bool) *jobFleet {
+	f := &jobFleet{c: c, balanced: balanced, clients: make([]*client.Client, size), jobs: make([]fleetJob, size)}
 	t.Cleanup(f.close)
 
-	const interval = client.DefaultLease / 3
+	interval := lease / 3
 	var starting sync.WaitGroup
 	for i := range size {
 		starting.Go(func() {
 			var err error
 			f.clients[i], err = f.open(t.Context(), i)
 			if err == nil {
-				f.jobs[i], err = f.clients[i].Acquire(t.Context(), fmt.Sprint("job/", i), client.WithRenewalUntilRelease())
+				f.jobs[i], err = startFleetJob(f.clients[i], fmt.Sprint("job/", i), lease)
 			}
 			if err != nil {
 				t.Error(err)
@@ -79,8 +115,23 @@ func startJobFleet(t *testing.T, c *Cluster, size int, balanced bool) *jobFleet 
 		t.FailNow()
 	}
 
-	time.Sleep(interval) // every client learns the size of the fleet
+	time.Sleep(client.DefaultLease / 3) // every client learns the size of the fleet
 	return f
+}
+
+// startWaiters makes each client wait for the key of the next job. Such a client reconnects at once after a failure, and
+// not only when its renewal is due.
+func (f *jobFleet) startWaiters(t *testing.T) {
+	for i, cl := range f.clients {
+		next := f.jobs[(i+1)%len(f.jobs)]
+		go cl.Acquire(t.Context(), next.Key(), client.WithWait(time.Hour), client.WithRetry())
+	}
+	Eventually(t, func() error {
+		if n := f.c.Leader().Parts().FrontEnd.Stats().Waiters; n != len(f.clients) {
+			return fmt.Errorf("%d clients wait", n)
+		}
+		return nil
+	})
 }
 
 // open connects the client with the given number.
@@ -119,8 +170,8 @@ func (f *jobFleet) close() {
 			continue
 		}
 		closing.Go(func() {
-			if job := f.jobs[i]; job != nil {
-				_ = job.Release(context.Background()) // it fails if the job has lost its lock
+			if job := f.jobs[i]; job.Lock != nil {
+				job.end()
 			}
 			cl.Close()
 		})
@@ -155,17 +206,21 @@ func (f *jobFleet) awaitRenewals(t *testing.T, before []time.Duration) {
 	})
 }
 
-// losses counts the jobs that were told to stop, and the grants that have expired under a job.
-func (f *jobFleet) losses() (stopped, expired int) {
+// losses counts the jobs that were told to stop, the locks that were then reported as lost, and the grants that have
+// expired under a job.
+func (f *jobFleet) losses() (stopped, lost, expired int) {
 	for i, deadline := range f.deadlines() {
-		if f.jobs[i].Err() != nil {
+		if f.jobs[i].signal.Err() != nil {
 			stopped++
+		}
+		if f.jobs[i].Err() != nil {
+			lost++
 		}
 		if deadline == 0 {
 			expired++
 		}
 	}
-	return stopped, expired
+	return stopped, lost, expired
 }
 
 // restartInTurn follows "Rolling restart" in docs/operations.md. The wait for each node is fixed, as with --ready-delay,
@@ -224,7 +279,7 @@ func TestLargeFleet(t *testing.T) {
 	}{
 		{name: "crash", event: crash, seamless: true},
 		{name: "rolling", event: func(t *testing.T, f *jobFleet) { f.restartInTurn(t) }, seamless: true},
-		{name: "restart", event: func(_ *testing.T, f *jobFleet) { restartAllNodes(f.c) }},
+		{name: "restart", event: func(_ *testing.T, f *jobFleet) { restartAllNodesAfter(f.c, *fleetDowntime) }},
 		{name: "balancer", event: crash, balanced: true},
 	} {
 		if testing.Short() && tc.name == "rolling" {
@@ -232,9 +287,12 @@ func TestLargeFleet(t *testing.T) {
 		}
 		t.Run(tc.name, func(t *testing.T) {
 			advisedCores := 2 * ((*fleetSize + clientsPerTwoCores - 1) / clientsPerTwoCores)
-			model := HandshakeModel{Cores: cmp.Or(*fleetCores, advisedCores), SharedCore: *fleetShared}
+			model := HandshakeModel{Cores: cmp.Or(*fleetCores, advisedCores), SharedCore: *fleetShared, Rejection: *rejectionCost}
 			Run(t, fleetCluster(*fleetSize, model), func(t *testing.T, c *Cluster) {
-				f := startJobFleet(t, c, *fleetSize, tc.balanced)
+				f := startJobFleet(t, c, *fleetSize, *fleetLease, tc.balanced)
+				if *fleetWaits {
+					f.startWaiters(t)
+				}
 				other, err := f.open(t.Context(), *fleetSize)
 				check(t, err)
 				defer other.Close()
@@ -255,13 +313,16 @@ func TestLargeFleet(t *testing.T) {
 				f.awaitRenewals(t, f.deadlines()) // now that lease expiry has resumed
 
 				after := measureUsage(t, c)
-				stopped, expired := f.losses()
+				stopped, lost, expired := f.losses()
 				gap := caller.LongestGap(began)
-				t.Logf("%d clients, %d cores: %d jobs stopped, %d grants expired, %d elections, no grant for %v",
-					*fleetSize, model.Cores, stopped, expired, c.Term()-term, gap.Round(time.Millisecond))
+				t.Logf("%d clients, %d cores: %d jobs stopped, %d locks lost, %d grants expired, %d elections, no grant for %v",
+					*fleetSize, model.Cores, stopped, lost, expired, c.Term()-term, gap.Round(time.Millisecond))
 				t.Logf("all jobs had renewed by %.1f s, and the dead holder's key was free by %.1f s", renewed.Seconds(), freed.Seconds())
 				t.Logf("per client, in %v: %s", time.Since(began).Round(time.Second), after.perClient(before, *fleetSize))
 				t.Logf("the process has used %.1f GiB and %v of CPU", float64(after.peakMemory)/(1<<30), after.cpu.Round(time.Second))
+				if stopped < lost {
+					t.Error("jobs have lost their locks without being told to stop")
+				}
 				if expired > 0 {
 					t.Error("grants have expired under their jobs")
 				}

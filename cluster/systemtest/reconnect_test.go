@@ -17,10 +17,13 @@ import (
 // slowHandshake lets a few dozen clients overload a node as thousands would.
 const slowHandshake = 200 * time.Millisecond
 
-func restartAllNodes(c *Cluster) {
+func restartAllNodes(c *Cluster) { restartAllNodesAfter(c, 0) }
+
+func restartAllNodesAfter(c *Cluster, downtime time.Duration) {
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
+	time.Sleep(downtime)
 	for _, n := range c.Nodes {
 		n.Start()
 	}

@@ -34,7 +34,7 @@ func TestFleetWithoutSessions(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			Run(t, fleetCluster(size, HandshakeModel{Cores: 2}), func(t *testing.T, c *Cluster) {
-				f := startJobFleet(t, c, size, tc.balanced)
+				f := startJobFleet(t, c, size, client.DefaultLease, tc.balanced)
 				_, err := f.clients[0].Acquire(t.Context(), "contended", client.WithLease(time.Minute))
 				check(t, err)
 				for _, cl := range f.clients[1:] {
@@ -50,8 +50,8 @@ func TestFleetWithoutSessions(t *testing.T) {
 				f.awaitRenewals(t, deadlines)
 				elapsed(t, "the last renewal", began, 0, 2*size*handshake)
 				time.Sleep(client.DefaultLease)
-				if stopped, expired := f.losses(); stopped > 0 || expired > 0 {
-					t.Errorf("%d jobs were told to stop, and %d grants have expired", stopped, expired)
+				if _, lost, expired := f.losses(); lost > 0 || expired > 0 {
+					t.Errorf("%d locks were lost, and %d grants have expired", lost, expired)
 				}
 			})
 		})

@@ -20,6 +20,8 @@ type HandshakeModel struct {
 	Cores int // of each node
 	// SharedCore makes all nodes compute on the same core, as when they are measured on one small machine.
 	SharedCore bool
+	// Rejection is how long a connection that the gate rejects occupies a core. Handshakes queue behind that work.
+	Rejection time.Duration
 }
 
 // Traffic counts what has passed the modelled client ports.
@@ -47,28 +49,30 @@ func (c *Cluster) Traffic() Traffic {
 	return Traffic{h.connections.Load(), h.computed.Load(), h.writes.Load()}
 }
 
-// compute takes the time of one handshake. A node's own cores need no model, because its gate uses only half of them.
-func (h *handshakes) compute(d time.Duration) {
-	if h.SharedCore {
-		h.core <- struct{}{}
-		defer func() { <-h.core }()
-	}
-	time.Sleep(d)
-	h.computed.Add(1)
-}
-
 // listener puts a new gate in front of a node's client port, and connects it to the given front end configuration.
 func (h *handshakes) listener(n *Node, ln net.Listener, frontEnd any) net.Listener {
 	gate := handshake.NewGate(n.Config.FrontEnd.Logger, h.Cores)
 	gate.SetConnectionLimit(n.Config.FrontEnd.MaxSessions)
 	seam.FrontEndGate(frontEnd, gate.OverloadedAt)
-	return &modelledListener{Listener: ln, node: n, gate: gate}
+	cores := h.core
+	if !h.SharedCore {
+		cores = make(chan struct{}, h.Cores)
+	}
+	return &modelledListener{Listener: ln, node: n, gate: gate, cores: cores}
 }
 
 type modelledListener struct {
 	net.Listener
-	node *Node
-	gate *handshake.Gate
+	node  *Node
+	gate  *handshake.Gate
+	cores chan struct{} // has an element for each busy core
+}
+
+// compute waits for a core, and occupies it for d. The gate leaves half the cores idle, but does not limit rejections.
+func (l *modelledListener) compute(d time.Duration) {
+	l.cores <- struct{}{}
+	time.Sleep(d)
+	<-l.cores
 }
 
 func (l *modelledListener) Accept() (net.Conn, error) {
@@ -107,9 +111,11 @@ func (s *modelledServer) shakeHands() error {
 	n := s.listener.node
 	_, hooks := s.listener.gate.Admit(s.Conn, &tls.Config{}, handshake.Retries)
 	if _, err := hooks.GetConfigForClient(nil); err != nil {
+		s.listener.compute(n.c.handshakes.Rejection)
 		return err
 	}
-	n.c.handshakes.compute(time.Duration(n.handshake.Load()))
+	s.listener.compute(time.Duration(n.handshake.Load()))
+	n.c.handshakes.computed.Add(1)
 	if err := hooks.VerifyConnection(tls.ConnectionState{}); err != nil {
 		return err
 	}
