@@ -176,7 +176,7 @@ func (c comparison) groups(members []Member) string {
 	slices.Sort(groups)
 	text := strings.Join(groups, " | ")
 	if len(missing) > 0 {
-		text += "; not compared: " + strings.Join(missing, ", ")
+		text += "; not compared: " + strings.Join(slices.Compact(missing), ", ") // a node that is being replaced is two members
 	}
 	return text
 }
