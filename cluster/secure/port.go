@@ -229,8 +229,7 @@ func (p *Port) newCredentials(cert tls.Certificate, caFile []byte) (*credentials
 
 	m.config = &tls.Config{
 		MinVersion: p.minVersion, Certificates: []tls.Certificate{m.cert}, ClientCAs: m.cas,
-		// A resumed session would skip verification of the client certificate, even if its CA is no
-		// longer trusted.
+		// The package documentation gives the reason.
 		SessionTicketsDisabled: true,
 	}
 	if m.cas != nil {
