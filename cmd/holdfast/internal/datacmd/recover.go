@@ -81,10 +81,8 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 from %s: %s
 Start the node with this directory. Once it is the leader, start the lost nodes with empty
 directories and --join-only. Never start them with their old data.
-To protect the lost grants, grant no new lock until %v after the last old node stopped.
-That is the longest lease this node knows of; wait longer if clients may have used a longer one.
 `, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, plural.Count(r.Locks, "lock"),
-			escape.Text(args[0]), describeData(r), r.LongestLease)
+			escape.Text(args[0]), describeData(r))
 		printPause(env, r.LongestLease, isOutdated)
 		reportMembers(cmd.Context(), env, args[0])
 		return nil
@@ -99,12 +97,14 @@ func printPause(env *cli.Env, longestLease time.Duration, isOutdated bool) {
 		fmt.Fprintln(env.Out, "This data may lack longer leases, so pause grants for the nodes' --max-lease, with --no-grants-until.")
 		return
 	}
-	fmt.Fprintf(env.Out, `You can omit the pause only if this node was the last leader and has reported no corrupt file,
+	fmt.Fprintf(env.Out, `To protect the lost grants, grant no new lock until %v after the last old node stopped.
+That is the longest lease this node knows of; wait longer if clients may have used a longer one.
+You can omit the pause only if this node was the last leader and has reported no corrupt file,
 and no node was reverted, has diverged or is superseded.
 If all old nodes are off by now, and none was reverted, give every node this setting before it starts.
 It needs release 0.10 or later on all of them.
 no-grants-until: %s
-`, recovery.PauseEnd(time.Now(), longestLease).Format(time.RFC3339))
+`, longestLease, recovery.PauseEnd(time.Now(), longestLease).Format(time.RFC3339))
 }
 
 // refuseExisting fails if newDir exists, and prints what it and the other data directories hold.

@@ -284,8 +284,9 @@ func showResult(site Site, voters, absent nodeList, settings Settings) {
 	}
 	site.Say("Give the new cluster.yaml to your colleagues and your automation. Then resume the automation and the backups.")
 	if !settings.NoGrantsUntil.IsZero() {
-		site.Say("Before grants resume, check on the clients' machines that the jobs which reported a lost lock have ended.")
-		site.Say(`A job may run on if "holdfast locks --prefix KEY" lists its token.`)
+		site.Say("Before grants resume, check on the clients' machines that the jobs which have lost their locks have ended.")
+		site.Say(`A job from before the recovery may run on only if "holdfast locks --prefix KEY" lists its key`)
+		site.Say("with its token, and shows that it renews.")
 		site.Say(`If you cannot check in time, choose a longer pause: see "Pause grants" in the manual.`)
 	}
 }

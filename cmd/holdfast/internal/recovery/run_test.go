@@ -127,7 +127,7 @@ func TestRefusalsThatStartNothing(t *testing.T) {
 func TestPlans(t *testing.T) {
 	runVariants(t, map[string]variant{
 		"usual":             {"survivor +n1.*01T00:06:00Z.*missing: n5", func(*fakeSite, *Request) {}},
-		"check of the jobs": {"recovered: .*Before grants resume, check.*its token.*longer pause", func(*fakeSite, *Request) {}},
+		"check of the jobs": {"recovered: .*Before grants resume, check.*its token.*renews.*longer pause", func(*fakeSite, *Request) {}},
 		"term before index": {"survivor +n2", onN2(func(d *Data) { d.Term++ })},
 		"another's lease":   {"01T02:01:00Z", onN2(func(d *Data) { d.LongestLease = 2 * time.Hour })},
 		"diverged":          {"02T00:01:00Z", onN2(func(d *Data) { d.Diverged = true })},
