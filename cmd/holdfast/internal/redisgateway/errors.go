@@ -16,7 +16,7 @@ var (
 	errGone        = refusef("the caller has closed the connection; nothing was done")
 	errLateRelease = unavailable("the release waited so long that the lock may be a newer one; nothing was done; " +
 		"repeat it only if it checks the value, and this process has not locked the key again")
-	errTimeout     = unavailable("no leader has answered in time (see --command-timeout); nothing was done")
+	errTimeout = unavailable("no leader has answered in time (see --command-timeout); nothing was done")
 	// errMayHaveExpired is sent with the code HOLDFAST: see writer.mayResend.
 	errMayHaveExpired = unavailable("no leader has answered, and a lock of this connection may have expired; " +
 		"nothing was done: stop using the lock, and check that the gateway reaches a quorum")
