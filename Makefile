@@ -42,12 +42,13 @@ test: ## the fast tests, which need only Go; FRESH=1 ignores cached results
 	$(TEST) -short ./cluster ./cluster/systemtest ./...
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
-# The system tests need most of the time, so two processes share them.
+# The system tests need most of the time, so two processes share them. The fleets are raced in test-long.
+export FLEET_TESTS := TestLargeFleet|TestFleetWithoutSessions
 RACE_TEST = $(RACE) $(TEST) -short -race -cpu 1 -timeout 30m
 test-race: ## the concurrent ones among those, with the race detector
 	trap 'exit 130' INT; \
 		$(RACE_TEST) -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd|systemtest)$$') || failed=1; \
-		$(RACE_TEST) -run '^Test[A-L]' ./cluster/systemtest & first=$$!; \
+		$(RACE_TEST) -run '^Test[A-L]' -skip '$(FLEET_TESTS)' ./cluster/systemtest & first=$$!; \
 		$(RACE_TEST) -skip '^Test[A-L]' ./cluster/systemtest || failed=1; \
 		wait $$first && [ -z "$$failed" ]
 test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root

@@ -154,6 +154,7 @@ func TestHandshakeQueueGrowsWithTheSessionLimit(t *testing.T) {
 			if open := leader.Parts().FrontEnd.Stats().Sessions; (open >= callers) != fit {
 				t.Errorf("%d of %d callers wait, with a limit of %d sessions", open, callers, limit)
 			}
+			time.Sleep(time.Second) // the gate sheds the queue, whose handshakes the node would otherwise compute as it stops
 		})
 	}
 }
