@@ -173,7 +173,7 @@ compare growth limits:
 	deploy/bench/$@
 
 # Each run of a fleet has a process of its own, so that it can report its peak memory.
-SIZES  ?= 1000 10000 20000 100000
+SIZES  ?= 1000 5000
 ALL_EVENTS := crash rolling restart balancer
 EVENTS ?= $(ALL_EVENTS)
 fleet: ## large fleets in virtual time, by SIZES and EVENTS

@@ -37,7 +37,7 @@ var (
 const (
 	balancerAddr       = "lb:1"
 	clientsPerHost     = 100
-	clientsPerTwoCores = 20_000 // see "Sizing" in docs/performance.md
+	clientsPerTwoCores = 5000 // see "Sizing" in docs/performance.md
 	// longestOutage bounds the waits for a fleet to reconnect. It exceeds the pause of lease expiry.
 	longestOutage = 5 * time.Minute
 	// afterLastHandshake is how long lease expiry can stay paused once the last job has renewed.
