@@ -286,7 +286,7 @@ func showResult(site Site, voters, absent nodeList, settings Settings) {
 	if !settings.NoGrantsUntil.IsZero() {
 		site.Say("Before grants resume, check on the clients' machines that the jobs which have lost their locks have ended.")
 		site.Say(`A job from before the recovery may run on only if "holdfast locks --prefix KEY" lists its key`)
-		site.Say("with its token, and shows that it renews.")
+		site.Say("with its token, and repeated listings show that it renews.")
 		site.Say(`If you cannot check in time, choose a longer pause: see "Pause grants" in the manual.`)
 	}
 }
