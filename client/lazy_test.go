@@ -225,6 +225,18 @@ func foreignServer(greeting string) net.Conn {
 
 // A campaign or a watch gives up only where Open has proof of a wrong setting.
 func TestLazyConnectWaitsThroughOutages(t *testing.T) {
+	redirectAfterSession := func(leader string) func(*network, *Client) {
+		return func(w *network, cl *Client) {
+			w.run("a:1", obliging)
+			if err := cl.Ping(w.t.Context()); err != nil {
+				w.t.Fatal(err)
+			}
+			synctest.Wait()
+			w.run("a:1", redirectTo(leader))
+			w.run("b:1", redirectTo(leader))
+			disconnect(cl)
+		}
+	}
 	for outage, begin := range map[string]func(w *network, cl *Client){
 		"no node": func(*network, *Client) {},
 		"no quorum, and a reused address": func(w *network, _ *Client) {
@@ -241,16 +253,8 @@ func TestLazyConnectWaitsThroughOutages(t *testing.T) {
 			w.runAs("b:1", staging, obliging)
 			disconnect(cl)
 		},
-		"unreachable leader after a session": func(w *network, cl *Client) {
-			w.run("a:1", obliging)
-			if err := cl.Ping(w.t.Context()); err != nil {
-				w.t.Fatal(err)
-			}
-			synctest.Wait()
-			w.run("a:1", redirectTo("internal:1"))
-			w.run("b:1", redirectTo("internal:1"))
-			disconnect(cl)
-		},
+		"unreachable leader after a session":     redirectAfterSession("internal:1"),
+		"redirect to a follower after a session": redirectAfterSession("b:1"),
 	} {
 		// The outage outlasts the call's first attempt.
 		for name, attempt := range map[string]time.Duration{"Campaign": MaxWait, "Watch": 0} {
