@@ -1,11 +1,11 @@
 package tests
 
 import (
-	"fmt"
 	"io/fs"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,27 +79,58 @@ func TestNoAdviceErasesAVolume(t *testing.T) {
 	}
 }
 
-// checkVolumeIsKept runs a script as a terminal does, without "set -e". Before it deletes a claim, it must check or
-// stop the other nodes and retain the volume, and a failure of any of those commands must prevent the deletion.
+// checkVolumeIsKept requires that a script checks or stops the other nodes and retains the volume before it deletes a
+// claim. A failure of any of those commands must prevent the deletion.
 func checkVolumeIsKept(t *testing.T, script string) {
-	// run returns the calls of kubectl, of which the given one fails. No real program is on the path.
-	run := func(failing int) string {
-		const stub = `PATH=/nonexistent n=0 ns=locks name=holdfast nodes=app=holdfast
-			grep() { :; }
-			kubectl() { if [ "$3" = get ]; then echo "volume-of-$5"; else echo "$*"; [ $((n += 1)) != %d ]; fi; }
-			`
-		out, _ := exec.Command("sh", "-c", fmt.Sprintf(stub, failing)+script).CombinedOutput()
-		return string(out)
-	}
-	before, after, _ := strings.Cut(run(0), "delete pvc ")
+	before, after, _ := strings.Cut(kubectlCalls(t, script, ""), "-n locks delete pvc ")
 	claim := regexp.MustCompile(`^\S*`).FindString(after)
 	safe := regexp.MustCompile(`(?s)(--ready|--expect-voters|--replicas=0).*"Retain"}} volume-of-` + claim + "\n")
-	if !safe.MatchString(before) {
+	if volumeDeletion.MatchString(before) || !safe.MatchString(before) {
 		t.Errorf("the script does not check the other nodes and retain the volume:\n%s", script)
 	}
-	for i := range strings.Count(before, "\n") {
-		if volumeDeletion.MatchString(run(i + 1)) {
-			t.Errorf("the script deletes the claim although command %d has failed:\n%s", i+1, script)
+	for line := range strings.Lines(before) {
+		call := strings.TrimSuffix(line, "\n")
+		if volumeDeletion.MatchString(kubectlCalls(t, script, call)) {
+			t.Errorf("the script deletes the claim although %q has failed:\n%s", call, script)
 		}
 	}
+}
+
+// A running node outlives the forced deletion of its pod, and keeps the new nodes from forming a cluster.
+func TestRebuildForcesOnlyPodsOfLostMachines(t *testing.T) {
+	t.Parallel()
+	calls := kubectlCalls(t, documented(t, recoveryPage, rebuildHeading, "```sh\n([^`]*)")[0], "")
+	got := regexp.MustCompile(`.*(--force|--for=delete).*`).FindAllString(calls, -1)
+	want := []string{
+		"-n locks delete pod -l app=holdfast --field-selector=spec.nodeName=lost --force",
+		"-n locks delete pod -l app=holdfast --field-selector=spec.nodeName=lost-and-cordoned --force",
+		"-n locks wait --timeout=15m --for=delete pod -l app=holdfast",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// kubectlCalls runs a script as a terminal does, without "set -e", and returns the arguments of each call of kubectl other
+// than "get". The call with the given arguments fails. The only real program that the script can run is awk.
+func kubectlCalls(t *testing.T, script, failing string) string {
+	const stub = `PATH=/nonexistent ns=locks name=holdfast nodes=app=holdfast awk=$1 failing=$2
+		exec 3>&1 >/dev/null
+		awk() { "$awk" "$@"; }
+		grep() { :; }
+		kubectl() {
+			case $* in
+			'get nodes') printf '%s %s\n' NAME STATUS healthy Ready cordoned Ready,SchedulingDisabled \
+				lost NotReady lost-and-cordoned NotReady,SchedulingDisabled ;;
+			'-n locks get '*) echo "volume-of-$5" ;;
+			*) echo "$*" >&3; [ "$*" != "$failing" ] ;;
+			esac
+		}
+		`
+	awk, err := exec.LookPath("awk")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, _ := exec.Command("sh", "-c", stub+script, "sh", awk, failing).Output() // the script may fail
+	return string(out)
 }
