@@ -12,7 +12,7 @@
 //
 // The server depends only on the interfaces [Node], [Clients] and [Locks], and on optional extensions
 // of them for the lock history, the queues and the clients' activity. Data that needs a call to other
-// nodes or to the sequencer is cached for half a second.
+// nodes or to the sequencer is cached for half a second, or until the membership changes.
 //
 // # Changes
 //

@@ -62,12 +62,13 @@ type Asker struct {
 }
 
 // viewCache caches the data that needs a call to the other nodes or to the sequencer. All requests
-// within viewTTL share one lookup.
+// within viewTTL share one lookup, unless the membership changes.
 type viewCache struct {
-	turn   chan struct{} // full during a lookup; a mutex would stop virtual time while that waits for the network
-	at     time.Time
-	roster cluster.Roster
-	view   frontend.View
+	turn    chan struct{} // full during a lookup; a mutex would stop virtual time while that waits for the network
+	at      time.Time
+	members []cluster.Member // before the lookup
+	roster  cluster.Roster
+	view    frontend.View
 
 	outdated atomic.Bool // a member has failed to respond since the last lookup began
 }
@@ -84,7 +85,9 @@ func (h *handler) cachedView(ctx context.Context) (cluster.Roster, frontend.View
 
 	// Clear the flag before the lookup, so that a failure during it causes another one.
 	outdated := cache.outdated.Swap(false)
-	if outdated || time.Since(cache.at) > viewTTL {
+	members := h.cfg.Node.Status().Members
+	if outdated || time.Since(cache.at) > viewTTL || !slices.Equal(members, cache.members) {
+		cache.members = members
 		// Other requests share the result, so this request's cancellation must not cut the lookup short.
 		cache.roster = h.cfg.Node.Roster(context.WithoutCancel(ctx))
 		cache.view = frontend.View{}

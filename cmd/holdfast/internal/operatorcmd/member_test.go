@@ -8,7 +8,43 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
+
+// A script runs these commands faster than a node's cached list of members expires.
+func TestNextCommandSeesAMembershipChange(t *testing.T) {
+	for name, check := range map[string]func(all operator, removed *virtual.Node){
+		"status": func(all operator, _ *virtual.Node) {
+			all.exits(exit.Unavailable, "status --expect-voters 3", "is 2 instead of 3")
+			all.exits(0, "status --expect-voters 2")
+		},
+		"top": func(all operator, _ *virtual.Node) {
+			all.exits(0, "top", "All 2 voters")
+		},
+		"add": func(all operator, removed *virtual.Node) {
+			all.exits(0, "member add n3 "+removed.Peer, "as a voting member")
+			if voters := all.c.Voters(); voters != "n1 n2 n3" {
+				all.t.Errorf("the command has returned while the voters are %s", voters)
+			}
+			all.exits(0, "status --expect-voters 3")
+		},
+		"add and promote": func(all operator, removed *virtual.Node) {
+			all.exits(exit.Refused, "member promote n3", "unknown member")
+			all.exits(0, "member add --wait 0s n3 "+removed.Peer)
+			all.exits(0, "member promote n3")
+			all.exits(0, "member list", `^n3 +\S+ +yes`)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			operate(t, func(all operator, c *virtual.Cluster) {
+				c.Transfer(c.Nodes[0])
+				all.exits(0, "member remove n3")
+				check(all, c.Nodes[2])
+			})
+		})
+	}
+}
 
 func TestProgressCountsEntries(t *testing.T) {
 	for lag, want := range map[uint64]string{1: " 1 entry behind", 2: " 2 entries behind"} {
