@@ -4,7 +4,7 @@
 //	check the cluster -> learn which holders are steady -> compare the settings -> for each fit voter, the first leader last:
 //	    transfer -> the holders with a schedule renew -> check its advertised addresses
 //	             -> a steady one is overdue -> retreat -> it resumes its schedule: the voter fails; if not, try again
-//	             -> a nearly steady one is overdue -> retreat -> clients not tested
+//	             -> a nearly steady one is overdue -> retreat -> a steady one has yet to follow: try again; if not, clients not tested
 //	             -> another holder's lease is nearly over -> retreat -> clients not tested
 //	             -> the voter hands over -> retreat -> for slowness: a note; for another reason: the voter fails
 //
