@@ -72,6 +72,23 @@ func soakClients(t *testing.T, c *Cluster, s uint64) {
 	if l := c.Leader().Locks(""); len(l.Locks) > 0 {
 		t.Errorf("%d grants are left: %+v", len(l.Locks), l.Locks[0])
 	}
+	checkNoSessions(t, c)
+}
+
+// TestClientSoak draws only a few faults for each seed, and would blame the clients for a session that one has left open.
+func TestFaultsLeaveNoSession(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		for _, inject := range newNemesis(t, c, verify.Workload{}).faults() {
+			inject()
+			time.Sleep(Prompt)
+			checkNoSessions(t, c)
+		}
+	})
+}
+
+func checkNoSessions(t *testing.T, c *Cluster) {
+	t.Helper()
 	for _, n := range c.Nodes {
 		if left := n.Parts().FrontEnd.Stats().Sessions; left > 0 {
 			t.Errorf("%d sessions with %s are left", left, n.ID)

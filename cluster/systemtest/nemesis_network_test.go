@@ -171,7 +171,9 @@ func (n *nemesis) transferCutOff() {
 	n.t.Log("the transfer ended with ", <-done)
 	time.Sleep(2 * heartbeatTimeout) // a leader that has lost its quorum steps down
 	n.serves(nil, term)
-	n.leader().Dial().Lock(fmt.Sprint("after", newOwner()), 1)
+	conn := n.leader().Dial()
+	conn.Lock(fmt.Sprint("after", newOwner()), 1)
+	conn.Close()
 	n.latency(leader.Host, target.Host, memnet.DefaultLatency)
 	n.heal(began)
 }

@@ -120,13 +120,18 @@ func newNemesis(t *testing.T, c *Cluster, w verify.Workload) *nemesis {
 	return &nemesis{loadtest.Record(t, w), t, c, rand.New(rand.NewPCG(w.Seed, 1<<32))}
 }
 
-// any injects one random fault.
-func (n *nemesis) any() {
-	all := []func(){
+// faults returns the faults that suit every workload.
+func (n *nemesis) faults() []func() {
+	return []func(){
 		n.killLeader, n.killFollower, n.powerOffLeader, n.powerOffFollower, n.stopLeader, n.stopFollower, n.freeze,
 		n.killAll, n.wipe, n.slowDisk, n.cutClients, n.holdClients, n.slowClients, n.lossyPeers,
 		n.isolate, n.oneWay, n.flip, n.flap, n.stopCutOff, n.transfer, n.transferCutOff,
 	}
+}
+
+// any injects one random fault.
+func (n *nemesis) any() {
+	all := n.faults()
 	all[n.rng.IntN(len(all))]()
 }
 
