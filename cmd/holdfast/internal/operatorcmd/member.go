@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -214,7 +215,7 @@ func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Cl
 					return done, err
 				}
 				text = "not a member yet; repeated the request"
-			case m.Members[i].Voter && m.Members[i].Problem == "":
+			case knowsThatItVotes(m.Members[i]):
 				done.Done = j.describe(before, m.Members[i].Member)
 				return done, nil
 			default:
@@ -232,6 +233,15 @@ func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Cl
 			return done, ctx.Err()
 		}
 	}
+}
+
+// knowsThatItVotes reports whether a member has learned of its promotion. The leader lists it as a voter earlier.
+func knowsThatItVotes(s admin.MemberState) bool {
+	switch cluster.Role(s.Role) {
+	case cluster.RoleForming, cluster.RoleRemoved, cluster.RoleNonvoter:
+		return false
+	}
+	return s.Voter && s.Problem == ""
 }
 
 // describe says what the change has done to a member that is now a voter.

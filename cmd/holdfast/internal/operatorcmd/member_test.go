@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -44,6 +45,24 @@ func TestNextCommandSeesAMembershipChange(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The leader lists a node as a voter before the node has stored its promotion. The command looks at intervals, so the
+// test varies when the promotion comes.
+func TestAddedNodePassesTheCheckOfVoters(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		c.Transfer(c.Nodes[0])
+		n3 := c.Nodes[2]
+		for _, fsync := range []time.Duration{3 * time.Millisecond, 40 * time.Millisecond} {
+			n3.SetDiskLatency(fsync)
+			for phase := time.Duration(0); phase < time.Second; phase += 37 * time.Millisecond {
+				all.exits(0, "member remove n3")
+				time.Sleep(3*time.Second + phase)
+				all.exits(0, "member add n3 "+n3.Peer)
+				all.exits(0, "status --expect-voters 3")
+			}
+		}
+	})
 }
 
 func TestProgressCountsEntries(t *testing.T) {
