@@ -40,7 +40,8 @@ func TestMemoryStaysBounded(t *testing.T) {
 		})
 	}
 	token := c.Obtain("bystander", 255)
-	// This shows that the nodes hash. A full table can take longer than the period, and they then skip different turns.
+	// Check now that the nodes compare their tables. Hashing a full table can outlast the period, and the nodes may then
+	// have no index in common.
 	checkAgreement(t, c, time.Now())
 	granted := fill("a/")
 	t.Logf("%d grants fit", granted)
@@ -69,6 +70,7 @@ func TestMemoryStaysBounded(t *testing.T) {
 	checkPeaks("after a snapshot was installed")
 
 	for _, n := range c.Nodes {
+		checkNoDifference(t, n)
 		n.Kill()
 	}
 	c.Start()

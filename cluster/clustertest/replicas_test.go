@@ -12,15 +12,20 @@ import (
 // frequentSamples, in a node's environment, makes it hash its lock table twice a second instead of once a minute.
 const frequentSamples = "CLUSTERTEST_SAMPLE_PERIOD=500ms"
 
+func checkNoDifference(t testing.TB, n *Node) {
+	t.Helper()
+	if strings.Contains(n.Log(), "replicas differ") {
+		t.Fatalf("%s has reported that the replicas differ", n.ID)
+	}
+}
+
 // checkAgreement waits until every node has found by itself that all tables agree, after since. No node may ever have
 // reported a difference.
 func checkAgreement(t testing.TB, c *Cluster, since time.Time) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		Eventually(t, func() error {
-			if strings.Contains(n.Log(), "replicas differ") {
-				t.Fatalf("%s has reported that the replicas differ", n.ID)
-			}
+			checkNoDifference(t, n)
 
 			_, metrics, err := n.Get("/metrics")
 			if err != nil {
