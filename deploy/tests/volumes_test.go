@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -82,15 +83,14 @@ func TestNoAdviceErasesAVolume(t *testing.T) {
 // checkVolumeIsKept requires that a script checks or stops the other nodes and retains the volume before it deletes a
 // claim. A failure of any of those commands must prevent the deletion.
 func checkVolumeIsKept(t *testing.T, script string) {
-	before, after, _ := strings.Cut(kubectlCalls(t, script, ""), "-n locks delete pvc ")
+	before, after, _ := strings.Cut(kubectlCalls(t, script, 0), "-n locks delete pvc ")
 	claim := regexp.MustCompile(`^\S*`).FindString(after)
 	safe := regexp.MustCompile(`(?s)(--ready|--expect-voters|--replicas=0).*"Retain"}} volume-of-` + claim + "\n")
 	if volumeDeletion.MatchString(before) || !safe.MatchString(before) {
 		t.Errorf("the script does not check the other nodes and retain the volume:\n%s", script)
 	}
-	for line := range strings.Lines(before) {
-		call := strings.TrimSuffix(line, "\n")
-		if volumeDeletion.MatchString(kubectlCalls(t, script, call)) {
+	for i, call := range slices.Collect(strings.Lines(before)) {
+		if volumeDeletion.MatchString(kubectlCalls(t, script, i+1)) {
 			t.Errorf("the script deletes the claim although %q has failed:\n%s", call, script)
 		}
 	}
@@ -99,12 +99,13 @@ func checkVolumeIsKept(t *testing.T, script string) {
 // A running node outlives the forced deletion of its pod, and keeps the new nodes from forming a cluster.
 func TestRebuildForcesOnlyPodsOfLostMachines(t *testing.T) {
 	t.Parallel()
-	calls := kubectlCalls(t, documented(t, recoveryPage, rebuildHeading, "```sh\n([^`]*)")[0], "")
-	got := regexp.MustCompile(`.*(--force|--for=delete).*`).FindAllString(calls, -1)
+	calls := kubectlCalls(t, documented(t, recoveryPage, rebuildHeading, "```sh\n([^`]*)")[0], 0)
+	got := regexp.MustCompile(`.*(--force|--for=delete|pvc data-holdfast-0).*`).FindAllString(calls, -1)
 	want := []string{
 		"-n locks delete pod -l app=holdfast --field-selector=spec.nodeName=lost --force",
 		"-n locks delete pod -l app=holdfast --field-selector=spec.nodeName=lost-and-cordoned --force",
-		"-n locks wait --timeout=15m --for=delete pod -l app=holdfast",
+		"-n locks wait --timeout=2m --for=delete pod -l app=holdfast",
+		"-n locks delete pvc data-holdfast-0 --ignore-not-found",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -112,10 +113,10 @@ func TestRebuildForcesOnlyPodsOfLostMachines(t *testing.T) {
 }
 
 // kubectlCalls runs a script as a terminal does, without "set -e", and returns the arguments of each call of kubectl other
-// than "get". The call with the given arguments fails. The only real program that the script can run is awk.
-func kubectlCalls(t *testing.T, script, failing string) string {
-	const stub = `PATH=/nonexistent ns=locks name=holdfast nodes=app=holdfast awk=$1 failing=$2
-		exec 3>&1 >/dev/null
+// than "get". The call with the given number fails, counted from 1. The only real program that the script can run is awk.
+func kubectlCalls(t *testing.T, script string, failing int) string {
+	const stub = `PATH=/nonexistent ns=locks name=holdfast nodes=app=holdfast awk=$1 failing=$2 calls=$3
+		: >"$calls"
 		awk() { "$awk" "$@"; }
 		grep() { :; }
 		kubectl() {
@@ -123,7 +124,7 @@ func kubectlCalls(t *testing.T, script, failing string) string {
 			'get nodes') printf '%s %s\n' NAME STATUS healthy Ready cordoned Ready,SchedulingDisabled \
 				lost NotReady lost-and-cordoned NotReady,SchedulingDisabled ;;
 			'-n locks get '*) echo "volume-of-$5" ;;
-			*) echo "$*" >&3; [ "$*" != "$failing" ] ;;
+			*) echo "$*" >>"$calls"; awk "END { exit NR == $failing }" "$calls" ;;
 			esac
 		}
 		`
@@ -131,6 +132,7 @@ func kubectlCalls(t *testing.T, script, failing string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, _ := exec.Command("sh", "-c", stub+script, "sh", awk, failing).Output() // the script may fail
-	return string(out)
+	calls := filepath.Join(t.TempDir(), "calls")
+	_ = exec.Command("sh", "-c", stub+script, "sh", awk, strconv.Itoa(failing), calls).Run() // the script may fail
+	return read(t, calls)
 }
