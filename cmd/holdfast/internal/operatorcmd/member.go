@@ -236,6 +236,7 @@ func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Cl
 }
 
 // knowsThatItVotes reports whether a member has learned of its promotion. The leader lists it as a voter earlier.
+// A candidate counts too, so that an election does not prolong the wait.
 func knowsThatItVotes(s admin.MemberState) bool {
 	switch cluster.Role(s.Role) {
 	case cluster.RoleForming, cluster.RoleRemoved, cluster.RoleNonvoter:
