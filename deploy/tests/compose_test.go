@@ -139,7 +139,6 @@ func TestCompose(t *testing.T) {
 		}
 	}
 	check("after startup")
-	c.checkHTTP()
 	eventually(t, func() error {
 		if health := docker(t, "inspect", "-f", "{{.State.Health.Status}}", c.container(leader)); health != "healthy" {
 			return fmt.Errorf("Docker reports %s as %s", leader, health)
@@ -175,7 +174,10 @@ func TestCompose(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.drill()
-	c.checkRedis() // last, because it leaves a lock to expire, which would fail the drill
+
+	// These come last, because they leave locks to expire, which would fail the drill.
+	c.checkHTTP()
+	c.checkRedis()
 }
 
 var privateHosts atomic.Uint32
