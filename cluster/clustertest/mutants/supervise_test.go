@@ -14,4 +14,24 @@ var superviseMutants = []mutant{
 	{"exit overtakes the stop signal", "cmd/holdfast/supervise/supervise.go",
 		"\tflushSignals()\n", "",
 		"./cmd/holdfast/supervise", "TestStopOnStalledThreadIsNoSuccess"},
+	// A rival starts while the child of a stopped launcher still shuts down.
+	{"release at a launcher's exit", "cmd/holdfast/supervise/shutdown.go",
+		"if r.stopSignalAt.IsZero() {", "if true {",
+		"./cmd/holdfast/supervise", "TestLockOutlastsAStoppedLauncher"},
+	// The same, after a typed Ctrl-C.
+	{"launcher's Ctrl-C is missed", "cmd/holdfast/supervise/shutdown.go",
+		"if typed {", "if false {",
+		"./cmd/holdfast/supervise", "TestLockOutlastsALauncherAfterCtrlC"},
+	// A script does not learn that the child's shutdown ran without the lock.
+	{"loss after a launcher's exit is hidden", "cmd/holdfast/supervise/shutdown.go",
+		"return lost", "return false",
+		"./cmd/holdfast/supervise", "TestWaitForAShutdownEnds"},
+	// The SIGKILL of "docker stop" comes before the release, and the key stays taken.
+	{"wait counts from the launcher's exit", "cmd/holdfast/supervise/shutdown.go",
+		"r.stopSignalAt.Add(", "r.exitedAt.Add(",
+		"./cmd/holdfast/supervise", "TestWaitForAShutdownCountsFromTheLastSignal"},
+	// A service that a trap has started is terminated if holdfast is killed.
+	{"watchdog outlasts the launcher", "cmd/holdfast/supervise/shutdown.go",
+		"\tr.watchdog.close()\n", "",
+		"./cmd/holdfast/supervise", "TestServiceFromATrapSurvivesAKilledSupervisor"},
 }

@@ -18,6 +18,14 @@
 // returns only when all of its groups are gone, because a shell dies immediately while its child
 // may still need the lock to clean up.
 //
+// # Launchers
+//
+// A launcher such as yarn 1 exits with a code as soon as it gets a termination signal, while its child
+// still shuts down. [Run] then waits for the command's groups until half of Command.KillAfter after
+// the last signal, or after the exit if Ctrl-C was typed. A further termination signal, Command.AtMost
+// or the loss of the lock ends the wait. Neither the supervisor nor the watchdog signals those processes,
+// because the command's signal handler may have started one as a service.
+//
 // # Retried commands
 //
 // With Command.Retried, a run has failed unless the command exits with 0 and was not told to stop. After
@@ -45,5 +53,5 @@
 // Four kinds of process keep running without the lock: one that leaves both its group and its
 // parent, as daemons do, or with Command.Retried both its session and its parent; one of another user; one
 // that a server starts for the command, as behind ssh; and one that the command leaves in the background
-// when it exits normally, or with Command.Retried when it succeeds.
+// when it exits with a code (but see "Launchers"), or with Command.Retried when it succeeds.
 package supervise

@@ -26,6 +26,17 @@ var terminalRole func(role, script string)
 // retriedEnv makes a supervisor set Command.Retried.
 const retriedEnv = "SUPERVISE_TEST_RETRIED"
 
+// killAfterEnv overrides a supervisor's Command.KillAfter.
+const killAfterEnv = "SUPERVISE_TEST_KILL_AFTER"
+
+func roleKillAfter() time.Duration {
+	killAfter, err := time.ParseDuration(os.Getenv(killAfterEnv))
+	if err != nil {
+		return time.Second
+	}
+	return killAfter
+}
+
 // The exit codes of the role "supervisor" for Result.Lost and Result.Stopped.
 const (
 	lostCode    = 3
@@ -70,7 +81,7 @@ func TestMain(m *testing.M) {
 			Signals: signals,
 			Retried: os.Getenv(retriedEnv) != "",
 			Path:    "/bin/sh", Args: []string{"sh", "-c", os.Args[len(os.Args)-1]}, Env: os.Environ(),
-			Stdin: os.Stdin, Out: os.Stdout, Err: os.Stderr, Lease: min(lease, time.Minute), KillAfter: time.Second,
+			Stdin: os.Stdin, Out: os.Stdout, Err: os.Stderr, Lease: min(lease, time.Minute), KillAfter: roleKillAfter(),
 			Leash: []string{os.Args[0]}, Log: func(string, ...any) {},
 		}, newFakeLock(lease))
 		if err != nil {

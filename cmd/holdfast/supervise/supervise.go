@@ -75,6 +75,9 @@ const waitAfterKill = 2 * time.Second
 // are late by its whole duration, but Lock.Remaining accounts for it.
 const pollInterval = 250 * time.Millisecond
 
+// leftoverPollInterval is the time between two checks for the command's other processes, whose exit no event reports.
+const leftoverPollInterval = 20 * time.Millisecond
+
 // resendDeadline, as run.sentDeadline, makes the next updateWatchdog send its message even if the deadline has not
 // changed. The message also carries the command's PID and groups, and those change independently.
 const resendDeadline = 0
@@ -150,6 +153,12 @@ func Run(cmd Command, lock Lock) (Result, error) {
 			result.Typed = result.Interrupted
 		}
 	}
+
+	// In all other cases, loop has dealt with the command's other processes.
+	if !r.terminating && !r.status.Signaled() && !cmd.Retried {
+		result.Lost = r.awaitShutdown(result.Typed)
+		result.Stopped = result.Stopped && !result.Lost
+	}
 	return result, nil
 }
 
@@ -179,6 +188,8 @@ type run struct {
 	gotCtrlC    bool           // a retried command received Ctrl-C from the terminal
 	status      unix.WaitStatus
 
+	stopSignalAt time.Time // time of the last termination signal; zero if none
+
 	suspendedAt time.Time // when job control stopped the command and the supervisor; zero once resumed
 	hadTerminal bool      // the command was in the foreground before that stop
 	ttyStops    int       // consecutive stops for the terminal during which the supervisor kept running
@@ -196,6 +207,9 @@ func (r *run) killed() bool { return !r.killedAt.IsZero() }
 
 // suspended reports whether job control has stopped the command, and resume has not run since.
 func (r *run) suspended() bool { return !r.suspendedAt.IsZero() }
+
+// maxHoldIsOver reports whether Command.AtMost has passed.
+func (r *run) maxHoldIsOver() bool { return r.cmd.AtMost > 0 && sinceBoot()-r.began >= r.cmd.AtMost }
 
 // loop handles events, and checks the lease after each, until the run is over.
 func (r *run) loop() Result {
@@ -227,12 +241,7 @@ func (r *run) loop() Result {
 // reports whether the run is over.
 func (r *run) checkLease() (bool, Result) {
 	remaining := r.lock.Remaining()
-	r.child.prune()
-	isInit := os.Getpid() == 1
-	if isInit && time.Since(r.reapedAt) > time.Second {
-		r.reapedAt = time.Now()
-		reapOrphans(r.child.pid, r.watchdog.group())
-	}
+	r.forgetExited()
 
 	// The command has exited by itself or on a forwarded signal. The run is over, unless the lock was lost or
 	// awaitsLeftovers keeps it open for the command's other processes.
@@ -251,7 +260,7 @@ func (r *run) checkLease() (bool, Result) {
 	if !r.terminating && remaining <= r.lead {
 		r.terminate("the lock could not be renewed and its lease is about to expire")
 	}
-	if !r.terminating && r.cmd.AtMost > 0 && sinceBoot()-r.began >= r.cmd.AtMost {
+	if !r.terminating && r.maxHoldIsOver() {
 		r.overran = true
 		r.terminate("the maximum hold is over")
 	}
@@ -297,6 +306,16 @@ func (r *run) checkLease() (bool, Result) {
 	// Terminating only the leftovers of a command that exited under its lock is no loss, as long as the lock lasted.
 	lost := !r.cleaningUp || r.isLost() || remaining <= 0
 	return true, Result{Started: true, Lost: lost, Overran: r.overran, Code: r.code(), Remains: !gone}
+}
+
+// forgetExited drops the command's groups that have ended. As PID 1, it also reaps orphans.
+func (r *run) forgetExited() {
+	r.child.prune()
+	isInit := os.Getpid() == 1
+	if isInit && time.Since(r.reapedAt) > time.Second {
+		r.reapedAt = time.Now()
+		reapOrphans(r.child.pid, r.watchdog.group())
+	}
 }
 
 // collectStops finds out whether a command that has just exited was told to stop. If another process has signalled
@@ -367,6 +386,7 @@ func (r *run) scanOrphans() {
 // programs skip their cleanup on a second signal.
 func (r *run) requestStop(sig syscall.Signal) {
 	r.stopSignal = sig
+	r.stopSignalAt = time.Now()
 	r.child.scan()
 	r.sentDeadline = resendDeadline // the watchdog must learn the groups before the command exits
 	r.updateWatchdog()
@@ -397,7 +417,7 @@ func (r *run) updateWatchdog() {
 // nextCheck returns how long to wait for events before the next lease check.
 func (r *run) nextCheck() time.Duration {
 	if r.terminating || r.exited {
-		return 20 * time.Millisecond // no event reports the exit of the command's other processes
+		return leftoverPollInterval
 	}
 	untilSIGTERM := r.lock.Remaining() - r.lead
 	return min(max(untilSIGTERM, time.Millisecond), pollInterval)

@@ -136,6 +136,12 @@ Child processes:
     and SIGKILL. With --once, this applies to every run that does not succeed.
     On Linux, it then covers the groups that the command has created too, and
     holdfast logs which processes it terminates.
+  - If the command exits with a code after SIGTERM, SIGINT, SIGHUP or SIGQUIT,
+    as yarn 1 does before its child, the lock is held until its other processes
+    have exited. Without --once, they get no further signal, and the wait ends
+    half of --kill-after after the signal, or after the exit if you typed
+    Ctrl-C. Another such signal, --at-most or a lost lock (exit code 74) ends
+    it sooner. holdfast warns of the processes that remain.
   - Signals cannot reach a daemon, which has a session of its own and has left
     its parent. They do reach a helper that it has left behind, such as the
     ProxyJump of an ssh ControlPersist connection. Open a connection that other
