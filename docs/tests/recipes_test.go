@@ -153,15 +153,7 @@ var recipes = map[string]func(r recipe){
 		freeze.finish()
 		r.await("production", 0, 0)
 	},
-	"Hold a lock between CI stages": func(r recipe) {
-		pipeline := r.start(r.blocks[0])
-		pipeline.prints("./deploy.sh")
-		if left := r.await("staging", 1, 0)[0].Remaining; left < 50*time.Minute {
-			r.Errorf("%v of the lease remain", left)
-		}
-		pipeline.finish()
-		r.await("staging", 0, 0)
-	},
+	"Hold a lock between CI stages": testCIStages,
 	"Scheduled jobs": func(r recipe) {
 		const key = "billing/report"
 		// The command takes over from the Go recipe, which then skips the job.
