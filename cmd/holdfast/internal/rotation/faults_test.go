@@ -236,7 +236,8 @@ func TestSlowVoterIsOnlyANote(t *testing.T) {
 	onSite(t, virtual.Config{}, func(s *site) {
 		s.startJob("a", client.WithLease(30*time.Second))
 		s.triggers["n2 leads"] = func() { s.Nodes[1].SetDiskLatency(100 * time.Millisecond) }
-		s.expect("handed_over passed passed", "n2 was slow in term", "clients not tested: n2; the leader is n1\n$")
+		s.expect("handed_over passed passed", "n2 was slow in term", "clients not tested: n2; the leader is n1\n$",
+			"the addresses of n2 were not checked, because it handed over\n")
 	})
 }
 

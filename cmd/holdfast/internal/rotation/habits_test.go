@@ -4,11 +4,13 @@ package rotation
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -51,6 +53,32 @@ func TestWorkerThatOnlySeemsSteadyFailsNoVoter(t *testing.T) {
 	}
 }
 
+func TestWrongAddressBehindASlowItemIsNamedInARepeat(t *testing.T) {
+	cfg := withN3(func(cfg *node.Config) {
+		cfg.Cluster.AdvertiseAdminAddr = strings.Replace(cfg.Cluster.AdvertiseAdminAddr, "n3.test", "n2.test", 1)
+	})
+	onSite(t, cfg, func(s *site) {
+		var slowItem atomic.Bool
+		s.triggers["n2 passed"] = func() { slowItem.Store(true) }
+		s.startCaller("a", client.DefaultLease, func(c *caller) {
+			c.work(1000, func(item int) time.Duration {
+				// The item that is under way at the transfer becomes the slow one.
+				sleep.For(s.running, 4*time.Second+time.Duration(item%2)*1600*time.Millisecond)
+				if slowItem.Swap(false) {
+					return 4 * time.Second
+				}
+				return 0
+			})
+		})
+
+		output := s.expect("passed not_tested passed", "the addresses of n3 were not checked, .*; repeat the test\n")
+		output += s.expect(n3Fails, "leads to another node")
+		if strings.Count(output, "were not checked") != 1 {
+			t.Errorf("a voter whose addresses were checked has a warning:\n%s", output)
+		}
+	})
+}
+
 func TestUnsteadyWorkerIsSpared(t *testing.T) {
 	onSite(t, withoutHandovers, func(s *site) {
 		s.block("a", 2)
@@ -81,7 +109,7 @@ func TestUnsteadyWorkerIsGuardedWhileAddressesAreChecked(t *testing.T) {
 		s.startCaller("a", 4*time.Second, func(c *caller) {
 			c.work(1000, func(item int) time.Duration { return time.Duration(1+item%3) * 400 * time.Millisecond })
 		})
-		s.expect(n2Untested, "because the lease of a ")
+		s.expect(n2Untested, "because the lease of a ", "the addresses of n2 were not checked")
 	})
 }
 

@@ -114,6 +114,8 @@ func (t *turn) warnOfDoubt(grants []*renewals.Grant, action string) {
 
 // giveUp ends the turn without an outcome.
 func (t *turn) giveUp(late []*renewals.Grant) {
+	t.warnOfUncheckedAddresses("a holder was late; repeat the test")
+
 	overdue := renewals.Select(late, t.wasOverdue)
 	if len(overdue) > 0 {
 		t.voter.Reason = fmt.Sprintf("the renewal of %s was overdue, but its holder is not known to renew at equal intervals; check that it reaches %s",
@@ -122,6 +124,11 @@ func (t *turn) giveUp(late []*renewals.Grant) {
 	}
 	t.voter.Reason = fmt.Sprintf("the lease of %s was running out, and its holder has no known schedule; check that it reaches %s",
 		renewals.Describe(late), t.voter.Node)
+}
+
+// warnOfUncheckedAddresses is for a turn that ends early: a voter's addresses are checked last, and only while it leads.
+func (t *turn) warnOfUncheckedAddresses(cause string) {
+	t.addWarning(fmt.Sprintf("the addresses of %s were not checked, because %s", t.voter.Node, cause))
 }
 
 func (t *turn) wasOverdue(g *renewals.Grant) bool { return slices.Contains(t.overdue, g) }
@@ -151,6 +158,7 @@ func (t *turn) judgeHandover(ctx context.Context, after uint64) bool {
 	case reasonSlow:
 		t.voter.Outcome = HandedOver
 		t.voter.Reason = h.text
+		t.warnOfUncheckedAddresses("it handed over") // it would do so in a repeated test too
 	case reasonStranded:
 		t.fail("it " + h.reason + ", and handed over; " + t.remedy(ctx))
 	default:
