@@ -5,6 +5,7 @@ package clustertest
 import (
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"path/filepath"
 	"strings"
@@ -41,6 +42,52 @@ func TestWrongPortIsNamed(t *testing.T) {
 			if !errors.Is(err, client.ErrWrongAddress) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s, client TLS %v: %v", want, conf != nil, err)
 			}
+		}
+	}
+}
+
+// behindProxyHeader returns the address of a proxy that begins each connection to target with a PROXY protocol header.
+func behindProxyHeader(t *testing.T, target string) string {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
+
+	forward := func(front net.Conn) {
+		defer front.Close()
+		back, err := net.Dial("tcp", target)
+		if err != nil {
+			return
+		}
+		defer back.Close()
+
+		// The node refuses the header alone. Further bytes could make it reset the connection.
+		_, _ = io.WriteString(back, "PROXY TCP4 127.0.0.1 127.0.0.1 1 2\r\n")
+		_, _ = io.Copy(front, back)
+		_, _ = io.Copy(io.Discard, front)
+	}
+	go func() {
+		for {
+			front, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			go forward(front)
+		}
+	}()
+	return ln.Addr().String()
+}
+
+func TestProxyHeaderIsNamed(t *testing.T) {
+	t.Parallel()
+	n, _ := startWithTLS(t)
+	addr := behindProxyHeader(t, n.Client)
+	for _, flag := range []string{"--tls-ca=system", "--tls-ca="} {
+		p := StartProcess(t, nil, Binary(t), "query", "key", "--endpoints", addr, flag)
+		if code := p.Wait(Patience); code != 77 || !p.Err.Has("must not send a PROXY protocol header") {
+			t.Errorf("%s: exit code %d: %s", flag, code, p.Err)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -171,11 +172,14 @@ func connectError(err error, clusterName string) error {
 
 // clarifyTLSError adds the remedy to a failed TLS handshake with a client port.
 func clarifyTLSError(err error) error {
+	// A node with TLS takes a PROXY header for a plaintext client, and refuses it in plaintext. Without this hint, each
+	// of the two remedies would lead to the other error.
+	const proxyHint = "a proxy in front of the node must not send a PROXY protocol header"
 	switch {
 	case errors.As(err, new(*wire.Refusal)):
-		return adminclient.ErrNodeRequiresTLS
+		return fmt.Errorf("%w; %s", adminclient.ErrNodeRequiresTLS, proxyHint)
 	case errors.As(err, new(tls.RecordHeaderError)):
-		return adminclient.ErrNodeWithoutTLS
+		return fmt.Errorf("%w; %s", adminclient.ErrNodeWithoutTLS, proxyHint)
 	}
 	return adminclient.ClarifyTransportError(err)
 }
