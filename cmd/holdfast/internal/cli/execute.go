@@ -89,6 +89,9 @@ func FlagError(cmd *cobra.Command, err error) error {
 	var bad *settings.Error
 	var invalid *pflag.InvalidValueError
 	if !errors.As(err, &bad) {
+		if meant, port := otherEndpointsFlag(cmd, err); meant != "" {
+			return exit.Usagef("%v; did you mean --%s, with the nodes' %s addresses? See %s --help", err, meant, port, cmd.CommandPath())
+		}
 		if meant := LikelyFlag(cmd, err); meant != "" {
 			return exit.Usagef("%v; did you mean --%s? See %s --help", err, meant, cmd.CommandPath())
 		}
@@ -105,6 +108,10 @@ func FlagError(cmd *cobra.Command, err error) error {
 
 // LikelyFlag returns the name of the flag that was probably meant, if err is about an unknown long flag, or "".
 func LikelyFlag(cmd *cobra.Command, err error) string {
+	if meant, _ := otherEndpointsFlag(cmd, err); meant != "" {
+		return meant
+	}
+
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok || unknown.GetSpecifiedShortnames() != "" {
 		return ""
@@ -114,6 +121,23 @@ func LikelyFlag(cmd *cobra.Command, err error) string {
 		return ""
 	}
 	return flag.Name
+}
+
+// otherEndpointsFlag returns cmd's flag for the nodes' addresses and the kind of their port, if err is about the flag
+// for the other port. The two flags cannot be aliases, because the addresses differ.
+func otherEndpointsFlag(cmd *cobra.Command, err error) (name, port string) {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
+		return "", ""
+	}
+
+	switch typed := NormalizeFlag(nil, unknown.GetSpecifiedName()); {
+	case typed == "endpoints" && cmd.Flag("admin-endpoints") != nil:
+		return "admin-endpoints", "admin"
+	case typed == "admin-endpoints" && cmd.Flag("endpoints") != nil:
+		return "endpoints", "client"
+	}
+	return "", ""
 }
 
 // Configured annotates commands that also read a configuration file and environment variables.
