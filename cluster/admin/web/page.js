@@ -57,7 +57,7 @@ async function poll() {
 pause.hidden = false;
 pause.addEventListener('click', () => {
   paused = !paused;
-  pause.textContent = paused ? 'Resume' : 'Pause';
+  pause.textContent = paused ? 'Resume updates' : 'Pause updates';
   if (paused) clearTimeout(timer); else poll();
 });
 document.addEventListener('visibilitychange', () => {
