@@ -55,6 +55,20 @@ func (s NodeStatus) HasLeader() bool {
 	return s.IsLeader() || (s.Status != nil && s.Ready && s.Leader.Node != "")
 }
 
+// NotReadyVoter returns why a node is not a ready voter, or "".
+func (s NodeStatus) NotReadyVoter() string {
+	isSelf := func(m admin.Member) bool { return m.Voter && m.Incarnation == s.Incarnation }
+	switch {
+	case !s.Responded():
+		return s.Error
+	case !s.Ready:
+		return s.NotReady
+	case !slices.ContainsFunc(s.Members, isSelf):
+		return "it is not a voter yet"
+	}
+	return ""
+}
+
 // CheckHasLeader returns nil if a node is the leader or follows one.
 func CheckHasLeader(statuses []NodeStatus) error {
 	if slices.ContainsFunc(statuses, NodeStatus.HasLeader) {

@@ -16,10 +16,10 @@ import (
 // stdio is the file name that stands for standard input or output.
 const stdio = "-"
 
-// loadBackup is readBackup for a command's argument, which may be stdio.
+// loadBackup is ReadBackup for a command's argument, which may be stdio.
 func loadBackup(env *cli.Env, arg string, archive io.Writer) (backup.Manifest, error) {
 	if arg != stdio {
-		return readBackup(arg, archive)
+		return ReadBackup(arg, archive)
 	}
 	if env.In == nil || cli.IsTerminal(env.In) {
 		return backup.Manifest{}, exit.Usagef("standard input is not a file or a pipe: redirect it from a backup, or name a file")
@@ -27,8 +27,8 @@ func loadBackup(env *cli.Env, arg string, archive io.Writer) (backup.Manifest, e
 	return verifyBackup("standard input", env.In, archive)
 }
 
-// readBackup is verifyBackup for a file.
-func readBackup(path string, archive io.Writer) (backup.Manifest, error) {
+// ReadBackup verifies a backup file, and copies it to archive without compression.
+func ReadBackup(path string, archive io.Writer) (backup.Manifest, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return backup.Manifest{}, exit.Errorf(exit.Failed, "%v", err)

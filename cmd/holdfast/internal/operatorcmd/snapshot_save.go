@@ -201,7 +201,7 @@ func saveFrom(ctx context.Context, o *adminclient.Client, out *cli.Output, s adm
 		m, _, err = backup.Read(f)
 	}
 	if err == nil && !s.HasLeader() {
-		if old, err := readBackup(name(m), io.Discard); err == nil && old.ClusterID == m.ClusterID && old.Index > m.Index {
+		if old, err := ReadBackup(name(m), io.Discard); err == nil && old.ClusterID == m.ClusterID && old.Index > m.Index {
 			return m, adminclient.Errorf(adminclient.ErrUnavailable, "%s: the node has no leader and its state is older than %s; the file was not replaced", s.Address, name(m))
 		}
 	}

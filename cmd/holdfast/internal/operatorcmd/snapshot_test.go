@@ -64,7 +64,7 @@ func TestWhatIsNoBackupIsRejectedAtOnce(t *testing.T) {
 	if err := os.WriteFile(path, nil, 0o600); err != nil || os.Truncate(path, 3e9) != nil {
 		t.Fatal("cannot create a sparse file")
 	}
-	if _, err := readBackup(path, io.Discard); err == nil || !strings.Contains(err.Error(), "maximum size of a backup") {
+	if _, err := ReadBackup(path, io.Discard); err == nil || !strings.Contains(err.Error(), "maximum size of a backup") {
 		t.Errorf("a file of 3 GB: %v", err)
 	}
 }

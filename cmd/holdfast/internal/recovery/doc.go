@@ -1,4 +1,5 @@
-// Package recovery decides and orders the steps of "cluster.sh recover". It does no I/O: [Run] works through a [Site].
+// Package recovery decides and orders the steps of "cluster.sh recover" and "holdfast recover-pods". It does no I/O: [Run]
+// works through a [Site]. The files named hosts* hold the steps that only [Hosts] need.
 //
 // The saved plan is the nodes' settings. Their new data directory lies inside the old one, and its name identifies the
 // survivor and its last log entry (see [Lineage]). Each run derives the progress from what the hosts have, so no record

@@ -20,7 +20,8 @@ type Request struct {
 	Script         string // the path of cluster.sh as a word for a shell
 }
 
-func (r Request) choosesPause() bool { return r.NoPause || !r.Until.IsZero() }
+// ChoosesPause reports whether the operator has overridden the computed pause.
+func (r Request) ChoosesPause() bool { return r.NoPause || !r.Until.IsZero() }
 
 // Backup is a verified backup file.
 type Backup struct {
@@ -28,15 +29,16 @@ type Backup struct {
 	backup.Manifest
 }
 
-// Node is what is known of one node in cluster.yaml.
+// Node is what is known of one node.
 type Node struct {
 	ID            string
-	DataDir       string    // according to cluster.yaml
+	DataDir       string    // according to cluster.yaml or the StatefulSet
 	NoGrantsUntil time.Time // likewise
+	RevertedDir   string    // stands for Data.Reverted at a site that keeps the mark outside the directory
 
 	Host      *Host // nil unless the host has reported
 	HostError string
-	Absent    bool // ssh does not reach the host
+	Absent    bool // the host or the volume is out of reach
 	Copy      Comparison
 
 	Status      *admin.Status // nil unless the admin port has reported
@@ -131,8 +133,8 @@ func (n Node) servesBackups() bool {
 	return n.Status != nil && n.Status.ClusterID != "" && !n.Status.Replaying
 }
 
-// hasLeader is false until the cluster has an ID, before which it grants nothing.
-func (n Node) hasLeader() bool {
+// HasLeader is false until the cluster has an ID, before which it grants nothing.
+func (n Node) HasLeader() bool {
 	return n.Status != nil && n.Status.Leader.Node != "" && n.Status.ClusterID != ""
 }
 
@@ -186,20 +188,20 @@ func (n Node) find(match func(Lineage) bool) (Lineage, bool) {
 	return "", false
 }
 
-// nodeList is in the order of cluster.yaml.
-type nodeList []Node
+// Nodes is in the order of cluster.yaml, or of the pods' ordinals.
+type Nodes []Node
 
-func (list nodeList) where(keep func(Node) bool) nodeList {
+func (list Nodes) where(keep func(Node) bool) Nodes {
 	return slices.DeleteFunc(slices.Clone(list), func(n Node) bool { return !keep(n) })
 }
 
-func (list nodeList) reached() nodeList {
+func (list Nodes) reached() Nodes {
 	return list.where(func(n Node) bool { return n.Host != nil })
 }
-func (list nodeList) absent() nodeList { return list.where(func(n Node) bool { return n.Absent }) }
+func (list Nodes) absent() Nodes { return list.where(func(n Node) bool { return n.Absent }) }
 
 // get returns the zero Node for an unknown ID.
-func (list nodeList) get(id string) Node {
+func (list Nodes) get(id string) Node {
 	for _, n := range list {
 		if n.ID == id {
 			return n
@@ -208,13 +210,13 @@ func (list nodeList) get(id string) Node {
 	return Node{}
 }
 
-func (list nodeList) has(id string) bool { return list.get(id).ID != "" }
+func (list Nodes) has(id string) bool { return list.get(id).ID != "" }
 
-func (list nodeList) ids() (ids []string) {
+func (list Nodes) ids() (ids []string) {
 	for _, n := range list {
 		ids = append(ids, n.ID)
 	}
 	return ids
 }
 
-func (list nodeList) String() string { return strings.Join(list.ids(), " ") }
+func (list Nodes) String() string { return strings.Join(list.ids(), " ") }

@@ -46,3 +46,14 @@ func (l Lineage) survivor() string {
 	}
 	return m[1]
 }
+
+// WithoutPlans returns l without its latest recoveries, as far as their survivors prove that those have never served.
+func (l Lineage) WithoutPlans(nodes Nodes) Lineage {
+	for l != "" && nodes.get(l.survivor()).data(l).isUnstarted() {
+		l = l.parent()
+	}
+	return l
+}
+
+// parent returns the lineage before the latest recovery, of which l must have one.
+func (l Lineage) parent() Lineage { return l[:strings.LastIndex(string(l), "/")] }

@@ -27,9 +27,9 @@ type plan struct {
 }
 
 // plan needs stopped nodes. rescued are the backups that this and earlier runs have saved from them.
-func (s situation) plan(rescued []Backup) (plan, error) {
+func (s Situation) plan(rescued []Backup) (plan, error) {
 	if running := s.nodes.where(Node.isRunning); len(running) > 0 {
-		return plan{}, refuse("found %s running after all nodes were stopped: suspend whatever starts nodes, and repeat the command", running)
+		return plan{}, Refuse("found %s running after all nodes were stopped: suspend whatever starts nodes, and repeat the command", running)
 	}
 
 	best := s.data(s.best)
@@ -46,38 +46,38 @@ func (s situation) plan(rescued []Backup) (plan, error) {
 
 	p.Lineage = s.current.next(s.best.ID, best)
 	// A pause that is still on protects the grants that an earlier recovery has lost.
-	p.safeEnd = later(PauseEnd(s.clock(), p.lease), s.earlierPause())
+	p.safeEnd = later(PauseEnd(s.Clock(), p.lease), s.earlierPause())
 	p.NoGrantsUntil = p.safeEnd
-	if s.choosesPause() {
+	if s.ChoosesPause() {
 		p.NoGrantsUntil = s.Until
 	}
 	return p, s.checkUntil()
 }
 
-func (s situation) checkUntil() error {
-	if s.Until.IsZero() || s.Until.After(s.clock()) {
+func (s Situation) checkUntil() error {
+	if s.Until.IsZero() || s.Until.After(s.Clock()) {
 		return nil
 	}
-	return refuse("--no-grants-until has passed, because a host's clock shows %s: leave it out, give a later time, or use --no-pause",
-		formatTime(s.clock()))
+	return Refuse("--no-grants-until has passed, because a host's clock shows %s: leave it out, give a later time, or use --no-pause",
+		FormatTime(s.Clock()))
 }
 
-func (s situation) checkBackup(b Backup) error {
+func (s Situation) checkBackup(b Backup) error {
 	best := s.data(s.best)
 	sameCluster := b.ClusterID == best.ClusterID
 	switch {
 	case sameCluster && b.Index > best.Index:
-		return refuse("%s is newer than the best survivor, with log index %d against %d on %s: %s",
+		return Refuse("%s is newer than the best survivor, with log index %d against %d on %s: %s",
 			b.File, b.Index, best.Index, s.best.ID, seeRebuild)
 	case !sameCluster && b.Taken.After(best.LastWrite):
-		return refuse("%s has cluster ID %s, and was taken after the last write to %s, which has %s: %s",
+		return Refuse("%s has cluster ID %s, and was taken after the last write to %s, which has %s: %s",
 			b.File, b.ClusterID, s.best.ID, best.ClusterID, seeTwoClusters)
 	}
 	return nil
 }
 
 // longestLease falls back on --max-lease after a revert or a divergence, which can erase the record on every node.
-func (s situation) longestLease() (lease time.Duration) {
+func (s Situation) longestLease() (lease time.Duration) {
 	isUnknown := slices.ContainsFunc(s.nodes, func(n Node) bool { return s.isReverted(n) || s.data(n).Diverged })
 	for _, n := range s.nodes.reached() {
 		lease = max(lease, s.data(n).LongestLease)
@@ -88,8 +88,8 @@ func (s situation) longestLease() (lease time.Duration) {
 	return lease
 }
 
-// clock returns the latest of the hosts' clocks, because any host may lead when the pause ends.
-func (s situation) clock() (now time.Time) {
+// Clock returns the latest of the hosts' clocks, because any host may lead when the pause ends.
+func (s Situation) Clock() (now time.Time) {
 	for _, n := range s.nodes.reached() {
 		now = later(now, n.Host.Clock)
 	}
@@ -97,9 +97,9 @@ func (s situation) clock() (now time.Time) {
 }
 
 // earlierPause returns the end of the longest pause that is still on, in cluster.yaml or at a survivor, or the zero time.
-func (s situation) earlierPause() (until time.Time) {
+func (s Situation) earlierPause() (until time.Time) {
 	for _, n := range s.nodes {
-		if n.NoGrantsUntil.After(s.clock()) {
+		if n.NoGrantsUntil.After(s.Clock()) {
 			until = later(until, n.NoGrantsUntil)
 		}
 	}
@@ -113,9 +113,9 @@ func (s situation) earlierPause() (until time.Time) {
 }
 
 // resumedPause returns the pause for the nodes that a committed recovery has yet to start.
-func (s situation) resumedPause(now nodeList) time.Time {
+func (s Situation) resumedPause(now Nodes) time.Time {
 	until := later(s.earlierPause(), s.Until)
-	if s.choosesPause() || slices.ContainsFunc(now, Node.hasLeader) {
+	if s.ChoosesPause() || slices.ContainsFunc(now, Node.HasLeader) {
 		return until
 	}
 
@@ -136,4 +136,5 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+// FormatTime returns a time as no-grants-until takes it.
+func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

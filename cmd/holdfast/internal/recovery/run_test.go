@@ -150,7 +150,7 @@ func TestPlans(t *testing.T) {
 			s.edit("n5", "", func(d *Data) { d.Incarnation = "former" })
 		}},
 		"colleague was faster": {"from n1 already", during(1, func(s *fakeSite) error {
-			return Run(s, Request{Lost: []string{"n3", "n4", "n5"}})
+			return Run(OnHosts(s), Request{Lost: []string{"n3", "n4", "n5"}})
 		})},
 	}, func(s *fakeSite, err error) {
 		if err != nil || len(s.formed) != 1 {

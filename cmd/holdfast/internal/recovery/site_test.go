@@ -146,7 +146,7 @@ func (s *fakeSite) run(r Request, pattern string) error {
 	s.Helper()
 	s.output.Reset()
 	s.changes = nil
-	err := Run(s, r)
+	err := Run(OnHosts(s), r)
 	result := "OK"
 	if err != nil {
 		result = err.Error()

@@ -2,13 +2,10 @@ package setupcmd
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -16,12 +13,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 )
 
@@ -34,19 +31,6 @@ const (
 	startTimeout  = 5 * time.Minute
 )
 
-// commandError is the failure of a child process.
-type commandError struct {
-	code int
-	text string
-}
-
-func (e commandError) Error() string { return e.text }
-
-func exitCode(err error) int {
-	failure, _ := errors.AsType[commandError](err)
-	return failure.code
-}
-
 // command takes no settings from the environment, which may be that of another cluster.
 func (s *sshSite) command(name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(s.ctx, name, args...)
@@ -56,15 +40,7 @@ func (s *sshSite) command(name string, args ...string) *exec.Cmd {
 }
 
 func (s *sshSite) output(name string, args ...string) ([]byte, error) {
-	var stderr bytes.Buffer
-	cmd := s.command(name, args...)
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
-		return out, nil
-	}
-	text := strings.TrimPrefix(strings.Join(strings.Fields(stderr.String()), " "), "holdfast: ")
-	return nil, commandError{cmd.ProcessState.ExitCode(), cmp.Or(text, err.Error())}
+	return recoverycli.Output(s.command(name, args...))
 }
 
 // on runs a line of sh as root on a node's host. sudo's secure_path may lack /usr/local/bin.
@@ -119,45 +95,23 @@ func (s *sshSite) Remove(id string, members []string, timeout time.Duration) err
 	return err
 }
 
-func (s *sshSite) Rescue(ids []string) (saved []recovery.Backup, failures error) {
+func (s *sshSite) Rescue(ids []string) (_ []recovery.Backup, failures error) {
 	dir := filepath.Join(s.dir, rescueDir)
 	for _, id := range ids {
 		addr, files := s.adminPort(id)
-		file := filepath.Join(dir, time.Now().UTC().Format("20060102T150405.000Z")+"-"+id+".tar")
+		file := recoverycli.RescueFile(dir, id)
 		out, err := s.output("holdfast", "snapshot", "save", file, "--timeout", "0s", "--admin-endpoints", addr,
 			"--tls-ca", files.CA, "--tls-cert", files.Cert, "--tls-key", files.Key)
 		switch {
 		case err == nil:
 			s.Say("%s", bytes.TrimSpace(out))
-		case exitCode(err) == exit.Unavailable:
+		case recoverycli.ExitCode(err) == exit.Unavailable:
 			s.Say("%s serves no backup: %v", id, err)
 		default:
 			failures = errors.Join(failures, fmt.Errorf("save a backup of %s (to go without one, stop that node yourself): %w", id, err))
 		}
 	}
-
-	entries, _ := os.ReadDir(dir) // it is missing until a node has served a backup
-	for _, e := range entries {
-		if filepath.Ext(e.Name()) != ".tar" {
-			continue
-		}
-		b, err := s.readBackup(filepath.Join(dir, e.Name()))
-		if err != nil {
-			s.Say("warning: %v", err)
-			continue
-		}
-		saved = append(saved, b)
-	}
-	return saved, failures
-}
-
-func (s *sshSite) readBackup(file string) (recovery.Backup, error) {
-	b := recovery.Backup{File: file}
-	out, err := s.output("holdfast", "snapshot", "inspect", "-o", "json", "--", file)
-	if err == nil {
-		err = json.Unmarshal(out, &b.Manifest)
-	}
-	return b, err
+	return recoverycli.Rescued(s, dir), failures
 }
 
 func (s *sshSite) Stop(id string) error {
@@ -171,7 +125,7 @@ func (s *sshSite) DisableUnlessRunning(id string) (bool, error) {
 	const line = "case $(systemctl is-active holdfast) in " +
 		"inactive | failed) systemctl stop holdfast && systemctl disable holdfast ;; *) exit %d ;; esac"
 	_, err := s.on(id, fmt.Sprintf(line, running))
-	if err != nil && exitCode(err) != running {
+	if err != nil && recoverycli.ExitCode(err) != running {
 		return false, fmt.Errorf("disabling %s: %w", id, err)
 	}
 	return err != nil, nil
@@ -218,7 +172,7 @@ func (s *sshSite) Start(id string) error {
 	started := time.Now()
 	reported := started
 	for {
-		why := notReadyVoter(s.status(id))
+		why := s.status(id).NotReadyVoter()
 		switch {
 		case why == "":
 			return nil
@@ -230,18 +184,4 @@ func (s *sshSite) Start(id string) error {
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
-}
-
-// notReadyVoter returns why a node is not a ready voter, or "".
-func notReadyVoter(st adminclient.NodeStatus) string {
-	isSelf := func(m admin.Member) bool { return m.Voter && m.Incarnation == st.Incarnation }
-	switch {
-	case !st.Responded():
-		return st.Error
-	case !st.Ready:
-		return st.NotReady
-	case !slices.ContainsFunc(st.Members, isSelf):
-		return "it is not a voter yet"
-	}
-	return ""
 }

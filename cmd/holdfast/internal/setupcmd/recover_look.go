@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
 )
 
 // Look tries ssh to an absent host only once, because each attempt takes 10 s of the holders' leases. If its node
@@ -60,7 +61,7 @@ func (s *sshSite) examine(n *recovery.Node) {
 		err = s.readReport(n, out)
 	}
 
-	switch code := exitCode(err); {
+	switch code := recoverycli.ExitCode(err); {
 	case err == nil:
 	case code == exit.Usage || code == exit.NotFound:
 		n.HostError = "its host lacks holdfast 0.10 or later, which the pause needs: install the package there, and repeat the command"

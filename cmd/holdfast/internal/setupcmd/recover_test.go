@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
@@ -21,7 +22,7 @@ const lineage = "/recovered-from-n1-0123456789"
 func (s site) saveRecovery(base string) {
 	s.Helper()
 	before := s.read("prod/cluster.yaml")
-	hosts := &sshSite{env: cli.New(nil, nil, io.Discard, io.Discard), dir: "prod"}
+	hosts := &sshSite{Operator: recoverycli.NewConsole(s.Context(), cli.New(nil, nil, io.Discard, io.Discard)), env: cli.New(nil, nil, io.Discard, io.Discard), dir: "prod"}
 	const config = "prod/nodes/n2/holdfast.yaml"
 	s.check(hosts.Save(recovery.Settings{Lineage: lineage, NoGrantsUntil: time.Date(2036, 1, 2, 3, 4, 5, 0, time.UTC)}))
 	s.has(config, `no-grants-until: "2036-01-02T03:04:05Z"`)

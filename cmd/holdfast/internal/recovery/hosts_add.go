@@ -15,7 +15,7 @@ const (
 )
 
 // addNodes adds nodes to a running cluster, one at a time.
-func addNodes(site Site, s situation, nodes nodeList) (Settings, error) {
+func addNodes(site Hosts, s Situation, nodes Nodes) (Settings, error) {
 	settings := Settings{Lineage: s.current, NoGrantsUntil: s.resumedPause(s.nodes)}
 	if err := site.Save(settings); err != nil {
 		return settings, err
@@ -31,11 +31,11 @@ func addNodes(site Site, s situation, nodes nodeList) (Settings, error) {
 	return settings, nil
 }
 
-func addNode(site Site, s situation, settings Settings, id string) error {
+func addNode(site Hosts, s Situation, settings Settings, id string) error {
 	if s.nodes.get(id).runsFrom(s.current) {
 		return site.Start(id)
 	}
-	s, err := lookAgain(site, s) // the previous node may have taken minutes
+	s, err := s.lookAtSameRecovery() // the previous node may have taken minutes
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func addNode(site Site, s situation, settings Settings, id string) error {
 	n := s.nodes.get(id)
 	switch {
 	case n.Absent:
-		err = refuse("%s: %s; repeat the command", id, n.HostError)
+		err = Refuse("%s: %s; repeat the command", id, n.HostError)
 	case s.mayBeStray(n):
 		err = stopStray(site, s, n)
 	case n.runsFrom(s.current): // it has started since the first look
@@ -53,11 +53,11 @@ func addNode(site Site, s situation, settings Settings, id string) error {
 	if err != nil {
 		return err
 	}
-	return startNodes(site, s, settings, nodeList{n})
+	return startNodes(site, s, settings, Nodes{n})
 }
 
 // mayBeStray reports whether a node has joined the cluster from another directory than the recovery's, or could at any moment.
-func (s situation) mayBeStray(n Node) bool {
+func (s Situation) mayBeStray(n Node) bool {
 	d := n.data(n.inUse())
 	canJoin := !d.hasServed() || d.ClusterID == s.clusterID()
 	isInstalled := n.Host.DataDir != ""
@@ -65,7 +65,7 @@ func (s situation) mayBeStray(n Node) bool {
 }
 
 // stopStray succeeds only if the node is stopped, and a leader has confirmed since that it has no vote.
-func stopStray(site Site, s situation, n Node) error {
+func stopStray(site Hosts, s Situation, n Node) error {
 	members := s.nodes.where(func(m Node) bool { return m.Status != nil && m.Status.ClusterID == s.clusterID() }).ids()
 	site.Say("making sure that %s has no vote", n.ID)
 
@@ -98,18 +98,18 @@ func stopStray(site Site, s situation, n Node) error {
 	return fmt.Errorf("no leader has confirmed that %s has no vote, so it keeps its old settings: %w", n.ID, unconfirmed)
 }
 
-func remove(site Site, id string, members []string) error {
+func remove(site Hosts, id string, members []string) error {
 	if err := site.Remove(id, members, removalTimeout); err != nil {
-		return refuse(`left %s with its old settings, because the cluster may need its vote (%v): see "holdfast member list", `+
+		return Refuse(`left %s with its old settings, because the cluster may need its vote (%v): see "holdfast member list", `+
 			"start or remove the voters that are down, and repeat the command", id, err)
 	}
 	return nil
 }
 
 // undoStop starts a node again, unless an earlier push would make it start from another directory, without its vote.
-func undoStop(site Site, n Node) error {
+func undoStop(site Hosts, n Node) error {
 	if n.inUse() != n.installed() {
-		return refuse("stopped %s, whose vote the cluster may need: repeat the command now, which says what to do", n.ID)
+		return Refuse("stopped %s, whose vote the cluster may need: repeat the command now, which says what to do", n.ID)
 	}
 	return site.StartUnchanged(n.ID)
 }

@@ -15,7 +15,7 @@ func recoveredAlone(t *testing.T) *fakeSite {
 	s := newSite(t, 3)
 	s.turnOff("n2", "n3")
 	s.safeFrom = s.now.Add(lease)
-	if err := Run(s, Request{Lost: []string{"n2", "n3"}}); err != nil {
+	if err := Run(OnHosts(s), Request{Lost: []string{"n2", "n3"}}); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -106,7 +106,7 @@ func (o order) try(t *testing.T) (changes int) {
 			}
 		}
 	}
-	err := Run(s, Request{})
+	err := Run(OnHosts(s), Request{})
 	changes = len(s.changes)
 	isInterrupted := o.failAt <= changes
 	s.failAt = 0
@@ -123,7 +123,7 @@ func (o order) try(t *testing.T) (changes int) {
 		s.boot(advisedStart.FindStringSubmatch(advice.Error())[1])
 	}
 	if isInterrupted {
-		err = Run(s, Request{})
+		err = Run(OnHosts(s), Request{})
 	}
 
 	if err != nil || len(s.formed) != 1 {
@@ -277,7 +277,7 @@ func TestRepeatWithAShorterPause(t *testing.T) {
 			_ = s.run(r, refusal)
 			_ = s.Push("n2")
 			_ = s.run(r, refusal) // a push does not end it
-			_ = s.run(Request{}, "themselves at "+formatTime(pause))
+			_ = s.run(Request{}, "themselves at "+FormatTime(pause))
 			_ = s.run(r, refusal)
 			s.turnOff("n1", "n2")
 			s.boot("n1", "n2")

@@ -1,0 +1,56 @@
+package recovery
+
+import "errors"
+
+// Operator is the person who runs a recovery.
+type Operator interface {
+	Say(format string, args ...any)
+	// Confirm fails unless the operator agrees.
+	Confirm(question string) error
+}
+
+// Storage is the nodes' data. Every method is idempotent.
+type Storage interface {
+	// Rescue saves a backup from each of these nodes that serves one, and returns all that it has ever saved.
+	Rescue(ids []string) ([]Backup, error)
+	// MarkReverted makes later looks report a directory as reverted.
+	MarkReverted(id, dir string) error
+	// Recover creates newDir, unless it exists.
+	Recover(id, oldDir, newDir string) error
+}
+
+// ErrNotRescued marks a failure of Rescue that the operator may accept.
+var ErrNotRescued = errors.New("saved no backup")
+
+// Site is where a cluster runs: on hosts, or in a StatefulSet. Every method is idempotent.
+type Site interface {
+	Operator
+	Storage
+
+	// Look examines all nodes.
+	Look() ([]Node, error)
+	// Check adds the site's own reasons to refuse. It must refuse if a node is neither examined nor absent.
+	Check(Situation) error
+	Advice(Situation) Advice
+
+	// StopAll stops the nodes, and keeps them from starting.
+	StopAll(Situation) error
+	// StartAll gives the stopped nodes the settings, starts them, and reports the result.
+	StartAll(Situation, Settings) error
+	// Resume completes a committed recovery.
+	Resume(Situation) error
+}
+
+// Advice holds the parts of messages that depend on the site.
+type Advice struct {
+	Precautions []string // what the operator confirms before the stop
+	Stopped     string   // what StopAll does to the nodes, as a verb in the past tense
+	ByHand      string   // the title of the manual's steps without this command
+
+	Stop        string                  // how to stop all nodes by hand
+	Undo        string                  // how to drop an abandoned plan; a next step follows it, unless it is empty
+	Start       func(Nodes) string      // how to start nodes with their old data
+	StartStrays func(Nodes) string      // the same, if some have their votes in another directory
+	AddVoter    string                  // where a voter is missing, and the remedy
+	Unmark      func(dir string) string // how to undo MarkReverted
+}
