@@ -24,4 +24,40 @@ var recoveryMutants = []mutant{
 	{"a recovery installs older access rules", "cmd/holdfast/internal/recovery/hosts_refusals.go",
 		"s.checkCopy()", "error(nil)",
 		"./cmd/holdfast/internal/recovery", "TestOlderCopyAddsNoHost"},
+	// A recovery starts after a reconciler has run the old cluster.
+	{"a patch ignores the generation", "cmd/holdfast/internal/podrecovery/statefulset.go",
+		"{\"test\", \"/metadata/generation\", set.Generation},", "",
+		"./cmd/holdfast/internal/podrecovery", "TestEachPatchTestsTheGeneration"},
+	// Empty pods form a cluster, and grant held keys.
+	{"a stop omits join-only", "cmd/holdfast/internal/podrecovery/statefulset.go",
+		"0, set.container().Env.with(joinOnlySetting, \"true\")", "0, set.container().Env",
+		"./cmd/holdfast/internal/podrecovery", "TestRefusalsAfterTheStop"},
+	// A node runs on without its pod.
+	{"an unnamed pod is deleted by force", "cmd/holdfast/internal/podrecovery/stop.go",
+		"case !s.isNamed(id):", "case false:",
+		"./cmd/holdfast/internal/podrecovery", "TestOnlyNamedPodsAreForced"},
+	// The survivor stays Pending.
+	{"no placeholder reserves the machine", "cmd/holdfast/internal/podrecovery/start.go",
+		"s.reserveMachine(survivor)", "error(nil)",
+		"./cmd/holdfast/internal/podrecovery", "TestRepeatCompletes"},
+	// The key of a lost grant is granted.
+	{"a pod without the pause keeps running", "cmd/holdfast/internal/podrecovery/start.go",
+		"s.apply(s.set.stopped(len(s.ids)))", "error(nil)",
+		"./cmd/holdfast/internal/podrecovery", "TestNodeWithoutThePauseIsStopped"},
+	// A reverted majority grants held keys.
+	{"giving up starts reverted nodes", "cmd/holdfast/internal/podrecovery/giveup.go",
+		"s.checkNoneReverted(dir)", "error(nil)",
+		"./cmd/holdfast/internal/podrecovery", "TestRevertIsRemembered"},
+	// Grants are lost although the majority is back.
+	{"giving up starts the plan", "cmd/holdfast/internal/podrecovery/giveup.go",
+		"WithoutPlans(nodes)", "WithoutPlans(nodes[:0])",
+		"./cmd/holdfast/internal/podrecovery", "TestGivingUpStartsNoPlan"},
+	// A new pause costs the quorum.
+	{"pods restart in another order than the controller's", "cmd/holdfast/internal/podrecovery/resume.go",
+		"slices.Backward(s.ids)", "slices.All(s.ids)",
+		"./cmd/holdfast/internal/podrecovery", "TestNewPauseReachesEveryPod"},
+	// The last volume is erased.
+	{"a pod with a terminating claim is stopped", "cmd/holdfast/internal/podrecovery/refusals.go",
+		"case isKeptByPod:", "case isKeptByPod && false:",
+		"./cmd/holdfast/internal/podrecovery", "TestRefusalsBeforeAnyChange"},
 }

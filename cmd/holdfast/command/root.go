@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/loadcmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/lockcmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/operatorcmd"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/podrecovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/setupcmd"
 )
@@ -54,7 +55,8 @@ of a cluster agree on who holds each key; clients may connect to any node.
 			commands = append(commands, cmd)
 		}
 	}
-	group("Node commands:", servecmd.Commands(env), devcmd.Commands(env), setupcmd.Commands(env), certcmd.Commands(env), datacmd.Commands(env))
+	group("Node commands:", servecmd.Commands(env), devcmd.Commands(env), setupcmd.Commands(env), certcmd.Commands(env), datacmd.Commands(env),
+		podrecovery.Commands(env))
 	group("Lock commands:", lockcmd.Commands(env))
 	group("Cluster administration:", operatorcmd.Commands(env), loadcmd.Commands(env))
 	cli.Assemble(env, root, commands...)

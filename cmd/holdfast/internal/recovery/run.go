@@ -55,7 +55,7 @@ func Run(site Site, r Request) error {
 
 // complete goes on with a committed recovery.
 func complete(site Site, s Situation) error {
-	site.Say("the cluster has been recovered from %s already, so it keeps its data and its pause", s.current.survivor())
+	site.Say("the cluster has been recovered from %s already, so it keeps its data", s.current.survivor())
 	reverted := s.nodes.where(func(n Node) bool { return s.isReverted(n) && s.data(n).hasServed() })
 	if len(reverted) > 0 {
 		return Refuse("these reverted nodes are members of the recovered cluster: %s. If they were reverted before that recovery, "+

@@ -288,7 +288,7 @@ func TestAfterARecovery(t *testing.T) {
 
 	s.now = s.now.Add(2 * time.Hour)
 	s.host("n3").Running = false
-	_ = s.run(r, `pause\nrecovered: .*voters: n1 n2\n.*start n3"$`)
+	_ = s.run(r, `data\nrecovered: .*voters: n1 n2\n.*start n3"$`)
 	s.host("n2").Running = false
 	_ = s.run(r, "a quorum still has its data")
 

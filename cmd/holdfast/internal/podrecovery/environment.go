@@ -1,0 +1,166 @@
+package podrecovery
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+)
+
+// The settings that a recovery writes.
+const (
+	dataDirSetting  = "data-dir"
+	joinOnlySetting = "join-only"
+	pauseSetting    = "no-grants-until"
+)
+
+var writtenSettings = []string{dataDirSetting, joinOnlySetting, pauseSetting}
+
+// imageDataDir is the data directory unless the template names one.
+const imageDataDir = "/var/lib/holdfast"
+
+func variableName(setting string) string { return (&settings.Setting{Name: setting}).Env() }
+
+// environment is a container's list of variables.
+type environment []variable
+
+// index returns the position of the definition that takes effect, or -1.
+func (env environment) index(name string) int {
+	for i, v := range slices.Backward(env) {
+		if v.Name == name {
+			return i
+		}
+	}
+	return -1
+}
+
+// get returns the variable of a setting, which has no name if there is none.
+func (env environment) get(setting string) variable {
+	if i := env.index(variableName(setting)); i >= 0 {
+		return env[i]
+	}
+	return variable{}
+}
+
+// with returns a copy that has the setting. A new variable goes where the chart would put it, because another order would
+// make the next upgrade restart the pods. The chart sorts the settings by name, and always has cluster-name and peers,
+// between which those of a recovery belong.
+func (env environment) with(setting, value string) environment {
+	env = slices.Clone(env)
+	v := variable{Name: variableName(setting), Value: value}
+	if i := env.index(v.Name); i >= 0 {
+		env[i] = v
+		return env
+	}
+
+	sortKey := func(v variable) string { return strings.ReplaceAll(v.Name, "_", "-") }
+	i := env.index(variableName("cluster-name")) + 1
+	for i < len(env) && sortKey(env[i]) < sortKey(v) {
+		i++
+	}
+	return slices.Insert(env, i, v)
+}
+
+// withPause returns the container's environment with another end of the pause, which is zero for none.
+func (c container) withPause(until time.Time) environment {
+	switch {
+	case !until.IsZero():
+		return c.Env.with(pauseSetting, until.UTC().Format(time.RFC3339Nano))
+	case c.mayImport(pauseSetting):
+		return c.Env.with(pauseSetting, "")
+	}
+	return slices.DeleteFunc(slices.Clone(c.Env), func(v variable) bool { return v.Name == variableName(pauseSetting) })
+}
+
+// mayImport reports whether envFrom can supply a setting. A variable under env takes precedence.
+func (c container) mayImport(setting string) bool {
+	for _, source := range c.EnvFrom {
+		if strings.HasPrefix(variableName(setting), source.Prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// hiddenSource returns the field through which a setting may get another value than the one under env, or "".
+func (c container) hiddenSource(setting string) string {
+	maySet := func(arg string) bool {
+		flag, _, _ := strings.Cut(arg, "=")
+		return strings.Contains(flag, "$(") || strings.ReplaceAll(flag, "_", "-") == "--"+setting
+	}
+	v := c.Env.get(setting)
+	isWrapped := len(c.Command) > 0 && c.Command[0] != program
+	switch {
+	case isWrapped || slices.ContainsFunc(c.Command, maySet):
+		return "command"
+	case slices.ContainsFunc(c.Args, maySet):
+		return "args"
+	case v.ValueFrom != nil || strings.Contains(v.Value, "$("):
+		return "reference in " + v.Name
+	case v.Name == "" && c.mayImport(setting):
+		return "envFrom"
+	}
+	return ""
+}
+
+// nodeSettings are the settings of "holdfast serve" that a recovery reads.
+type nodeSettings struct {
+	clusterName   string // empty if it is unknown
+	peers         []string
+	dataDir       string
+	joinOnly      bool
+	noGrantsUntil time.Time
+	maxLease      time.Duration // its upper bound, if it is unknown
+}
+
+// settings leaves out those that have a hidden source.
+func (c container) settings() (nodeSettings, error) {
+	s := nodeSettings{dataDir: imageDataDir, maxLease: 24 * time.Hour}
+	t := settings.New()
+	t.String(&s.clusterName, "cluster-name", "name", "")
+	t.List(&s.peers, "peers", "list", "")
+	t.String(&s.dataDir, dataDirSetting, "name", "")
+	t.Bool(&s.joinOnly, joinOnlySetting, "")
+	t.Time(&s.noGrantsUntil, pauseSetting, "")
+	t.Duration(&s.maxLease, "max-lease", "")
+
+	var environ []string
+	for _, row := range t.Rows() {
+		if c.hiddenSource(row.Name) == "" {
+			environ = append(environ, row.Env()+"="+c.Env.get(row.Name).Value)
+		}
+	}
+	err := t.Load(settings.Sources{Environ: environ})
+	s.dataDir = path.Join("/", s.dataDir)
+	return s, err
+}
+
+// settings is for a pod whose settings are valid, or do not matter because its node cannot start.
+func (p pod) settings() nodeSettings {
+	s, _ := p.container().settings()
+	return s
+}
+
+// peerAddr returns a node's entry in the list of peers, or "".
+func (s nodeSettings) peerAddr(id string) string {
+	for _, entry := range s.peers {
+		if addr, found := strings.CutPrefix(entry, id+"="); found {
+			return addr
+		}
+	}
+	return ""
+}
+
+// dirOf returns the data directory of a lineage.
+func (s nodeSettings) dirOf(l recovery.Lineage) string {
+	base, _ := recovery.SplitDir(s.dataDir)
+	return l.In(base)
+}
+
+func (s nodeSettings) lineage() recovery.Lineage {
+	_, l := recovery.SplitDir(s.dataDir)
+	return l
+}

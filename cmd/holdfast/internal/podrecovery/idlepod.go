@@ -1,0 +1,64 @@
+package podrecovery
+
+import "time"
+
+// idleLifetime ends the pods that a killed command leaves behind.
+const idleLifetime = 2 * time.Hour
+
+// idlePod returns a pod that runs the nodes' image with their security and placement settings, and does nothing. Its
+// label holdfast/ROLE names a node. It has none of the nodes' labels, so that no Service or StatefulSet selects it.
+func (set statefulSet) idlePod(role, id string) pod {
+	template := set.Spec.Template
+	node := template.container()
+
+	spec := template.Spec
+	spec.Volumes = nil
+	spec.Affinity = affinity{Machines: spec.Affinity.Machines}
+	spec.RestartPolicy = "Never"
+	spec.Deadline = int(idleLifetime.Seconds())
+	spec.MountsToken = false
+	spec.ServiceLinks = false
+	spec.Containers = []container{{
+		Name: containerName, Image: node.Image, ImagePullPolicy: node.ImagePullPolicy, SecurityContext: node.SecurityContext,
+		// The image has no other program, so this one waits for a node that the pod does not have.
+		Command: []string{program, "status", "--admin-endpoints=127.0.0.1:7422", "--wait=" + idleLifetime.String()},
+	}}
+
+	labels := map[string]string{"app.kubernetes.io/name": "holdfast-recovery", "holdfast/" + role: id}
+	return pod{metadata: metadata{GenerateName: id + "-" + role + "-", Labels: labels, Annotations: template.Annotations}, Spec: spec}
+}
+
+// idlePods returns the pods with a role for a node, including those of earlier runs.
+func (inv inventory) idlePods(role, id string) (found []pod) {
+	for _, p := range inv.pods {
+		if p.Labels["holdfast/"+role] == id {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+// createIdle creates a pod that requests nothing, so that it fits beside a node. If the namespace forbids that, the pod
+// gets the nodes' own resources.
+func (s *site) createIdle(p pod, limits map[string]string) (metadata, error) {
+	c := &p.Spec.Containers[0]
+	c.Resources = resources{Requests: map[string]string{"cpu": "0", "memory": "0"}, Limits: limits}
+	created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+	if hasReason(err, "Forbidden") {
+		c.Resources = s.set.container().Resources
+		return s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+	}
+	return created, err
+}
+
+// deleteIdle uses force, because a pod on a lost machine would otherwise remain, and keep its claim from being replaced.
+func (s *site) deleteIdle(role string, ids ...string) error {
+	for _, id := range ids {
+		for _, p := range s.idlePods(role, id) {
+			if err := s.k.deletePod(s.ctx, p.metadata, true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

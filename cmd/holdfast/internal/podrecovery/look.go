@@ -1,0 +1,214 @@
+package podrecovery
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
+	"github.com/holdfast-lock/holdfast/internal/problem"
+)
+
+const (
+	statusTimeout  = 10 * time.Second
+	examineTimeout = 10 * time.Minute
+	// settleTimeout exceeds the time that Kubernetes takes to notice a failed machine.
+	settleTimeout = 90 * time.Second
+
+	errOldImage = recovery.Refusal("the image is older than release 0.10, which the pause needs: " +
+		"set a newer one in the StatefulSet and in your values or manifests, and repeat the command")
+)
+
+// Look waits while a node is neither examined nor absent, as when it is just starting or its machine has just failed.
+func (s *site) Look() ([]recovery.Node, error) {
+	err := s.await(settleTimeout, func() (string, error) {
+		if err := s.lookOnce(); err != nil {
+			return "", err
+		}
+		if s.set.isStopped() && s.hasLeader() {
+			return "the nodes to stop", nil
+		}
+		if i := slices.IndexFunc(s.nodes, isUnknown); i >= 0 {
+			return s.nodes[i].ID + ": " + s.nodes[i].HostError, nil
+		}
+		return "", nil
+	})
+	if errors.Is(err, errTimeout) {
+		err = nil // Check refuses, after the other nodes' backups are saved
+	}
+	return s.nodes, err
+}
+
+func (s *site) hasLeader() bool { return slices.ContainsFunc(s.nodes, recovery.Node.HasLeader) }
+
+func isUnknown(n recovery.Node) bool { return n.Host == nil && !n.Absent }
+
+// lookOnce creates no pod in a cluster that has a leader.
+func (s *site) lookOnce() error {
+	if err := s.askNodes(); err != nil {
+		return err
+	}
+	if s.hasLeader() {
+		s.inferHosts()
+		return nil
+	}
+
+	if err := s.mountVolumes(); err != nil {
+		return err
+	}
+	failures := make([]error, len(s.ids))
+	inParallel(s.ids, func(i int, _ string) { failures[i] = s.examine(&s.nodes[i]) })
+
+	var leads []time.Duration
+	for _, n := range s.nodes {
+		if n.Host != nil {
+			s.machineOf[n.ID] = s.worker(n.ID).Spec.NodeName
+			leads = append(leads, time.Until(n.Host.Clock))
+		}
+	}
+	if len(leads) > 0 {
+		s.clockLead = slices.Max(leads)
+	}
+	return cmp.Or(failures...)
+}
+
+// askNodes sets s.nodes to the StatefulSet's settings and the running nodes' statuses.
+func (s *site) askNodes() error {
+	reverted, err := s.set.revertedDirs()
+	if err != nil {
+		return err
+	}
+
+	config := s.set.settings()
+	s.nodes = make(recovery.Nodes, len(s.ids))
+	inParallel(s.ids, func(i int, id string) {
+		n := &s.nodes[i]
+		*n = recovery.Node{ID: id, DataDir: config.dataDir, NoGrantsUntil: config.noGrantsUntil, RevertedDir: reverted[id]}
+		if s.runs(s.pods[id]) {
+			n.Status, n.StatusError = s.status(id)
+		}
+		if n.Status != nil && isPaused(n.Status) {
+			n.PausedUntil = s.pods[id].settings().noGrantsUntil
+		}
+	})
+	return s.ctx.Err()
+}
+
+func isPaused(st *admin.Status) bool { return problem.Has(st.Problems, problem.GrantsPaused) }
+
+// status asks inside the pod, whose environment has the admin port's address and credentials.
+func (s *site) status(id string) (_ *admin.Status, whyNot string) {
+	ctx, cancel := context.WithTimeout(s.ctx, statusTimeout)
+	defer cancel()
+
+	out, errExec := s.k.exec(ctx, id, nil, "status", "-o", "json") // it also fails if there is no leader
+	var statuses []adminclient.NodeStatus
+	if err := json.Unmarshal(out, &statuses); err != nil {
+		return nil, cmp.Or(errExec, err).Error()
+	}
+	for _, st := range statuses {
+		if st.Responded() && st.Node == id {
+			return st.Status, ""
+		}
+		whyNot = cmp.Or(whyNot, st.Error)
+	}
+	return nil, cmp.Or(whyNot, "the node's ID is not the pod's name")
+}
+
+// installed returns the settings that a node runs with, or else those that its next pod gets.
+func (s *site) installed(n recovery.Node) recovery.Host {
+	config := s.set.settings()
+	if n.Status != nil {
+		config = s.pods[n.ID].settings()
+	}
+	return recovery.Host{
+		Running: n.Status != nil,
+		DataDir: config.dataDir, JoinOnly: config.joinOnly, NoGrantsUntil: config.noGrantsUntil, MaxLease: config.maxLease,
+	}
+}
+
+// inferHosts completes s.nodes from their statuses alone.
+func (s *site) inferHosts() {
+	for i := range s.nodes {
+		n := &s.nodes[i]
+		p := s.pods[n.ID]
+		if n.Status == nil {
+			n.Absent = true
+			n.HostError = cmp.Or(n.StatusError, s.describe(p))
+			continue
+		}
+
+		host := s.installed(*n)
+		host.Clock = time.Now()
+		host.Data = map[recovery.Lineage]recovery.Data{p.settings().lineage(): {Incarnation: n.Status.Incarnation}}
+		n.Host = &host
+		s.machineOf[n.ID] = p.Spec.NodeName
+	}
+}
+
+// examine completes a node with its worker's report. It returns only a failure that another attempt would repeat.
+func (s *site) examine(n *recovery.Node) error {
+	w := s.worker(n.ID)
+	obstacle := s.obstacle(n.ID)
+	if obstacle == "" && !s.runs(w) {
+		obstacle = "no pod can mount its volume: " + s.describe(w)
+	}
+	switch {
+	case n.StatusError != "":
+		n.HostError = "it is running, but its status is unknown: " + n.StatusError
+		return nil
+	case obstacle != "":
+		n.Absent = true
+		n.HostError = obstacle
+		return nil
+	}
+
+	host := s.installed(*n)
+	report, err := s.report(w.Name, n.ID, host.DataDir)
+	switch {
+	case errors.Is(err, errOldImage):
+		return err
+	case err != nil:
+		n.HostError = err.Error()
+	case n.Status == nil && isInUse(report):
+		n.HostError = "a process is using its data"
+	default:
+		host.Clock = report.Clock
+		host.Data = report.Data
+		n.Host = &host
+	}
+	return nil
+}
+
+// report describes the data directories that a worker sees. The report has no settings, because a pod has no holdfast.yaml.
+func (s *site) report(worker, id, dataDir string) (report recovery.Host, err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, examineTimeout)
+	defer cancel()
+
+	out, err := s.k.exec(ctx, worker, nil, "examine-host", s.name, id, dataDir)
+	if recoverycli.ExitCode(err) == exit.Usage {
+		return report, errOldImage
+	}
+	if err == nil {
+		err = json.Unmarshal(out, &report)
+	}
+	return report, err
+}
+
+// isInUse recognizes a locked directory, which must not pass for a corrupt one. Released images report only this text.
+func isInUse(report recovery.Host) bool {
+	for _, d := range report.Data {
+		if strings.Contains(d.Problem, "is in use by another process") {
+			return true
+		}
+	}
+	return false
+}

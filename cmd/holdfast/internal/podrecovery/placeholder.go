@@ -1,0 +1,48 @@
+package podrecovery
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+)
+
+const (
+	placeholderRole = "placeholder"
+	podNameLabel    = "statefulset.kubernetes.io/pod-name"
+)
+
+// reserveMachine keeps the other nodes' pods off a node's machine while its own pod is gone. Under hard anti-affinity, a pod
+// without a volume would take that machine, and the node could not return to its local volume.
+func (s *site) reserveMachine(id string) error {
+	others := slices.DeleteFunc(slices.Clone(s.ids), func(other string) bool { return other == id })
+	repelled := labelSelector{MatchExpressions: []requirement{{podNameLabel, "In", others}}}
+
+	var terms []affinityTerm
+	template := s.set.Spec.Template
+	for _, term := range template.Spec.Affinity.Anti.Required {
+		if term.Selector.matches(template.Labels) {
+			terms = append(terms, affinityTerm{term.TopologyKey, repelled})
+		}
+	}
+	if len(terms) == 0 || len(others) == 0 {
+		return nil
+	}
+
+	p := s.set.idlePod(placeholderRole, id)
+	p.Spec.NodeName = s.machineOf[id]
+	p.Spec.Affinity.Anti.Required = terms
+	limits := map[string]string{"cpu": "100m", "memory": "64Mi"} // a quota may require them
+	if _, err := s.createIdle(p, limits); err != nil {
+		return fmt.Errorf("reserve the machine of %s: %w", id, err)
+	}
+	return nil
+}
+
+// checkNotCordoned refuses if a node's pod could not return to its machine.
+func (s *site) checkNotCordoned(id string) error {
+	if m := s.machines[s.machineOf[id]]; m.Spec.Unschedulable {
+		return recovery.Refuse(`the machine of %s is cordoned, so a new pod could not start there: run "%s uncordon %s"`, id, s.kubectlLine(), m.Name)
+	}
+	return nil
+}

@@ -1,0 +1,141 @@
+package podrecovery
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// forEachInterruption runs a test after the command was killed at each of its changes.
+func forEachInterruption(t *testing.T, prepare func(*fake), flags string, test func(*fake)) {
+	var changes []string
+	withLostMachines(t, func(f *fake) {
+		prepare(f)
+		f.run(flags, "exit 0$")
+		changes = f.changes
+	})
+	for i, change := range changes {
+		t.Run(fmt.Sprint(i, " ", change), func(t *testing.T) {
+			withLostMachines(t, func(f *fake) {
+				prepare(f)
+				f.killAfter = i + 1
+				f.run(flags, "killed")
+				f.killAfter = 0
+				test(f)
+			})
+		})
+	}
+}
+
+func oneEmptyPod(f *fake) { f.setAside("h-2") }
+
+func TestRepeatCompletes(t *testing.T) {
+	forEachInterruption(t, oneEmptyPod, lost, func(f *fake) {
+		f.run(lost, recovered)
+		f.checkNoIdlePods()
+		if len(f.formed) != 1 {
+			f.Errorf("clusters %q have formed", f.formed)
+		}
+	})
+}
+
+// The survivor does not start, so no plan is committed, and its old data advances before the repeat.
+func TestRepeatStartsNoStalePlan(t *testing.T) {
+	forEachInterruption(t, oneEmptyPod, lost, func(f *fake) {
+		if len(f.formed) > 0 {
+			return
+		}
+		f.crashing = []string{"h-0"}
+		time.Sleep(time.Hour)
+		d := f.disk("h-0").data[""]
+		d.Index = 200
+		f.disk("h-0").data[""] = d
+		f.at("Recover?", func() { f.crashing = nil })
+
+		f.run(lost, recovered)
+		if p := f.pods["h-0"]; f.dataOf(p).Index != 200 || time.Until(p.settings().noGrantsUntil) < lease {
+			f.Errorf("started %+v with %+v", f.dataOf(p), p.settings())
+		}
+	})
+}
+
+func TestGivingUpStartsNoPlan(t *testing.T) {
+	forEachInterruption(t, unchanged, lost, func(f *fake) {
+		if len(f.formed) > 0 {
+			return
+		}
+		f.crashing = []string{"h-0"}
+		f.declinePlan(lost)
+		f.crashing = nil
+		f.run(lost+" --give-up", "with the data in /var/lib/holdfast\n")
+		f.bootMachines()
+		f.settle()
+		f.checkNoIdlePods()
+		if len(f.formed) > 0 || !f.hasLeader(f.pods["h-0"]) {
+			f.Errorf("the old cluster has no leader, or %q have formed", f.formed)
+		}
+	})
+}
+
+func recoverAlone(f *fake) {
+	f.run(lost, recovered)
+	f.setAside("h-1", "h-2")
+	f.settle()
+}
+
+func recoverAll(f *fake) {
+	recoverAlone(f)
+	f.bootMachines()
+	f.settle()
+}
+
+func TestRepeatOnlyVerifies(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		const flags = lost + " --no-grants-until 2000-01-01T05:00:00Z"
+		f.run(flags, recovered)
+		for _, again := range []string{"", flags} {
+			f.run(again, "already.*"+recovered)
+			checkNothingChanged(f)
+		}
+
+		// Neither change reaches the survivor, because another pod is Pending.
+		f.node().Env = f.node().Env.with(pauseSetting, "2000-01-01T06:00:00Z")
+		f.run("", "another pause.*h-0.*--no-grants-until 2000-01-01T06:00:00Z\n")
+		f.node().Env = f.node().Env.with(dataDirSetting, imageDataDir)
+		f.run("--no-pause", "h-0 runs from.*restart nothing")
+		checkNothingChanged(f)
+	})
+}
+
+func TestNewPauseReachesEveryPod(t *testing.T) {
+	pauses := map[string]time.Time{"--no-pause": {}, "--no-grants-until 2000-01-01T05:00:00Z": time.Date(2000, 1, 1, 5, 0, 0, 0, time.UTC)}
+	for _, prepare := range []func(*fake){recoverAlone, recoverAll} {
+		for flag, want := range pauses {
+			forEachInterruption(t, prepare, flag, func(f *fake) {
+				f.run(flag, recovered)
+				f.settle()
+				f.checkNoIdlePods()
+				for _, p := range f.pods {
+					if got := p.settings().noGrantsUntil; !got.Equal(want) {
+						f.Errorf("%s pauses until %v", p.Name, got)
+					}
+				}
+				if f.mostStopping > 1 {
+					f.Errorf("%d nodes were stopped at once", f.mostStopping)
+				}
+			})
+		}
+	}
+}
+
+func TestRepeatReturnsTheSurvivorsMachine(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		recoverAlone(f)
+		delete(f.pods, "h-0")
+		f.settle()
+		if !f.pods["h-0"].isUnschedulable() {
+			f.Fatal("no empty pod has taken the machine")
+		}
+		f.run("", "already.*voters: h-0\n.*patch pv pv-data-h-2.*exit 0$")
+	})
+}

@@ -1,0 +1,155 @@
+package podrecovery
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+)
+
+// kubectlLine begins a command for the operator.
+func (t target) kubectlLine() string {
+	return fmt.Sprintf("kubectl --context %s -n %s", cli.ShellWord(t.context), t.namespace)
+}
+
+func (t target) retainLine(volume string) string {
+	return fmt.Sprintf(`%s patch pv %s -p '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}'`, t.kubectlLine(), volume)
+}
+
+// showResult reports the nodes as they were last asked, and the steps that remain.
+func (s *site) showResult() error {
+	var voters, missing []string
+	for _, n := range s.nodes {
+		if why := s.notReadyVoter(n); why == "" {
+			voters = append(voters, n.ID)
+		} else {
+			missing = append(missing, n.ID+": "+why)
+		}
+	}
+	if len(voters) == 0 {
+		return fmt.Errorf("no node is a ready voter: %s", strings.Join(missing, "; "))
+	}
+
+	s.Say("recovered: these nodes are ready voters: %s", strings.Join(voters, " "))
+	for _, line := range missing {
+		s.Say("  still missing is %s", line)
+	}
+	inPod := fmt.Sprintf("%s exec %s -- %s", s.kubectlLine(), voters[0], program)
+	if slices.ContainsFunc(s.nodes, func(n recovery.Node) bool { return !n.PausedUntil.IsZero() }) {
+		s.Say("New grants resume by themselves at %s.", recovery.FormatTime(s.set.settings().noGrantsUntil))
+		recovery.ShowJobCheck(s, inPod)
+	}
+
+	s.Say("")
+	s.Say("Take these steps before automation resumes or a lost machine returns. With the old settings, a held key can be granted.")
+	if s.set.Labels[chartLabel] != "" {
+		s.showValues()
+	} else {
+		s.showVariables()
+	}
+	s.showVolumes(inPod)
+	s.Say(`3. Take a backup: see "Backups" in the manual for Kubernetes.`)
+	return nil
+}
+
+// showBlock prints lines to paste. They are not indented, because that would change the meaning of YAML.
+func (s *site) showBlock(lines ...string) {
+	s.Say("")
+	for _, line := range lines {
+		s.Say("%s", line)
+	}
+	s.Say("")
+}
+
+// showChain prints commands of which each runs only if the one before has succeeded.
+func (s *site) showChain(commands ...string) {
+	s.showBlock(strings.Split(strings.Join(commands, " &&\n  "), "\n")...)
+}
+
+const (
+	chartLabel        = "helm.sh/chart"
+	releaseAnnotation = "meta.helm.sh/release-name" // absent if a reconciler has only rendered the chart
+)
+
+// chartWithoutGuard matches the charts up to release 0.10, which reject guardPause.
+var chartWithoutGuard = regexp.MustCompile(`-0\.(\d|10)\.`)
+
+func (s *site) showValues() {
+	values := []string{"settings:"}
+	var assignments []string
+	for _, setting := range writtenSettings {
+		value := s.set.container().Env.get(setting).Value
+		text := strconv.Quote(value)
+		if value == "" || setting == joinOnlySetting {
+			value = cmp.Or(value, "null")
+			text = value
+		}
+		values = append(values, fmt.Sprintf("  %s: %s", setting, text))
+		assignments = append(assignments, fmt.Sprintf("settings.%s=%s", setting, value))
+	}
+	chart := s.set.Labels[chartLabel]
+	if !chartWithoutGuard.MatchString(chart) {
+		values = append(values, "guardPause: true")
+		assignments = append(assignments, "guardPause=true")
+	}
+
+	s.Say("1. Merge this into every copy of your values, and commit it:")
+	s.showBlock(values...)
+	release := s.set.Annotations[releaseAnnotation]
+	if release == "" {
+		s.Say("   Apply or sync the values. That restarts no pod.")
+		return
+	}
+	s.Say("   Apply it, and delete Helm's earlier revisions, because a rollback to one would undo the recovery.")
+	s.Say("   Use the path of the installed chart, %s, so that no pod restarts. If Helm 4 reports a conflict,", chart)
+	s.Say("   now or with a later pause, add --force-conflicts.")
+	s.showChain(
+		fmt.Sprintf("helm --kube-context %s -n %s upgrade %s deploy/helm/holdfast --reuse-values --set %s",
+			cli.ShellWord(s.context), s.namespace, cli.ShellWord(release), cli.ShellWord(strings.Join(assignments, ","))),
+		fmt.Sprintf("%s delete secret -l %s", s.kubectlLine(), cli.ShellQuote("owner=helm,name="+release+",status notin (deployed)")))
+}
+
+func (s *site) showVariables() {
+	env := s.set.container().Env
+	var lines []string
+	place := "first"
+	for _, v := range env {
+		if slices.ContainsFunc(writtenSettings, func(setting string) bool { return variableName(setting) == v.Name }) {
+			lines = append(lines, fmt.Sprintf("- {name: %s, value: %q} # %s", v.Name, v.Value, place))
+		}
+		place = "after " + v.Name
+	}
+
+	s.Say("1. Put these under env in every copy of your StatefulSet's manifest, and remove any of an earlier recovery.")
+	s.Say("   Then commit and apply it. With the variables in these places, that restarts no pod.")
+	s.showBlock(lines...)
+}
+
+// showVolumes prints commands that do nothing once the pod has started or has another volume, so a late or repeated
+// paste cannot remove a voter.
+func (s *site) showVolumes(inPod string) {
+	s.Say(`2. Set the lost and reverted volumes aside, because "kubectl rollout undo" would start the old cluster on them.`)
+	s.Say(`   For a pod that has started on such a volume, wait for three voters, and see "Replace a lost node" in the manual.`)
+	kubectl := s.kubectlLine()
+	for _, id := range s.ids {
+		c := s.claimOf(id)
+		p := s.pods[id]
+		waitsForVolume := p.Status.Phase == "Pending" && c.volume() != "" && (p.isUnschedulable() || s.isNamed(id))
+		if !waitsForVolume {
+			continue
+		}
+		s.Say("   If the volume of %s is lost, this retains it, and gives the pod a new one:", id)
+		s.showChain(
+			inPod+" healthcheck --ready",
+			fmt.Sprintf("%s get pod %s -o jsonpath='{.status.phase}' | grep -x Pending", kubectl, id),
+			fmt.Sprintf("%s get pvc %s -o jsonpath='{.spec.volumeName}' | grep -x %s", kubectl, c.Name, c.volume()),
+			s.retainLine(c.volume()),
+			fmt.Sprintf("%s delete pvc %s --wait=false", kubectl, c.Name),
+			fmt.Sprintf("%s delete pod %s --wait=false", kubectl, id))
+	}
+}

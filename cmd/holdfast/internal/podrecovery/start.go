@@ -1,0 +1,95 @@
+package podrecovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+)
+
+const (
+	startTimeout = 5 * time.Minute
+	// joinTimeout allows for DNS caches, which keep the survivor's old address for 30 s.
+	joinTimeout = 90 * time.Second
+	// pauseSlack keeps a pause that is just ending from counting as a missing one.
+	pauseSlack = 30 * time.Second
+)
+
+func (s *site) StartAll(now recovery.Situation, settings recovery.Settings) error {
+	survivor := now.Best()
+	if err := s.deleteIdle(placeholderRole, s.ids...); err != nil { // an earlier plan may have had another survivor
+		return err
+	}
+	if err := s.reserveMachine(survivor); err != nil {
+		return err
+	}
+	s.deleteWorkers(s.ctx)
+
+	s.Say("scaling %s to %d, with data-dir, join-only and the pause", s.name, len(s.ids))
+	if err := s.apply(s.set.running(len(s.ids), settings)); err != nil {
+		return err
+	}
+	if err := s.awaitVoters(startTimeout, func(id string) bool { return id == survivor }); err != nil {
+		return err
+	}
+	s.Say("the cluster has a leader, so holders can renew their locks")
+	if err := s.deleteIdle(placeholderRole, survivor); err != nil {
+		return err
+	}
+
+	canJoin := func(id string) bool { return !s.isStuck(s.pods[id]) && !s.unmountable[id] }
+	err := s.awaitVoters(joinTimeout, canJoin)
+	if err != nil && !errors.Is(err, errTimeout) { // the result lists the nodes that are missing
+		return err
+	}
+	return s.showResult()
+}
+
+// awaitVoters waits until the selected nodes are ready voters. It stops all nodes if any of them lacks the pause.
+func (s *site) awaitVoters(limit time.Duration, selected func(id string) bool) error {
+	return s.await(limit, func() (string, error) {
+		if err := s.askNodes(); err != nil {
+			return "", err
+		}
+		if id := s.firstUnpaused(); id != "" {
+			return "", s.stopUnpaused(id)
+		}
+		for _, n := range s.nodes {
+			if why := s.notReadyVoter(n); why != "" && selected(n.ID) {
+				return n.ID + ": " + why, nil
+			}
+		}
+		return "", nil
+	})
+}
+
+// notReadyVoter returns why a node is not a ready voter, or "".
+func (s *site) notReadyVoter(n recovery.Node) string {
+	return adminclient.NodeStatus{Status: n.Status, Error: cmp.Or(n.StatusError, s.describe(s.pods[n.ID]))}.NotReadyVoter()
+}
+
+// firstUnpaused returns a running node that reports no pause although the StatefulSet's is still on, or "".
+func (s *site) firstUnpaused() string {
+	isOn := time.Until(s.set.settings().noGrantsUntil.Add(-s.clockLead)) > pauseSlack
+	for _, n := range s.nodes {
+		if isOn && n.Status != nil && !isPaused(n.Status) {
+			return n.ID
+		}
+	}
+	return ""
+}
+
+func (s *site) describeUnpaused(id string) string {
+	return fmt.Sprintf("%s reports no pause, so as the leader it grants keys that lost grants may hold: check its image, "+
+		"the clock of its machine %s, and any webhook that changes pods", id, s.pods[id].Spec.NodeName)
+}
+
+func (s *site) stopUnpaused(id string) error {
+	if err := s.apply(s.set.stopped(len(s.ids))); err != nil {
+		return fmt.Errorf("%s. Scale the StatefulSet to 0 now, because this command could not: %w", s.describeUnpaused(id), err)
+	}
+	return recovery.Refusal(s.describeUnpaused(id))
+}

@@ -1,0 +1,179 @@
+package podrecovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+)
+
+const (
+	workerRole = "worker"
+
+	// mountTimeout allows for a network volume that moves to another machine.
+	mountTimeout = 2 * time.Minute
+	// lostMountTimeout applies to a node that the operator has given up. The holders' leases run down meanwhile.
+	lostMountTimeout = 15 * time.Second
+
+	// workerMemoryFactor relates a worker's memory limit to a node's. A recovery holds the table of each snapshot and two
+	// copies, where a node holds two tables.
+	workerMemoryFactor = 2
+
+	cordonToleration = `{"key":"node.kubernetes.io/unschedulable","operator":"Exists"}`
+	cordonLabel      = "holdfast/tolerates-cordon" // marks a worker that has the toleration
+)
+
+// mountVolumes starts a worker for each node whose volume may be mountable, and waits until they run or cannot.
+func (s *site) mountVolumes() error {
+	started := time.Now()
+	return s.await(2*mountTimeout, func() (string, error) {
+		var starting []string
+		for _, id := range s.ids {
+			if s.obstacle(id) != "" {
+				// A worker from before the obstacle would stay on a lost machine, or keep a claim from being replaced.
+				delete(s.unmountable, id)
+				if err := s.deleteIdle(workerRole, id); err != nil {
+					return "", err
+				}
+				continue
+			}
+			isSettled, err := s.advanceWorker(id)
+			if err != nil {
+				return "", fmt.Errorf("start a pod for the volume of %s: %w", id, err)
+			}
+
+			limit := mountTimeout
+			if s.isNamed(id) {
+				limit = lostMountTimeout
+			}
+			switch {
+			case isSettled || s.unmountable[id]:
+			case time.Since(started) > limit:
+				s.unmountable[id] = true
+			default:
+				starting = append(starting, fmt.Sprintf("the volume of %s (%s)", id, s.describe(s.worker(id))))
+			}
+		}
+		return strings.Join(starting, ", "), nil
+	})
+}
+
+// obstacle returns why no worker may mount a node's volume, or "". An unbound claim would get its volume on the
+// worker's machine, which may be the survivor's.
+func (s *site) obstacle(id string) string {
+	c := s.claimOf(id)
+	switch {
+	case s.isOnLostMachine(s.pods[id]):
+		return s.describe(s.pods[id])
+	case c.volume() == "":
+		return "it has no volume"
+	case c.isTerminating():
+		return "its claim is being deleted"
+	}
+	return ""
+}
+
+func (s *site) worker(id string) pod { return s.pods[s.workers[id].Name] }
+
+// advanceWorker takes the next step toward a running worker, and reports whether there is nothing more to wait for.
+func (s *site) advanceWorker(id string) (isSettled bool, err error) {
+	w := s.worker(id)
+	toleratesCordon := w.Labels[cordonLabel] != ""
+	switch state := w.state(); {
+	case !w.exists():
+		return false, s.replaceWorker(id, false)
+	case w.isUnschedulable() && s.hasCordonedMachine() && !toleratesCordon:
+		// The volume may be on that machine, and must not pass for lost.
+		return false, s.replaceWorker(id, true)
+	case state.Terminated != nil && state.Terminated.ExitCode == exit.Usage:
+		return true, errOldImage
+	case (w.hasEnded() || w.cannotStart()) && !s.isNamed(id):
+		return true, errors.New(s.describe(w))
+	}
+	return s.runs(w) || s.isStuck(w) || w.hasEnded() || w.cannotStart(), nil
+}
+
+// replaceWorker first deletes the workers of earlier runs, which can keep the volume attached to another machine.
+func (s *site) replaceWorker(id string, toleratesCordon bool) error {
+	if err := s.deleteIdle(workerRole, id); err != nil {
+		return err
+	}
+
+	p := s.set.idlePod(workerRole, id)
+	p.Spec.NodeName = s.pods[id].Spec.NodeName // a volume is attached to one machine at a time
+	if toleratesCordon {
+		p.Spec.Tolerations = append(slices.Clone(p.Spec.Tolerations), json.RawMessage(cordonToleration))
+		p.Labels[cordonLabel] = "true"
+	}
+	data := volume{Name: s.set.dataMount().Name}
+	data.Claim.Name = s.set.claimName(id)
+	p.Spec.Volumes = []volume{data}
+
+	node := s.set.container()
+	c := &p.Spec.Containers[0]
+	c.VolumeMounts = []mount{s.set.dataMount()}
+	if i := node.Env.index("GOMEMLIMIT"); i >= 0 {
+		c.Env = environment{node.Env[i]}
+	}
+
+	created, err := s.createIdle(p, workerLimits(node.Resources.Limits))
+	if err == nil {
+		s.workers[id] = created
+	}
+	return err
+}
+
+var leadingNumber = regexp.MustCompile(`^\d+`)
+
+// workerLimits relies on the API server, which stores a quantity as a whole number with a suffix.
+func workerLimits(nodeLimits map[string]string) map[string]string {
+	limits := maps.Clone(nodeLimits)
+	if memory, isLimited := limits["memory"]; isLimited {
+		limits["memory"] = leadingNumber.ReplaceAllStringFunc(memory, func(digits string) string {
+			n, _ := strconv.Atoi(digits)
+			return strconv.Itoa(n * workerMemoryFactor)
+		})
+	}
+	return limits
+}
+
+// deleteWorkers only warns of a failure, because a worker ends by itself.
+func (s *site) deleteWorkers(ctx context.Context) {
+	workers := slices.Collect(maps.Values(s.workers))
+	clear(s.workers)
+	failures := make([]error, len(workers))
+	inParallel(workers, func(i int, w metadata) { failures[i] = s.k.deletePod(ctx, w, true) })
+	for i, err := range failures {
+		if err != nil {
+			s.Say(`warning: %v; run "%s delete pod %s"`, err, s.kubectlLine(), workers[i].Name)
+		}
+	}
+}
+
+func (s *site) Recover(id, oldDir, newDir string) error {
+	if s.hasDirectory(id, newDir) {
+		return nil
+	}
+	s.Say("recovering %s", id)
+	_, err := s.k.exec(s.ctx, s.workers[id].Name, nil, "recover", oldDir, newDir, "--peer-addr="+s.set.settings().peerAddr(id))
+	if err != nil {
+		return fmt.Errorf("recovering %s: %w", id, err)
+	}
+	return nil
+}
+
+// hasDirectory reports whether the last look has found a data directory on an examined node.
+func (s *site) hasDirectory(id, dir string) bool {
+	_, l := recovery.SplitDir(dir)
+	_, found := s.nodes[slices.Index(s.ids, id)].Host.Data[l]
+	return found
+}
