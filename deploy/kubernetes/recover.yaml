@@ -1,5 +1,5 @@
 # Creates a new data directory from that of the only surviving node, on the same volume. See "Recover
-# from one survivor" in docs/kubernetes-recovery.md for when to use it and for the full procedure.
+# a directory by hand" in docs/manual-kubernetes-recovery.md for when to use it and for the full procedure.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -11,13 +11,13 @@ import (
 )
 
 // startCommands returns the commands with which a recovery starts the nodes of a Helm release.
-func startCommands(t *testing.T, heading string) string {
-	return documented(t, recoveryPage, heading, "```sh\n *(apply [^`]*)")[0]
+func startCommands(t *testing.T) string {
+	return documented(t, recoveryPage, rebuildHeading, "```sh\n *(apply [^`]*)")[0]
 }
 
-// pauseCheck returns the command with which a recovery checks the pause.
-func pauseCheck(t *testing.T, heading string) string {
-	return documented(t, recoveryPage, heading, "```sh\n( *until [^`]*)")[0]
+// helmNames returns the commands that set the names of a Helm release.
+func helmNames(t *testing.T) string {
+	return documented(t, "kubernetes.md", "## Set the names", "```sh\n([^`]*)")[1]
 }
 
 func pauseValues(until string) string {
@@ -87,12 +87,6 @@ func TestChartGuardsPause(t *testing.T) {
 	}
 }
 
-func TestRecoveriesCheckThePauseAlike(t *testing.T) {
-	if pauseCheck(t, survivorHeading) != pauseCheck(t, rebuildHeading) {
-		t.Error("the two recoveries check the pause with different commands")
-	}
-}
-
 // A recovery saves the release's values, and goes on whatever the operator's file holds. A repeat overwrites no saved file.
 func TestRecoverySavesValues(t *testing.T) {
 	t.Parallel()
@@ -102,7 +96,7 @@ func TestRecoverySavesValues(t *testing.T) {
 
 	dir := t.TempDir()
 	blocks := documented(t, recoveryPage, "## Before you begin", "```sh\n([^`]*)")
-	script := "set -e; export TMPDIR=" + dir + "\n" + blocks[1] + blocks[2]
+	script := "set -e; export TMPDIR=" + dir + "\n" + helmNames(t) + blocks[0]
 	outputs := map[string]string{
 		s.file(values):          dir,
 		s.file("replicas: 3\n"): "-replicas: 5\n+replicas: 3",
@@ -129,17 +123,13 @@ func TestRecoverySavesValues(t *testing.T) {
 // A recovery leaves no revision to roll back to, not even a failed one.
 func TestRecoveryDeletesEarlierRevisions(t *testing.T) {
 	t.Parallel()
-	start := startCommands(t, survivorHeading)
-	if start != startCommands(t, rebuildHeading) {
-		t.Error("the two recoveries start the nodes with different commands")
-	}
+	start := startCommands(t)
 	s := newAPIServer(t)
 	s.mustHelm(s.upgrade(chartDir, "", "--no-hooks")...)
 	s.failRollout(chartDir, unschedulable)
 
 	values := s.file(recoveryValues(t, survivorHeading, time.Now().Add(time.Hour)))
-	names := documented(t, recoveryPage, "## Before you begin", "```sh\n([^`]*)")[1]
-	names = strings.NewReplacer("deploy/", "", "locks.yaml", values+" --no-hooks").Replace(names)
+	names := strings.NewReplacer("deploy/", "", "locks.yaml", values+" --no-hooks").Replace(helmNames(t))
 	out, err := s.script(names + start)
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -48,6 +48,16 @@ func (r *liveRelease) editPods(edit func(*corev1.PodSpec)) {
 	r.write(file, string(text))
 }
 
+// placeEnv puts a variable after another in base/statefulset.yaml.
+func (r *liveRelease) placeEnv(variable corev1.EnvVar, after string) {
+	r.editPods(func(pod *corev1.PodSpec) {
+		node := &pod.Containers[0]
+		node.Env = slices.DeleteFunc(node.Env, func(old corev1.EnvVar) bool { return old.Name == variable.Name })
+		i := slices.IndexFunc(node.Env, func(other corev1.EnvVar) bool { return other.Name == after })
+		node.Env = slices.Insert(node.Env, i+1, variable)
+	})
+}
+
 // setEnv adds or replaces variables in base/statefulset.yaml.
 func (r *liveRelease) setEnv(env ...corev1.EnvVar) {
 	r.editPods(func(pod *corev1.PodSpec) {

@@ -3,6 +3,7 @@
 package tests
 
 import (
+	"crypto/rand"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,32 +13,36 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-const recoveryFile = "../docs/" + recoveryPage
+const (
+	recoveryFile = "../docs/" + recoveryPage
+	fetchHeading = "## Fetch the backups"
+)
 
 // livePause is shorter than the manual's pause, so that a test sees it end.
 const livePause = 90 * time.Second
 
-// recovery is one of the procedures in docs/kubernetes-recovery.md.
+// recovery takes the steps of "Rebuild by hand", which the other procedures by hand share.
 type recovery struct {
 	*liveRelease
-	heading string
-	until   time.Time // the end of the pause
-
-	lostBackups string // the backups' volume, if it is on a lost machine
+	until time.Time // the end of the pause
 }
 
 // block returns the commands of step n, with edits. Each step has one block, apart from the check of the pause.
 func (p *recovery) block(n int, edits ...string) string {
 	p.t.Helper()
-	check := pauseCheck(p.t, p.heading)
-	steps := slices.DeleteFunc(p.scripts(recoveryPage, p.heading), func(block string) bool { return block == check })
+	check := p.pauseCheck()
+	steps := slices.DeleteFunc(p.scripts(recoveryPage, rebuildHeading), func(block string) bool { return block == check })
 	return p.edit(steps[n-1], edits...)
+}
+
+func (p *recovery) pauseCheck() string {
+	return documented(p.t, recoveryPage, rebuildHeading, "```sh\n( *until [^`]*)")[0]
 }
 
 // checkPause ends the step that starts the nodes. On a slow machine, the pause can be over before a node serves.
 func (p *recovery) checkPause() {
 	// A reader would interrupt the loop if no node served.
-	out := p.run("tries=0\n" + p.edit(pauseCheck(p.t, p.heading), "sleep 2", "sleep 2; [ $((tries += 1)) -lt 100 ] || exit 1"))
+	out := p.run("tries=0\n" + p.edit(p.pauseCheck(), "sleep 2", "sleep 2; [ $((tries += 1)) -lt 100 ] || exit 1"))
 	if time.Now().Before(p.until) && !strings.Contains(out, "grants no new locks") {
 		p.t.Fatal("the status does not warn of the pause")
 	}
@@ -53,11 +58,11 @@ func (p *recovery) stop(edits ...string) {
 	}
 }
 
-// start applies the procedure's settings. A dir that is not empty replaces the example's data directory.
+// start applies the procedure's settings. A dir that is not empty becomes the data directory.
 func (p *recovery) start(dir string) {
 	p.until = time.Now().Add(livePause).Truncate(time.Second)
-	p.set(recoveryValues(p.t, p.heading, p.until))
-	p.setEnv(recoveryEnv(p.t, p.heading, p.until)...)
+	p.set(recoveryValues(p.t, rebuildHeading, p.until))
+	p.setEnv(recoveryEnv(p.t, rebuildHeading, p.until)...)
 	if dir != "" {
 		p.set("settings: {data-dir: " + dir + "}")
 		p.setEnv(corev1.EnvVar{Name: "HOLDFAST_DATA_DIR", Value: dir})
@@ -67,7 +72,7 @@ func (p *recovery) start(dir string) {
 		return
 	}
 
-	p.run(startCommands(p.t, p.heading))
+	p.run(startCommands(p.t))
 	p.await("helm -n $ns history $release", `^REVISION.*\n.*deployed.*$`)
 	p.fails("helm -n $ns rollback $release 1", "release has no")
 }
@@ -82,63 +87,58 @@ func (p *recovery) check() {
 		"^true true true$")
 	p.await("kubectl -n $ns get cronjob/$name-backup -o jsonpath='{.spec.suspend}'", "^false$")
 
-	// On a slow machine the pause is over by now, and only the log shows that there was one.
-	p.await("kubectl -n $ns logs -l $nodes --tail=-1", "grants are paused.*"+p.until.UTC().Format(time.RFC3339))
-
-	// To the cluster, the key of a lost grant is free like this one.
-	out = p.run("kubectl -n billing exec deployment/scheduler -- holdfast lock billing/lost --wait 10m -- /app/report")
-	started, _ := strconv.ParseInt(regexp.MustCompile(`\d{19}`).FindString(out), 10, 64)
-	early := p.until.Sub(time.Unix(0, started))
-	if early > 0 {
-		p.t.Fatalf("a job has started %v before the end of the pause", early)
-	}
-	p.backUp()
+	checkGrantsResume(p.liveRelease, p.until)
+	takeBackup(p.liveRelease)
 }
 
-// loseBackups makes the next claim of the backups bind to a volume whose machine does not exist.
-func (p *recovery) loseBackups() {
-	p.lostBackups = p.prefix + "lost"
-	p.t.Cleanup(func() { p.run("kubectl delete pv --ignore-not-found --wait=false " + p.lostBackups) })
-	p.run(`class=$(kubectl -n $ns get pvc $name-backup -o jsonpath='{.spec.storageClassName}')
-		kubectl -n $ns delete pvc $name-backup
+// checkGrantsResume requires that a free key is granted, but only after the pause.
+func checkGrantsResume(r *liveRelease, until time.Time) {
+	// On a slow machine the pause is over by now, and only the log shows that there was one.
+	r.await("kubectl -n $ns logs -l $nodes --tail=-1", "grants are paused.*"+until.UTC().Format(time.RFC3339))
+
+	// To the cluster, the key of a lost grant is free like this one.
+	out := r.run("kubectl -n billing exec deployment/scheduler -- holdfast lock billing/lost --wait 10m -- /app/report")
+	started, _ := strconv.ParseInt(regexp.MustCompile(`\d{19}`).FindString(out), 10, 64)
+	early := until.Sub(time.Unix(0, started))
+	if early > 0 {
+		r.t.Fatalf("a job has started %v before the end of the pause", early)
+	}
+}
+
+// loseVolume makes the next claim of this name bind to a volume whose machine does not exist.
+func loseVolume(r *liveRelease, claim string) {
+	volume := r.prefix + strings.ToLower(rand.Text()[:6])
+	r.t.Cleanup(func() { r.run("kubectl delete pv --ignore-not-found --wait=false " + volume) })
+	r.run("claim=" + claim + `
+		class=$(kubectl -n $ns get pvc $claim -o jsonpath='{.spec.storageClassName}')
 		kubectl create -f - <<-END
 			apiVersion: v1
 			kind: PersistentVolume
-			metadata: {name: ` + p.lostBackups + `}
+			metadata: {name: ` + volume + `}
 			spec:
 			  storageClassName: $class
 			  accessModes: [ReadWriteOnce]
 			  capacity: {storage: 10Gi}
 			  persistentVolumeReclaimPolicy: Delete
-			  claimRef: {namespace: $ns, name: $name-backup}
+			  claimRef: {namespace: $ns, name: $claim}
 			  local: {path: /lost}
 			  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: lost, operator: Exists}]}]}}
-		END`)
+		END
+		kubectl -n $ns delete pvc $claim --wait=false`)
 }
 
-// backUp takes step 6. The commands that it refers to must replace a lost volume and no other.
-func (p *recovery) backUp() {
-	replaceVolume := p.scripts(recoveryPage, "### Replace the backups' volume")[0]
-	if p.lostBackups != "" {
-		p.fails(p.commands(kubernetesPage, "## Backups", "5m", "5s"), "timed out")
-		p.await("kubectl -n $ns get pods -l $backups -o jsonpath='{..reason}'", "Unschedulable")
-		setAside(p.liveRelease, "$name-backup", func() { p.run(replaceVolume) })
-	}
-	takeBackup(p.liveRelease)
-	p.fails(replaceVolume, "")
-}
+// replaceBackupsVolume requires that the manual's commands replace a lost volume and no other.
+func replaceBackupsVolume(r *liveRelease) {
+	loseVolume(r, "$name-backup")
+	r.run("kubectl -n $ns delete jobs --all && kubectl -n $ns wait --timeout=2m --for=delete pvc/$name-backup && apply")
+	r.fails(r.commands(recoveryFile, fetchHeading, "2m", "never"), "timed out")
+	r.fails(r.commands(kubernetesPage, "## Backups", "5m", "5s"), "timed out")
+	r.await("kubectl -n $ns get pods -l $backups -o jsonpath='{..reason}'", "Unschedulable")
 
-// deployOldValues upgrades with the values from before the loss, during a pause that no slow machine outlasts.
-// The nodes are stopped before and afterward.
-func (p *recovery) deployOldValues() {
-	p.write("old.yaml", p.values)
-	p.set(recoveryValues(p.t, p.heading, time.Now().Add(time.Hour)))
-	p.run("apply --no-hooks")
-
-	upgrade := p.edit(upgradeCommand, "locks.yaml", "old.yaml")
-	p.fails(upgrade, "settings.join-only=true,settings.no-grants-until=")
-	p.fails(upgrade+" --set settings.data-dir=/var/lib/holdfast/recovered", "lack the current pause")
-	p.stop()
+	replaceVolume := r.commands(recoveryFile, "## Replace the backups' volume")
+	setAside(r, "$name-backup", func() { r.run(replaceVolume) })
+	takeBackup(r)
+	r.fails(replaceVolume, "")
 }
 
 // takeBackup returns the name of the file.
@@ -148,77 +148,40 @@ func takeBackup(r *liveRelease) string {
 
 // stopAndSetAside stops all nodes, and sets aside the volumes of those with the given ordinals.
 func stopAndSetAside(r *liveRelease, ordinals string) {
-	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	p := &recovery{liveRelease: r}
 	p.stop("0 1 2 3 4", ordinals)
 }
 
-// replacePending takes step 4 of a recovery from one survivor.
-func (p *recovery) replacePending(survivor string) {
-	p.await("kubectl -n $ns get pods -l $nodes -o name", "(?s)(pod/.*){3}")
-	p.run("survivor=" + survivor + "\n" + p.block(4))
-}
-
-func recoverFromSurvivor(r *liveRelease) {
-	p := &recovery{liveRelease: r, heading: survivorHeading}
-	if !p.manifests {
-		p.run(p.scripts(recoveryPage, "## Before you begin")[2] + `grep antiAffinity "$saved" && rm "$saved"`)
-	}
-	p.stop()
-	// Without its claim, a lost pod could take the survivor's machine.
-	p.run("kubectl -n $ns get pvc data-$name-1 data-$name-2")
-	// A claim that never binds keeps its pod pending, as the volume of a lost machine does.
-	p.run(`for claim in data-$name-1 data-$name-2; do
-		echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "'$claim'"}, "spec": {
-			"storageClassName": "lost", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}'
-	done | kubectl -n $ns replace --force -f -`)
-	p.loseBackups()
-	p.run(p.block(2))
-	if !p.manifests {
-		p.deployOldValues()
-	}
-	p.start("")
-	p.checkPause() // while two pods are pending
-	p.replacePending("0")
-	p.check()
-
-	const claims = "kubectl -n $ns get pvc -o jsonpath='{..volumeName}{..deletionTimestamp}'"
-	before := p.run(claims)
-	p.replacePending("0")
-	if p.run(claims) != before {
-		p.t.Fatal("a repeated step has replaced a running node")
-	}
-}
-
-// recoverWithSlips follows an earlier recovery. It skips and repeats steps, and sets the survivor's volume aside.
-func recoverWithSlips(r *liveRelease) {
-	p := &recovery{liveRelease: r, heading: survivorHeading}
+// recoverByHand skips and repeats steps, and sets the survivor's volume aside.
+func recoverByHand(r *liveRelease) {
+	p := &recovery{liveRelease: r}
+	p.run(p.commands(recoveryFile, "## Before you begin") + `grep antiAffinity "$saved" && rm "$saved"`)
 	survivor := volumeOf(r, "2")
-	step2 := p.block(2, "survivor=0", "survivor=2")
+	step2 := p.commands(recoveryFile, survivorHeading, "survivor=0", "survivor=2")
 	p.fails("unset ns name nodes\n"+p.block(1), "")
 	p.fails(step2, "in use")
 
 	stopAndSetAside(r, "0 2 2")
 	p.fails(step2, "NotFound")
 	survivor.bringBack(r)
-	p.stop()
+	stopAndSetAside(r, "")
 
-	inspect := documented(r.t, recoveryPage, "### Choose the survivor", "`(args=[^`]*)")[0]
-	p.run(p.edit(step2, `args="recover, $dir, $dir/recovered"`, inspect))
+	inspect := documented(r.t, recoveryPage, survivorHeading, "`(args=[^`]*)")[0]
+	p.run(regexp.MustCompile(`args=".*"`).ReplaceAllString(step2, inspect))
 	p.run(step2)
 	p.fails(step2, "already exists")
-	p.start("/var/lib/holdfast/recovered/recovered")
+	p.start("/var/lib/holdfast/recovered")
 	p.run("apply")
 	p.checkPause()
-	p.replacePending("2")
 	p.check()
 }
 
 func rebuild(r *liveRelease) {
-	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	p := &recovery{liveRelease: r}
 	file := takeBackup(r)
 	p.stop()
 	p.run(p.block(2))
-	p.run(p.commands(recoveryFile, "### Fetch the backups"))
+	p.run(p.commands(recoveryFile, fetchHeading))
 	p.run(p.block(3, "FILE", file))
 	p.start("")
 	p.checkPause()
@@ -228,7 +191,7 @@ func rebuild(r *liveRelease) {
 
 // rebuildWithSlips skips and repeats steps. No slip may open an empty cluster to clients, or stop one that serves.
 func rebuildWithSlips(r *liveRelease) {
-	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	p := &recovery{liveRelease: r}
 	restore := p.block(3, "FILE", takeBackup(r))
 	p.fails(p.block(2), "rejected")
 	p.stop()
@@ -240,7 +203,7 @@ func rebuildWithSlips(r *liveRelease) {
 	p.start("")
 	p.fails(p.block(5), "connection refused")
 
-	p.run(p.commands(recoveryFile, "### Fetch the backups"))
+	p.run(p.commands(recoveryFile, fetchHeading))
 	p.run(restore)
 	p.start("")
 	p.fails(restore, "")
@@ -249,7 +212,7 @@ func rebuildWithSlips(r *liveRelease) {
 
 // loseAllDisks requires that nodes with the settings of a finished recovery form no empty cluster.
 func loseAllDisks(r *liveRelease) {
-	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	p := &recovery{liveRelease: r}
 	p.stop()
 	p.run("kubectl -n $ns scale statefulset/$name --replicas=3")
 	p.await("kubectl -n $ns get pods -l $nodes", "(?s)(Running.*){3}")
@@ -273,7 +236,7 @@ func (v volume) bringBack(r *liveRelease) {
 
 // returnToOldCluster undoes a rebuild, after the first of two old volumes has given way to it.
 func returnToOldCluster(r *liveRelease, old []volume) {
-	p := &recovery{liveRelease: r, heading: survivorHeading}
+	p := &recovery{liveRelease: r}
 	stopAndSetAside(r, "0")
 	old[0].bringBack(r)
 	p.run("apply")
@@ -283,6 +246,5 @@ func returnToOldCluster(r *liveRelease, old []volume) {
 	stopAndSetAside(r, "1 2")
 	old[1].bringBack(r)
 	p.start("/var/lib/holdfast")
-	p.replacePending("0")
 	p.check()
 }

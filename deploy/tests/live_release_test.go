@@ -34,7 +34,7 @@ type liveRelease struct {
 func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 	prefix := "holdfast-test-" + strings.ToLower(rand.Text()[:6]) + "-"
 	r := &liveRelease{liveCluster: c, t: t, prefix: prefix, dir: t.TempDir()}
-	r.names = r.scripts("kubernetes.md", namesHeading)[1]
+	r.names = helmNames(t)
 	for _, dir := range []string{chartDir, "kubernetes"} {
 		if err := os.CopyFS(filepath.Join(r.dir, "deploy", dir), os.DirFS(dir)); err != nil {
 			t.Fatal(err)
@@ -63,7 +63,7 @@ func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 
 // namespaceStart matches what precedes the name of a namespace, and the name's first letter.
 var namespaceStart = regexp.MustCompile(
-	`((?:\B-n[ =]|--namespace[ =]|\bns=|namespace: )["']?|/namespaces/|-peers\.|NAME=locks\.)([a-z])`)
+	`((?:\B-n[ =]|--namespace[ =]|\bns=|namespace: )["']?|/namespaces/|recover-pods |-peers\.|NAME=locks\.)([a-z])`)
 
 // confine prefixes the namespaces in a text. Every command must name its own in a form that namespaceStart matches.
 func (r *liveRelease) confine(text string) string {
@@ -84,6 +84,7 @@ func checkConfine(t *testing.T) {
 		"ns=@locks dns=locks; kubectl -n $ns get pods",
 		"helm install --create-namespace locks chart-n locks",
 		`namespace: "@billing"`,
+		"holdfast recover-pods @locks/locks-holdfast",
 		"/api/v1/namespaces/@locks/pods",
 		"HOLDFAST_CLUSTER_NAME=locks.@locks HOLDFAST_ENDPOINTS=locks-holdfast-peers.@locks.svc:7420",
 	} {

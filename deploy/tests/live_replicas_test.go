@@ -16,7 +16,7 @@ func restartWithoutLeader(r *liveRelease) {
 	r.fails(`grep -E 'msg\W+leading' follower0.log follower2.log`, "")
 
 	setAside(r, "data-$name-1", func() { stopAndSetAside(r, "1") })
-	p := &recovery{liveRelease: r, heading: rebuildHeading}
+	p := &recovery{liveRelease: r}
 	p.start("")
 	p.check()
 	r.await("kubectl -n $ns logs $name-1", "replicas agree")

@@ -45,18 +45,31 @@ func TestLive(t *testing.T) {
 			r := newLiveRelease(t, c)
 			r.step("install", install)
 			r.step("start a job with a long lease", startLongJob)
+			r.whileHeld("give up a recovery", giveUpRecovery)
 			r.whileHeld("recover from one survivor", recoverFromSurvivor)
-			r.whileHeld("recover again, with slips", recoverWithSlips)
-			r.whileHeld("recover with no disk left, with slips", rebuildWithSlips)
+			r.whileHeld("recover again, with an interruption", recoverAgain)
+			r.whileHeld("replace the backups' volume", replaceBackupsVolume)
+			r.whileHeld("rebuild by hand, with slips", rebuildWithSlips)
 			r.step("lose all disks again", loseAllDisks)
 		})
 	}
+	t.Run("recovery of five nodes with TLS", func(t *testing.T) {
+		t.Parallel()
+		r := newLiveRelease(t, c)
+		r.set("replicas: 5")
+		r.step("install the last release with TLS", installLastRelease)
+		r.run("kubectl label namespace $ns pod-security.kubernetes.io/enforce=restricted")
+		useLongLease(r)
+		r.step("deploy the application", deployApplication)
+		r.whileHeld("recover from two survivors", recoverFiveNodes)
+	})
 	t.Run("replicas differ", func(t *testing.T) {
 		t.Parallel()
 		r := newLiveRelease(t, c)
 		r.step("install", installRelease)
 		r.step("start a job with a long lease", startLongJob)
 		r.whileHeld("restart without the leader", restartWithoutLeader)
+		r.whileHeld("recover a directory by hand, with slips", recoverByHand)
 	})
 	t.Run("copy", func(t *testing.T) {
 		t.Parallel()
@@ -113,9 +126,13 @@ func deployApplication(r *liveRelease) {
 // startLongJob deploys the application without credentials, and with a lease that outlasts a recovery.
 // The second replica is a rival that waits for the key.
 func startLongJob(r *liveRelease) {
+	useLongLease(r)
+	deployWithoutCredentials(r)
+}
+
+func useLongLease(r *liveRelease) {
 	const file = applicationDir + "/deployment.yaml"
 	r.write("deploy/"+file, r.edit(read(r.t, file), "--wait,", "--lease, 15m, --wait,"))
-	deployWithoutCredentials(r)
 }
 
 func deployWithoutCredentials(r *liveRelease) {

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// TestStatefulSetRecovers follows docs/kubernetes-recovery.md after two of three volumes are lost. The pod in
+// TestStatefulSetRecovers follows docs/manual-kubernetes-recovery.md after two of three volumes are lost. The pod in
 // kubernetes/recover.yaml creates a new data directory from the third, and all nodes start at once.
 // They must form one cluster that renews the lock, and grants no other before the time that the pod has printed.
 func TestStatefulSetRecovers(t *testing.T) {
@@ -109,23 +109,30 @@ func (f *fleet) checkLockPorts(want error, hosts ...string) {
 	}
 }
 
-// The recoveries in docs/kubernetes-recovery.md.
+// The recoveries in docs/manual-kubernetes-recovery.md.
 const (
-	recoveryPage    = "kubernetes-recovery.md"
-	survivorHeading = "## Recover from one survivor"
-	rebuildHeading  = "## Recover with no disk left"
+	recoveryPage    = "manual-kubernetes-recovery.md"
+	survivorHeading = "## Recover a directory by hand"
+	rebuildHeading  = "## Rebuild by hand"
 )
 
 // recoveryValues returns the chart's values for a recovery whose pause ends at the given time.
 func recoveryValues(t *testing.T, heading string, until time.Time) string {
-	values := documented(t, recoveryPage, heading, "```yaml\n( *settings:[^`]*)")[0]
-	return strings.ReplaceAll(values, "TIME", until.UTC().Format(time.RFC3339))
+	return mergeValues(t, recoveryYAML(t, heading, "settings:", until)...)
+}
+
+// recoveryYAML returns the blocks with the given beginning that a recovery applies. Each applies those of a rebuild.
+func recoveryYAML(t *testing.T, heading, beginning string, until time.Time) (blocks []string) {
+	for _, section := range slices.Compact([]string{heading, rebuildHeading}) {
+		block := documented(t, recoveryPage, section, "```yaml\n( *"+beginning+"[^`]*)")[0]
+		blocks = append(blocks, strings.ReplaceAll(block, "TIME", until.UTC().Format(time.RFC3339)))
+	}
+	return blocks
 }
 
 // recoveryEnv is recoveryValues for the manifests.
 func recoveryEnv(t *testing.T, heading string, until time.Time) (env []corev1.EnvVar) {
-	list := documented(t, recoveryPage, heading, "```yaml\n( *- [^`]*)")[0]
-	list = strings.ReplaceAll(list, "TIME", until.UTC().Format(time.RFC3339))
+	list := strings.Join(recoveryYAML(t, heading, "- ", until), "\n")
 	if err := yaml.UnmarshalStrict([]byte(list), &env); err != nil {
 		t.Fatal(err)
 	}

@@ -130,23 +130,6 @@ func TestOnceExampleIsACopy(t *testing.T) {
 	}
 }
 
-// TestKubernetesPagesAgree checks the commands that the recovery page repeats. The tests on a real Kubernetes run those
-// of the other page.
-func TestKubernetesPagesAgree(t *testing.T) {
-	repeated := func(page string) (commands []string) {
-		for _, b := range codeBlocks(read(t, page), "sh") {
-			if strings.Contains(b.code, "apply()") || strings.Contains(b.code, "backup-first") {
-				commands = append(commands, strings.Join(strings.Fields(b.code), " "))
-			}
-		}
-		return commands
-	}
-	want, got := repeated("docs/kubernetes.md"), repeated("docs/kubernetes-recovery.md")
-	if len(want) == 0 || !slices.Equal(got, want) {
-		t.Errorf("the recovery page has\n%q\nwant\n%q", got, want)
-	}
-}
-
 func TestIntegrationsQuoteTheirExamples(t *testing.T) {
 	source := read(t, "client/examples/gocron/main.go") + read(t, "client/examples/shards/main.go")
 	for _, b := range codeBlocks(read(t, "client/gocronlock/README.md")+read(t, "client/shards/README.md"), "go") {

@@ -1,0 +1,150 @@
+//go:build kubernetes
+
+package tests
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// recoverPods returns a command of docs/kubernetes-recovery.md for the release, with edits.
+func recoverPods(r *liveRelease, heading string, edits ...string) string {
+	edits = append([]string{"locks-holdfast", "$name", "prod", `"$(kubectl config current-context)"`}, edits...)
+	return strings.TrimSpace(r.commands("../docs/kubernetes-recovery.md", heading, edits...))
+}
+
+// recoverWith returns the command for a survivor, with other flags in place of --lost.
+func recoverWith(r *liveRelease, flags string) string {
+	return recoverPods(r, "## Recover from one survivor", "--lost $name-1,$name-2", flags)
+}
+
+// losePods leaves the pods Pending, as after the loss of their machines.
+func losePods(r *liveRelease, pods string) {
+	for pod := range strings.FieldsSeq(pods) {
+		loseVolume(r, "data-"+pod)
+	}
+	r.run("kubectl -n $ns delete pod --grace-period=1 --wait=false " + pods)
+	for pod := range strings.FieldsSeq(pods) {
+		r.await("kubectl -n $ns get pvc data-"+pod, "Bound +"+r.prefix)
+	}
+}
+
+// timeRecovery answers the questions, notes the time to a leader, and returns the output.
+func timeRecovery(r *liveRelease, command string) string {
+	out := r.run("start=$(date +%s); yes | " + command + ` 2>&1 | while IFS= read -r line; do
+		printf '%s\n' "$line"
+		case $line in 'the cluster has a leader'*) echo "a leader after $(($(date +%s) - start)) s" ;; esac
+	done`)
+	if !strings.Contains(out, "\nrecovered: ") {
+		r.t.Fatal("the recovery has failed")
+	}
+	note("%s: %s", r.t.Name(), regexp.MustCompile("a leader after.*").FindString(out))
+	r.await("kubectl -n $ns get pods -l app.kubernetes.io/name=holdfast-recovery -o name", "^$")
+	return out
+}
+
+// printedChains returns the commands that a recovery has printed for a program.
+func printedChains(out, program string) []string {
+	return regexp.MustCompile(`(?m)^`+program+` .*(\n  kubectl .*)+`).FindAllString(out, -1)
+}
+
+// paste prepares printed commands, which name the real namespace, for liveRelease.run.
+func paste(r *liveRelease, commands string) string {
+	return strings.ReplaceAll(commands, "-n "+r.prefix, "-n ")
+}
+
+// applyPrinted takes the first of a recovery's final steps, which must restart no pod.
+func applyPrinted(r *liveRelease, out string) {
+	const generation = "kubectl -n $ns get statefulset/$name -o jsonpath='{.metadata.generation}'"
+	before := r.run(generation)
+	if r.manifests {
+		for _, m := range regexp.MustCompile(`name: (\w+), value: "(.*)"} # after (\w+)`).FindAllStringSubmatch(out, -1) {
+			r.placeEnv(corev1.EnvVar{Name: m[1], Value: m[2]}, m[3])
+		}
+	} else {
+		r.set(regexp.MustCompile(`(?m)^settings:\n(.+\n)+`).FindString(out))
+		r.run(paste(r, printedChains(out, "helm")[0]))
+		r.await("helm -n $ns history $release", `^REVISION.*\n.*deployed.*$`)
+	}
+	r.run("apply")
+	if r.run(generation) != before {
+		r.t.Fatal("the printed settings have changed the StatefulSet")
+	}
+}
+
+// setAsidePrinted takes the second step, and then repeats it, which must change nothing.
+func setAsidePrinted(r *liveRelease, out, claims, voters string) {
+	setAside(r, claims, func() {
+		for _, chain := range printedChains(out, "kubectl") {
+			r.run(paste(r, chain))
+		}
+	})
+	r.run(r.commands(kubernetesPage, "## Check the cluster", "voters 3", "voters "+voters))
+	for _, chain := range printedChains(out, "kubectl") {
+		r.fails(paste(r, chain), "")
+	}
+}
+
+// giveUpRecovery names two healthy nodes as lost, and then as reverted.
+func giveUpRecovery(r *liveRelease) {
+	r.fails(recoverWith(r, "--lost $name-1,$name-2 --yes"), "the quorum is not lost")
+	r.run("kubectl -n $ns scale statefulset/$name --replicas=0")
+	r.fails(recoverWith(r, ""), "add --replicas")
+	r.fails(recoverWith(r, "--lost $name-1,$name-2 --replicas 3 --yes"), "a quorum still has its data")
+	r.fails("echo yes | "+recoverWith(r, "--reverted $name-1,$name-2 --replicas 3"), "The nodes are stopped")
+
+	out, err := r.try(recoverWith(r, "--give-up"))
+	if err == nil {
+		r.t.Fatal("reverted nodes have started")
+	}
+	r.run(paste(r, regexp.MustCompile(`kubectl[^"]* annotate [^"]*`).FindString(out)))
+	r.run(recoverWith(r, "--give-up"))
+	r.checkCluster()
+}
+
+func recoverFromSurvivor(r *liveRelease) {
+	losePods(r, "$name-1 $name-2")
+	r.fails(recoverWith(r, ""), "repeat the command with --lost")
+	out := timeRecovery(r, recoverWith(r, "--lost $name-1,$name-2"))
+	if !r.manifests {
+		r.fails("apply", "settings.join-only=true,settings.no-grants-until=")
+		r.fails("apply --set "+regexp.MustCompile(`settings.data-dir=[^,]*`).FindString(out), "lack the current pause")
+	}
+	applyPrinted(r, out)
+
+	// The new pause must reach the survivor while two pods are Pending.
+	until := time.Now().Add(livePause).Truncate(time.Second)
+	out = r.run("yes | " + recoverPods(r, "## Change the pause", "2026-01-31T03:15:00Z", until.Format(time.RFC3339)))
+	applyPrinted(r, out)
+	setAsidePrinted(r, out, "data-$name-1 data-$name-2", "3")
+	checkGrantsResume(r, until)
+}
+
+// recoverAgain loses the first survivor, and kills the command once it has stopped the nodes.
+func recoverAgain(r *liveRelease) {
+	losePods(r, "$name-0 $name-1")
+	command := recoverWith(r, "--lost $name-0,$name-1 --no-pause")
+	r.run("(echo yes; sleep 600) | " + command + ` &
+		kubectl -n $ns wait --timeout=5m --for=jsonpath='{.spec.replicas}'=0 statefulset/$name
+		kill -KILL $!`)
+
+	out := timeRecovery(r, command)
+	r.editPods(func(pod *corev1.PodSpec) {
+		node := &pod.Containers[0]
+		node.Env = slices.DeleteFunc(node.Env, func(v corev1.EnvVar) bool { return v.Name == "HOLDFAST_NO_GRANTS_UNTIL" })
+	})
+	applyPrinted(r, out)
+	setAsidePrinted(r, out, "data-$name-0 data-$name-1", "3")
+}
+
+func recoverFiveNodes(r *liveRelease) {
+	losePods(r, "$name-0 $name-2 $name-4")
+	out := timeRecovery(r, recoverWith(r, "--lost $name-0,$name-2,$name-4"))
+	r.run("holdfast snapshot inspect rescue-*/*-$name-3.tar")
+	applyPrinted(r, out)
+	setAsidePrinted(r, out, "data-$name-0 data-$name-2 data-$name-4", "5")
+}
