@@ -1,6 +1,11 @@
 package podrecovery
 
-import "time"
+import (
+	"maps"
+	"regexp"
+	"strconv"
+	"time"
+)
 
 // idleLifetime ends the pods that a killed command leaves behind.
 const idleLifetime = 2 * time.Hour
@@ -38,17 +43,43 @@ func (inv inventory) idlePods(role, id string) (found []pod) {
 	return found
 }
 
-// createIdle creates a pod that requests nothing, so that it fits beside a node. If the namespace forbids that, the pod
-// gets the nodes' own resources.
-func (s *site) createIdle(p pod, limits map[string]string) (metadata, error) {
+// createIdle creates a pod that requests nothing, so that it fits beside a node. If a quota or a limit range forbids its
+// resources, the pod gets the nodes' own.
+func (s *site) createIdle(p pod) (metadata, error) {
+	node := s.set.container()
 	c := &p.Spec.Containers[0]
-	c.Resources = resources{Requests: map[string]string{"cpu": "0", "memory": "0"}, Limits: limits}
+	c.Resources.Requests = map[string]string{"cpu": "0", "memory": "0"}
 	created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
-	if hasReason(err, "Forbidden") {
-		c.Resources = s.set.container().Resources
-		return s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+	if !hasReason(err, "Forbidden") {
+		return created, err
 	}
-	return created, err
+
+	c.limitLike(node, 1)
+	c.Resources.Requests = node.Resources.Requests
+	return s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+}
+
+// limitLike gives a container a node's limits, with a multiple of its memory.
+func (c *container) limitLike(node container, factor int) {
+	c.Resources.Limits = maps.Clone(node.Resources.Limits)
+	if memory := node.Resources.Limits["memory"]; memory != "" {
+		c.Resources.Limits["memory"] = multiply(memory, factor)
+	}
+	if i := node.Env.index("GOMEMLIMIT"); i >= 0 {
+		v := node.Env[i]
+		v.Value = multiply(v.Value, factor)
+		c.Env = environment{v}
+	}
+}
+
+var leadingNumber = regexp.MustCompile(`^\d+`)
+
+// multiply takes a whole number with a suffix, which is the form of both GOMEMLIMIT and a stored quantity.
+func multiply(quantity string, factor int) string {
+	return leadingNumber.ReplaceAllStringFunc(quantity, func(digits string) string {
+		n, _ := strconv.Atoi(digits)
+		return strconv.Itoa(n * factor)
+	})
 }
 
 // deleteIdle uses force, because a pod on a lost machine would otherwise remain, and keep its claim from being replaced.

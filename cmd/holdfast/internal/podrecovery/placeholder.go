@@ -32,8 +32,8 @@ func (s *site) reserveMachine(id string) error {
 	p := s.set.idlePod(placeholderRole, id)
 	p.Spec.NodeName = s.machineOf[id]
 	p.Spec.Affinity.Anti.Required = terms
-	limits := map[string]string{"cpu": "100m", "memory": "64Mi"} // a quota may require them
-	if _, err := s.createIdle(p, limits); err != nil {
+	p.Spec.Containers[0].Resources.Limits = map[string]string{"cpu": "100m", "memory": "64Mi"} // a quota may require them
+	if _, err := s.createIdle(p); err != nil {
 		return fmt.Errorf("reserve the machine of %s: %w", id, err)
 	}
 	return nil

@@ -311,3 +311,16 @@ func TestCredentialsComeFromThePodsSecret(t *testing.T) {
 		}
 	})
 }
+
+// With the node's own GOMEMLIMIT, a worker spends minutes collecting garbage beside a full table.
+func TestWorkerHasTwiceTheNodesMemory(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.node().Env = append(f.node().Env, variable{Name: "GOMEMLIMIT", Value: "900MiB"})
+		var worker container
+		f.at("Recover?", func() { worker = f.idlePods(workerRole, "h-0")[0].container() })
+		f.run(lost, recovered)
+		if worker.Resources.Limits["memory"] != "2Gi" || worker.Env[0].Value != "1800MiB" {
+			f.Errorf("the worker has %+v", worker)
+		}
+	})
+}

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -24,8 +22,8 @@ const (
 	// lostMountTimeout applies to a node that the operator has given up. The holders' leases run down meanwhile.
 	lostMountTimeout = 15 * time.Second
 
-	// workerMemoryFactor relates a worker's memory limit to a node's. A recovery holds the table of each snapshot and two
-	// copies, where a node holds two tables.
+	// workerMemoryFactor relates a worker's memory limit to a node's. "holdfast recover" holds the table of each snapshot
+	// and two copies, where a node holds two tables.
 	workerMemoryFactor = 2
 
 	cordonToleration = `{"key":"node.kubernetes.io/unschedulable","operator":"Exists"}`
@@ -117,33 +115,14 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 	data := volume{Name: s.set.dataMount().Name}
 	data.Claim.Name = s.set.claimName(id)
 	p.Spec.Volumes = []volume{data}
+	p.Spec.Containers[0].VolumeMounts = []mount{s.set.dataMount()}
+	p.Spec.Containers[0].limitLike(s.set.container(), workerMemoryFactor)
 
-	node := s.set.container()
-	c := &p.Spec.Containers[0]
-	c.VolumeMounts = []mount{s.set.dataMount()}
-	if i := node.Env.index("GOMEMLIMIT"); i >= 0 {
-		c.Env = environment{node.Env[i]}
-	}
-
-	created, err := s.createIdle(p, workerLimits(node.Resources.Limits))
+	created, err := s.createIdle(p)
 	if err == nil {
 		s.workers[id] = created
 	}
 	return err
-}
-
-var leadingNumber = regexp.MustCompile(`^\d+`)
-
-// workerLimits relies on the API server, which stores a quantity as a whole number with a suffix.
-func workerLimits(nodeLimits map[string]string) map[string]string {
-	limits := maps.Clone(nodeLimits)
-	if memory, isLimited := limits["memory"]; isLimited {
-		limits["memory"] = leadingNumber.ReplaceAllStringFunc(memory, func(digits string) string {
-			n, _ := strconv.Atoi(digits)
-			return strconv.Itoa(n * workerMemoryFactor)
-		})
-	}
-	return limits
 }
 
 // deleteWorkers only warns of a failure, because a worker ends by itself.
