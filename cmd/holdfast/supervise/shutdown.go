@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -23,6 +24,11 @@ func (r *run) awaitShutdown(typed bool) (lost bool) {
 	for PendingStop(r.cmd.Signals) != 0 {
 		r.stopSignalAt = r.exitedAt
 	}
+
+	// Result.Typed is false after any forwarded signal, even a SIGHUP that the command survived long ago. The watchdog
+	// has still seen the Ctrl-C, but cannot tell it from a forwarded SIGINT.
+	watchdogGotSIGINT := r.watchdog != nil && r.watchdog.interrupted
+	typed = typed || (watchdogGotSIGINT && r.stopSignal != syscall.SIGINT)
 	if typed { // the supervisor does not know when Ctrl-C was typed
 		r.stopSignalAt = r.exitedAt
 	}

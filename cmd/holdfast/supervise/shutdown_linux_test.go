@@ -226,6 +226,33 @@ func TestLockOutlastsALauncherAfterCtrlC(t *testing.T) {
 	wait()
 }
 
+func TestCtrlCAfterASurvivedSignalBeginsTheWait(t *testing.T) {
+	const killAfter = 2 * time.Second
+	t.Setenv(killAfterEnv, killAfter.String())
+	catchForTest(t, syscall.SIGINT)
+	catchForTest(t, syscall.SIGHUP)
+	child := `sh -c 'trap "" HUP; ` + endlessStep + `'`
+	window, lines, wait := session(t, "terminal", "echo $PPID; "+launcher(child))
+	supervisor, err := strconv.Atoi(await(t, lines, ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	killChild := stepRuns(t, await(t, lines, "step"))
+	defer killChild()
+
+	_ = syscall.Kill(supervisor, syscall.SIGHUP)
+	await(t, lines, "reloaded")
+	time.Sleep(killAfter / 2)
+
+	typed := time.Now()
+	fmt.Fprint(window, "\x03")
+	await(t, lines, "code 3, terminal back true")
+	if waited := time.Since(typed); waited < killAfter/2 {
+		t.Errorf("the run ended %v after Ctrl-C", waited)
+	}
+	wait()
+}
+
 // The exit of PID 1 kills the child. The child also becomes a zombie of the supervisor, which must not wait for that.
 func TestLockOutlastsALauncherInAContainer(t *testing.T) {
 	child, cleaned := cleaningChild(t)
