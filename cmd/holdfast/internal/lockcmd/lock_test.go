@@ -99,6 +99,17 @@ func TestLockReleasesAndReturnsExitCode(t *testing.T) {
 	}
 }
 
+// Only the command gets a typed Ctrl-C. Unless holdfast passes it on, the calling script goes on to its next step.
+func TestCtrlCIsPassedOnAfterALostLock(t *testing.T) {
+	r := releaser{cfg: &lockConfig{lockRequest: &lockRequest{}}}
+	for _, typed := range []bool{false, true} {
+		got := exit.Of(r.finish(newFakeGrant(), supervise.Result{Started: true, Lost: true, Typed: typed}, 0))
+		if got.Code != exit.Lost || got.Typed != typed {
+			t.Errorf("typed %v: code %d, passed on %v", typed, got.Code, got.Typed)
+		}
+	}
+}
+
 func TestAtLeastCountsFromTheGrant(t *testing.T) {
 	g := newFakeGrant()
 	var grantedAt time.Time

@@ -34,7 +34,7 @@ type releaser struct {
 // finish releases the lock after the command has run, and decides the exit code. delay is what remains
 // of --at-least.
 func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Duration) error {
-	lost := &exit.Error{Code: exit.Lost, Text: r.cfg.name() + ": the lock was lost while the command ran"}
+	lost := &exit.Error{Code: exit.Lost, Typed: result.Typed, Text: r.cfg.name() + ": the lock was lost while the command ran"}
 	if result.Overran {
 		lost.Text = fmt.Sprintf("%s: the command was terminated at its maximum hold (--at-most %s)",
 			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
@@ -60,7 +60,6 @@ func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Dura
 	// because its own first attempt may have ended the grant.
 	wasLost := errors.Is(err, client.ErrNotHeld) && !errors.Is(err, client.ErrRepeated)
 	if wasLost {
-		lost.Typed = result.Typed
 		return lost
 	}
 	return ended
