@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
@@ -40,6 +41,14 @@ type restoreRequest struct {
 	unusedToken uint64             // from fsm.Table.Unused; 0 if the cluster may have granted a lock
 	tokenFloor  uint64             // from tokenfloor.After
 	done        chan restoreResult // capacity 1
+}
+
+func newRestoreRequest(m backup.Manifest, table *fsm.Table, staged int, unusedToken uint64) *restoreRequest {
+	return &restoreRequest{
+		staged: uint64(staged), unusedToken: unusedToken,
+		tokenFloor: tokenfloor.After(table.LastToken(), m.Taken, wallClock()),
+		done:       make(chan restoreResult, 1),
+	}
 }
 
 type restoreResult struct {
@@ -90,11 +99,7 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	epoch := n.table.Epoch()
 	grants = missingGrants(n.table, grants)
 	res.Present = res.Locks - len(grants)
-	req := &restoreRequest{
-		staged: uint64(len(grants)), unusedToken: unusedToken,
-		tokenFloor: tokenfloor.After(table.LastToken(), m.Taken, wallClock()),
-		done:       make(chan restoreResult, 1),
-	}
+	req := newRestoreRequest(m, table, len(grants), unusedToken)
 
 	if err := n.stage(ctx, epoch, grants); err != nil {
 		n.lead.requestNewTerm() // which discards the staged grants
@@ -155,6 +160,14 @@ func stageOp(g fsm.Grant) fsm.Op {
 		Label: g.Label, Addr: g.Addr, Identity: g.Identity, Limit: g.Limit, Slot: g.Slot, Value: g.Value, Released: g.Released}
 }
 
+func stageEntry(epoch uint64, stamp time.Duration, grants []fsm.Grant) fsm.Entry {
+	entry := fsm.Entry{Epoch: epoch, Stamp: stamp}
+	for _, g := range grants {
+		entry.Ops = append(entry.Ops, stageOp(g))
+	}
+	return entry
+}
+
 func needsExtendedOp(g fsm.Grant) bool {
 	op := stageOp(g)
 	return op.Extended()
@@ -196,10 +209,7 @@ func (n *Node) stage(ctx context.Context, epoch uint64, grants []fsm.Grant) erro
 		batch := grants[:stageBatchLen(grants)]
 		grants = grants[len(batch):]
 
-		entry := fsm.Entry{Epoch: epoch, Stamp: clock}
-		for _, g := range batch {
-			entry.Ops = append(entry.Ops, stageOp(g))
-		}
+		entry := stageEntry(epoch, clock, batch)
 		data, err := fsm.AppendEntry(nil, &entry)
 		if err != nil {
 			return err

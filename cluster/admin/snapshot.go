@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
+	"github.com/holdfast-lock/holdfast/internal/membudget"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -114,7 +115,7 @@ func (h *handler) readBackup(r io.Reader) (backup.Manifest, *fsm.Table, error) {
 		return backup.Read(r)
 	}
 
-	limit := stats.MemoryBudget + stats.MemoryBudget/10 // the backup of a full table must fit
+	limit := membudget.RestoreLimit(stats.MemoryBudget)
 	m, table, err := backup.ReadWithin(r, limit)
 	tooLargeAlone := errors.Is(err, fsm.ErrSnapshotTooLarge)
 	tooLargeTogether := err == nil && stats.MemoryUsed+h.addedBytes(table) > limit

@@ -1,4 +1,4 @@
-// Package seam lets this module's tests and package holdfasttest reach what public packages keep
+// Package seam lets this module's tests, its commands and package holdfasttest reach what public packages keep
 // unexported, so that they add nothing to the public API.
 // Each variable is set by the init function of the package that it names.
 // The package imports only the standard library, because the client depends on it; hence the untyped values.
@@ -38,3 +38,7 @@ var WorkloadHTTPDial func(workload any, dial func(ctx context.Context, addr stri
 
 // RawSession returns a *clustertest.Conn on conn that reports failures to t, a testing.TB.
 var RawSession func(t any, conn net.Conn, version2 bool) any
+
+// Rebuild writes a backup.Manifest and its *fsm.Table as the new data directory of a single-node cluster. It uses DataDir,
+// NodeID, AdvertisePeerAddr and LogStore of a cluster.Config.
+var Rebuild func(config, manifest, table any) error

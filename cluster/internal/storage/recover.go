@@ -3,9 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +13,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
-	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 // Recovered is the result of Recover.
@@ -34,9 +30,8 @@ type Recovered struct {
 // Recover writes newDir as a single-node cluster with the state in oldDir. It is documented at
 // cluster.Recover.
 func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
-	newDir = filepath.Clean(newDir) // a trailing slash would put the temporary directory inside it
-	if _, err := os.Lstat(newDir); !errors.Is(err, fs.ErrNotExist) {
-		return rec, fmt.Errorf("%s already exists: name a new directory", newDir)
+	if err := checkUnused(newDir); err != nil {
+		return rec, err
 	}
 
 	old, err := OpenStopped(oldDir)
@@ -53,29 +48,17 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 			return rec, err
 		}
 	}
-	rec = found
 
-	// Write under a temporary name, so that newDir appears only when it is complete.
-	if err := makeDataDir(filepath.Dir(newDir)); err != nil {
-		return rec, err
-	}
-	tmp, err := os.MkdirTemp(filepath.Dir(newDir), filepath.Base(newDir)+".*")
+	first, err := refound(table, found.LastWrite)
 	if err != nil {
-		return rec, err
+		return found, err
 	}
-	defer func() {
-		if err != nil {
-			_ = os.RemoveAll(tmp)
-		}
-	}()
-	if err := writeRecovered(old, tmp, peerAddr, table, rec.Index, max(rec.Term, old.Term)); err != nil {
-		return rec, fmt.Errorf("write %s: %w", tmp, err)
-	}
-
-	if err := os.Rename(tmp, newDir); err != nil {
-		return rec, err
-	}
-	return rec, atomicfile.SyncDir(filepath.Dir(newDir))
+	oldOrigin, _ := readOrigin(old.Dir, old.Incarnation) // an unreadable origin is unknown, and must not prevent a recovery
+	node := Options{Dir: newDir, NodeID: old.NodeID, ClusterName: old.ClusterName, LogStore: old.LogStore}
+	return found, NewCluster{
+		Node: node, PeerAddr: peerAddr, Table: first, Index: found.Index, Term: max(found.Term, old.Term),
+		Ancestor: origin.NewCluster(table.ClusterID(), oldOrigin),
+	}.Create()
 }
 
 // PreviewRecovery is documented at cluster.PreviewRecovery.
@@ -217,70 +200,4 @@ func (d *Stopped) ownAddr() (string, error) {
 		}
 	}
 	return "", fmt.Errorf("%s was not a voter when it stopped: recover from a node that was", d.NodeID)
-}
-
-// writeRecovered creates a data directory that holds only a snapshot of the table, with this node as the
-// only member.
-func writeRecovered(old *Stopped, dir, peerAddr string, table *fsm.Table, index, term uint64) (err error) {
-	s, err := Open(Options{Dir: dir, NodeID: old.NodeID, ClusterName: old.ClusterName, LogStore: old.LogStore, Timeout: time.Minute})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-
-	if err := s.Stable.SetUint64(keyCurrentTerm, term); err != nil {
-		return err
-	}
-
-	oldOrigin, _ := readOrigin(old.Dir, old.Incarnation) // an unreadable origin is unknown, and must not prevent a recovery
-	if err := s.SaveOrigin(origin.NewCluster(table.ClusterID(), oldOrigin).Recovered()); err != nil {
-		return err
-	}
-
-	self := raft.Server{Suffrage: raft.Voter, ID: s.Identity.Self.ID(), Address: s.Identity.Self.At(peerAddr)}
-	conf := raft.Configuration{Servers: []raft.Server{self}}
-	_, trans := raft.NewInmemTransport("") // raft needs one to encode the metadata's deprecated field Peers
-	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, index, term, conf, index, trans)
-	if err != nil {
-		return err
-	}
-
-	refounded, err := refound(table, old.writeTime(index))
-	if err != nil {
-		return errors.Join(err, sink.Cancel())
-	}
-	frozen := refounded.Freeze()
-	defer frozen.Release()
-	if err := frozen.Persist(sink); err != nil {
-		return errors.Join(err, sink.Cancel())
-	}
-	if err := sink.Close(); err != nil {
-		return err
-	}
-	return s.verifySnapshot(frozen)
-}
-
-// verifySnapshot reads back the snapshot that was written and compares it with want.
-func (s *Store) verifySnapshot(want *fsm.Frozen) error {
-	list, err := s.Snapshots.List()
-	if err != nil {
-		return err
-	}
-	if len(list) != 1 {
-		return fmt.Errorf("verify the snapshot: found %d snapshots instead of one", len(list))
-	}
-
-	_, rc, err := s.Snapshots.Open(list[0].ID)
-	if err != nil {
-		return err
-	}
-	defer rc.Close()
-	readBack := seeded.NewTable()
-	if err := readBack.Restore(rc); err != nil {
-		return err
-	}
-	if readBack.Hash() != want.Hash() {
-		return errors.New("verify the snapshot: it differs from what was written")
-	}
-	return nil
 }

@@ -1,0 +1,78 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/seam"
+)
+
+func init() {
+	seam.Rebuild = func(config, manifest, table any) error {
+		return rebuild(config.(Config), manifest.(backup.Manifest), table.(*fsm.Table))
+	}
+}
+
+// rebuild is documented at seam.Rebuild.
+func rebuild(cfg Config, m backup.Manifest, saved *fsm.Table) error {
+	table, err := restoreOffline(m, saved)
+	if err != nil {
+		return err
+	}
+	return storage.NewCluster{
+		Node:     storage.Options{Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: m.Cluster, LogStore: cfg.LogStore},
+		PeerAddr: cfg.AdvertisePeerAddr,
+		Table:    table,
+		Index:    table.AppliedIndex(),
+		Term:     1,
+		Ancestor: origin.Cluster{ID: m.ClusterID, Origin: m.Origin},
+	}.Create()
+}
+
+// restoreOffline applies the entries of [Node.Restore] to an empty table. The result has no cluster ID, which its first
+// leader chooses. fsm.Table.Refound would not do: its fixed gap can put the token counter ahead of the clock, where two
+// rebuilds from one backup would begin with the same token.
+func restoreOffline(m backup.Manifest, saved *fsm.Table) (*fsm.Table, error) {
+	grants, err := grantsByToken(saved)
+	if err != nil {
+		return nil, err
+	}
+
+	table := seeded.NewTable()
+	var failures error
+	apply := func(entry fsm.Entry) {
+		data, err := fsm.AppendEntry(nil, &entry)
+		if err == nil {
+			err = table.Apply(table.AppliedIndex()+1, data).Err
+		}
+		failures = errors.Join(failures, err)
+	}
+	applyOp := func(op fsm.Op) { apply(fsm.Entry{Epoch: table.Epoch(), Ops: []fsm.Op{op}}) }
+	takeover := &fsm.Takeover{NodeID: saved.Leader().NodeID}
+	applyOp(fsm.Op{Kind: fsm.KindTakeover, Takeover: takeover})
+
+	// The pause of a later recovery depends on the longest lease, which no saved grant need have. Only a grant records one.
+	const key = "longest lease"
+	applyOp(fsm.Op{Kind: fsm.KindGrant, Key: key, Lease: saved.LongestLease()})
+	applyOp(fsm.Op{Kind: fsm.KindRelease, Key: key, Token: table.LastToken()})
+
+	// No client has seen that grant's token, so the saved grants can keep theirs.
+	req := newRestoreRequest(m, saved, len(grants), table.LastToken())
+	for len(grants) > 0 {
+		batch := grants[:stageBatchLen(grants)]
+		grants = grants[len(batch):]
+		apply(stageEntry(table.Epoch(), 0, batch))
+	}
+	req.applyTo(takeover)
+	applyOp(fsm.Op{Kind: fsm.KindTakeover, Takeover: takeover})
+
+	if failures == nil && uint64(table.Len()) != req.staged {
+		return nil, fmt.Errorf("restore the backup: only %d of its %d locks can be held together", table.Len(), req.staged)
+	}
+	return table, failures
+}

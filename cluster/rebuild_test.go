@@ -1,0 +1,66 @@
+package cluster
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+	"github.com/holdfast-lock/holdfast/fsm"
+)
+
+// A rebuilt directory keeps the promises of a restore, whether or not the backup's counter is ahead of the clock.
+func TestRebuiltDirectory(t *testing.T) {
+	t.Parallel()
+	for _, lead := range []time.Duration{0, 9 * time.Hour} {
+		simulate(t, func(t *testing.T) {
+			m, table := savedAhead(t, lead)
+			m.ClusterID = "parent"
+			m.Origin = origin.Origin{Recorded: true, Ancestors: "grandparent"}
+			highest := table.LastToken() + 20 // the original went on after the backup
+			c := newCluster(t, 1).start()
+			tn := c.leader()
+
+			for _, store := range []string{LogStoreWAL, LogStoreBolt} {
+				cfg := tn.n.cfg
+				tn.shutdown()
+				time.Sleep(time.Second)
+				cfg.DataDir = filepath.Join(cfg.DataDir, "rebuilt")
+				cfg.LogStore = store
+				if err := rebuild(cfg, m, table); err != nil {
+					t.Fatal(err)
+				}
+				if err := rebuild(cfg, m, table); err == nil {
+					t.Error("overwrote a directory")
+				}
+
+				tn.cfg.DataDir = cfg.DataDir
+				tn.start()
+				token := c.grant("new")
+				if token <= highest {
+					t.Fatalf("token %d after %d", token, highest)
+				}
+				highest = token
+				if g, _ := tn.n.table.Lookup("saved"); g.Token != 501 {
+					t.Errorf("the saved lock has the token %d", g.Token)
+				}
+				if got := tn.n.Status().Origin; got != (origin.Origin{Recorded: true, Ancestors: "grandparent parent"}) {
+					t.Errorf("the origin is %+v", got)
+				}
+			}
+		})
+	}
+}
+
+func TestRebuildKeepsTheLongestLease(t *testing.T) {
+	t.Parallel()
+	table := savedWith(t, fsm.Op{Kind: fsm.KindGrant, Key: "k", Lease: time.Hour}, fsm.Op{Kind: fsm.KindRelease, Key: "k", Token: 501})
+	cfg := Config{DataDir: filepath.Join(t.TempDir(), "rebuilt"), NodeID: "n1", AdvertisePeerAddr: "n1:7421", LogStore: LogStoreWAL}
+	if err := rebuild(cfg, backup.Manifest{Cluster: "test"}, table); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := PreviewRecovery(cfg.DataDir); err != nil || got.Locks != 0 || got.LongestLease != time.Hour {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
