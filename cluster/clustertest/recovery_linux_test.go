@@ -14,6 +14,7 @@ const (
 	withScript     = "Recover from one survivor"
 	withoutScript  = "Recover without the script"
 	rebuild        = "Rebuild from a backup"
+	rebuildByHand  = "Rebuild by hand"
 	finishRecovery = "Finish the recovery"
 	endPause       = "End the pause early"
 )
@@ -140,8 +141,8 @@ done`)
 	h.on(n1, 0, `(?s)with --no-grants-until\.\n[^-]*has diverged`, "touch again/DIVERGED; holdfast recover again third")
 }
 
-// TestRebuild follows the page after all disks are lost.
-func TestRebuild(t *testing.T) {
+// TestRebuildByHand follows the page after all disks are lost.
+func TestRebuildByHand(t *testing.T) {
 	t.Parallel()
 	if !inNetworkNamespace(t) {
 		return
@@ -153,8 +154,8 @@ func TestRebuild(t *testing.T) {
 	}
 	h.expect(78, rebuild, "prod/cluster.sh recover --lost n1,n2,n3 --yes")
 
-	steps := shellBlocks(t, "rebuild.md", rebuild)
-	settings := recoverySettings(t, "rebuild.md", rebuild)
+	steps := shellBlocks(t, "rebuild.md", rebuildByHand)
+	settings := recoverySettings(t, "rebuild.md", rebuildByHand)
 	h.expect(0, "7h", "holdfast snapshot inspect locks.tar")
 	h.expect(0, "", asOps+steps[0])
 	date := regexp.MustCompile("date -u[^`]+").FindString(section(t, "pause.md", "Choose the pause"))

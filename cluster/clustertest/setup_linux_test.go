@@ -144,7 +144,7 @@ ln step prod/cluster.sh && ln step prod2/cluster.sh`, dir, step)
 		blocks = append(blocks, p.example(t))
 	}
 	blocks = slices.Concat(blocks,
-		shellBlocks(t, "manual-recovery.md", withoutScript), shellBlocks(t, "rebuild.md", rebuild),
+		shellBlocks(t, "manual-recovery.md", withoutScript), shellBlocks(t, "rebuild.md", rebuildByHand),
 		shellBlocks(t, "recovery.md", finishRecovery), shellBlocks(t, "pause.md", endPause))
 	for _, block := range blocks {
 		run := func(failing int) (steps []string, err error) {

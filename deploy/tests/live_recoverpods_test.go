@@ -148,3 +148,38 @@ func recoverFiveNodes(r *liveRelease) {
 	applyPrinted(r, out)
 	setAsidePrinted(r, out, "data-$name-0 data-$name-2 data-$name-4", "5")
 }
+
+// fetchNewBackup returns the command that rebuilds from a new backup, and the name of its file.
+func fetchNewBackup(r *liveRelease) (command, file string) {
+	file = takeBackup(r)
+	r.run(r.commands(recoveryFile, fetchHeading))
+	return recoverPods(r, "## Recover with no disk left", "locks.tar", "backups/"+file), file
+}
+
+// rebuildFromBackup begins without claims. The backup lacks one grant, whose key the pause must protect.
+func rebuildFromBackup(r *liveRelease) {
+	const acquire = "kubectl -n billing exec deployment/scheduler -- holdfast acquire billing/missing --wait 0"
+	command, file := fetchNewBackup(r)
+	r.run(acquire)
+	r.fails(command, "the quorum is not lost")
+	stopAndSetAside(r, "0 1 2")
+
+	applyPrinted(r, timeRecovery(r, command+" --replicas 3"))
+	r.checkCluster()
+	r.fails(acquire, "exit code 73")
+	r.run(command) // without a question
+	r.run(r.commands(kubernetesPage, "### Restore a backup", "FILE", file))
+}
+
+// rebuildForLastRelease begins with every claim of five nodes bound to a lost machine.
+func rebuildForLastRelease(r *liveRelease) {
+	command, _ := fetchNewBackup(r)
+	command += ",$name-3,$name-4 --replicas 5 --image " + r.image
+	losePods(r, "$name-0 $name-1 $name-2 $name-3 $name-4")
+	out, err := r.try(command)
+	if err == nil {
+		r.t.Fatal("the rebuild has succeeded without a volume")
+	}
+	setAside(r, "data-$name-0", func() { r.run(paste(r, printedChains(out, "kubectl")[0])) })
+	applyPrinted(r, timeRecovery(r, command))
+}

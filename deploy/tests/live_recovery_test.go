@@ -24,7 +24,8 @@ const livePause = 90 * time.Second
 // recovery takes the steps of "Rebuild by hand", which the other procedures by hand share.
 type recovery struct {
 	*liveRelease
-	until time.Time // the end of the pause
+	until      time.Time // the end of the pause
+	losesLocks bool
 }
 
 // block returns the commands of step n, with edits. Each step has one block, apart from the check of the pause.
@@ -80,7 +81,7 @@ func (p *recovery) start(dir string) {
 // check takes the remaining steps. Then join-only must be on, backups must run, and grants must resume after the pause.
 func (p *recovery) check() {
 	out := p.run(p.block(5))
-	if !strings.Contains(out, "billing/scheduler") {
+	if !p.losesLocks && !strings.Contains(out, "billing/scheduler") {
 		p.t.Fatal("the check does not list the job's lock")
 	}
 	p.await(`kubectl -n $ns get pods -l $nodes -o jsonpath='{..args}{..env[?(@.name=="HOLDFAST_JOIN_ONLY")].value}'`,
@@ -176,37 +177,25 @@ func recoverByHand(r *liveRelease) {
 	p.check()
 }
 
-func rebuild(r *liveRelease) {
-	p := &recovery{liveRelease: r}
-	file := takeBackup(r)
-	p.stop()
-	p.run(p.block(2))
-	p.run(p.commands(recoveryFile, fetchHeading))
-	p.run(p.block(3, "FILE", file))
-	p.start("")
-	p.checkPause()
-	p.check()
-	p.run(p.commands(kubernetesPage, "### Restore a backup", "FILE", file))
-}
-
 // rebuildWithSlips skips and repeats steps. No slip may open an empty cluster to clients, or stop one that serves.
 func rebuildWithSlips(r *liveRelease) {
-	p := &recovery{liveRelease: r}
-	restore := p.block(3, "FILE", takeBackup(r))
+	p := &recovery{liveRelease: r, losesLocks: true}
+	p.run("kubectl -n billing scale deployment/scheduler --replicas=0")
+	finishForming := p.block(3)
 	p.fails(p.block(2), "rejected")
 	p.stop()
-	p.fails(restore, "")
+	p.fails(finishForming, "")
 	p.run(p.block(2))
 	p.fails(p.block(2), "rejected")
 
-	p.fails(p.block(3), "backups/FILE")
 	p.start("")
 	p.fails(p.block(5), "connection refused")
 
-	p.run(p.commands(recoveryFile, fetchHeading))
-	p.run(restore)
+	p.run(finishForming)
 	p.start("")
-	p.fails(restore, "")
+	p.fails(finishForming, "")
+	p.checkPause()
+	p.run("kubectl -n billing scale deployment/scheduler --replicas=1 && kubectl -n billing rollout status deployment/scheduler --timeout=10m")
 	p.check()
 }
 

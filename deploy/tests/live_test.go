@@ -36,7 +36,7 @@ func TestLive(t *testing.T) {
 		r.whileHeld("find a wrong image tag", findWrongTag)
 		r.whileHeld("roll back a stuck rollout", rollBackStuckRollout)
 		old := []volume{volumeOf(r, "0"), volumeOf(r, "1")}
-		r.whileHeld("recover with no disk left", rebuild)
+		r.whileHeld("recover with no disk left", rebuildFromBackup)
 		r.whileHeld("return to the old cluster", func(r *liveRelease) { returnToOldCluster(r, old) })
 	})
 	for name, install := range map[string]func(*liveRelease){"chart": installRelease, "manifests": installManifests} {
@@ -49,7 +49,7 @@ func TestLive(t *testing.T) {
 			r.whileHeld("recover from one survivor", recoverFromSurvivor)
 			r.whileHeld("recover again, with an interruption", recoverAgain)
 			r.whileHeld("replace the backups' volume", replaceBackupsVolume)
-			r.whileHeld("rebuild by hand, with slips", rebuildWithSlips)
+			r.step("rebuild by hand, with slips", rebuildWithSlips)
 			r.step("lose all disks again", loseAllDisks)
 		})
 	}
@@ -62,6 +62,7 @@ func TestLive(t *testing.T) {
 		useLongLease(r)
 		r.step("deploy the application", deployApplication)
 		r.whileHeld("recover from two survivors", recoverFiveNodes)
+		r.whileHeld("rebuild for nodes of the last release", rebuildForLastRelease)
 	})
 	t.Run("replicas differ", func(t *testing.T) {
 		t.Parallel()

@@ -60,4 +60,32 @@ var recoveryMutants = []mutant{
 	{"a pod with a terminating claim is stopped", "cmd/holdfast/internal/podrecovery/refusals.go",
 		"case isKeptByPod:", "case isKeptByPod && false:",
 		"./cmd/holdfast/internal/podrecovery", "TestRefusalsBeforeAnyChange"},
+	// A repeat reports two clusters where there is one.
+	{"a look keeps the status of a pod that has ended", "cmd/holdfast/internal/podrecovery/look.go",
+		"s.askNodes(); err != nil { //", "error(nil); err != nil { //",
+		"./cmd/holdfast/internal/podrecovery", "TestPodEndsDuringTheLook"},
+	// Grants are lost that a disk still has.
+	{"a backup replaces data that is as new", "cmd/holdfast/internal/recovery/rebuild.go",
+		"b.Index > d.Index", "b.Index >= d.Index",
+		"./cmd/holdfast/internal/recovery", "TestRebuildRefusals"},
+	// The grants since a rebuild are lost.
+	{"a repeat rebuilds again", "cmd/holdfast/internal/recovery/rebuild.go",
+		"len(rebuilt) > 0", "len(rebuilt) < 0",
+		"./cmd/holdfast/internal/recovery", "TestRebuildNeverReplacesItsResult"},
+	// An absent node returns with another cluster in the same directory.
+	{"a second rebuild reuses the directory", "cmd/holdfast/internal/recovery/plan.go",
+		"s.parentLineage()", "s.current",
+		"./cmd/holdfast/internal/recovery", "TestSecondRebuild"},
+	// The key of a lost grant is granted.
+	{"the pause ignores the backup's lease", "cmd/holdfast/internal/recovery/plan.go",
+		"max(s.longestLease(), best.LongestLease)", "s.longestLease()",
+		"./cmd/holdfast/internal/recovery", "TestRebuildPlans"},
+	// The pause of a later recovery is too short.
+	{"a rebuild forgets the longest lease", "cluster/rebuild.go",
+		"Lease: saved.LongestLease()", "Lease: fsm.MaxLease",
+		"./cluster", "TestRebuildKeepsTheLongestLease"},
+	// No holder can renew.
+	{"a rebuild renumbers the grants", "cluster/rebuild.go",
+		"len(grants), table.LastToken()", "len(grants), 0",
+		"./cluster", "TestRebuiltDirectory"},
 }

@@ -12,7 +12,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands(env *cli.Env) []*cobra.Command {
-	return []*cobra.Command{newInspect(env), newRecover(env), newReinstate(env), newMigrateLog(env)}
+	return []*cobra.Command{newInspect(env), newRecover(env), newReinstate(env), newMigrateLog(env), newRebuildDir(env)}
 }
 
 // dataDirGuard adds --cluster-name to a command that changes a data directory. The returned function refuses a

@@ -11,47 +11,48 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/fsm"
 )
 
 // stdio is the file name that stands for standard input or output.
 const stdio = "-"
 
 // loadBackup is ReadBackup for a command's argument, which may be stdio.
-func loadBackup(env *cli.Env, arg string, archive io.Writer) (backup.Manifest, error) {
+func loadBackup(env *cli.Env, arg string, archive io.Writer) (backup.Manifest, *fsm.Table, error) {
 	if arg != stdio {
 		return ReadBackup(arg, archive)
 	}
 	if env.In == nil || cli.IsTerminal(env.In) {
-		return backup.Manifest{}, exit.Usagef("standard input is not a file or a pipe: redirect it from a backup, or name a file")
+		return backup.Manifest{}, nil, exit.Usagef("standard input is not a file or a pipe: redirect it from a backup, or name a file")
 	}
 	return verifyBackup("standard input", env.In, archive)
 }
 
 // ReadBackup verifies a backup file, and copies it to archive without compression.
-func ReadBackup(path string, archive io.Writer) (backup.Manifest, error) {
+func ReadBackup(path string, archive io.Writer) (backup.Manifest, *fsm.Table, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return backup.Manifest{}, exit.Errorf(exit.Failed, "%v", err)
+		return backup.Manifest{}, nil, exit.Errorf(exit.Failed, "%v", err)
 	}
 	defer f.Close()
 
 	info, err := f.Stat()
 	if err == nil && info.IsDir() {
-		return backup.Manifest{}, exit.Errorf(exit.Failed, "%s is a directory: name one backup file in it; "+
+		return backup.Manifest{}, nil, exit.Errorf(exit.Failed, "%s is a directory: name one backup file in it; "+
 			`"holdfast snapshot inspect FILE" shows when each was taken`, path)
 	}
 	if err == nil && info.Size() > backup.MaxBytes {
-		return backup.Manifest{}, exit.Errorf(exit.Failed, "%s: %v", path, errTooLarge(backup.MaxBytes))
+		return backup.Manifest{}, nil, exit.Errorf(exit.Failed, "%s: %v", path, errTooLarge(backup.MaxBytes))
 	}
 	return verifyBackup(path, f, archive)
 }
 
 // verifyBackup verifies a backup as it reads it, so that anything else is rejected by its first bytes. It copies
 // the backup to archive, without compression.
-func verifyBackup(source string, r io.Reader, archive io.Writer) (m backup.Manifest, err error) {
+func verifyBackup(source string, r io.Reader, archive io.Writer) (m backup.Manifest, table *fsm.Table, err error) {
 	in, err := decompress(r, backup.MaxBytes)
 	if err == nil {
-		if m, _, err = backup.Read(io.TeeReader(in, archive)); err == nil {
+		if m, table, err = backup.Read(io.TeeReader(in, archive)); err == nil {
 			_, err = io.Copy(io.Discard, in) // gzip's checksum comes last
 		}
 		if in.err != nil { // it explains why the archive is incomplete
@@ -59,9 +60,9 @@ func verifyBackup(source string, r io.Reader, archive io.Writer) (m backup.Manif
 		}
 	}
 	if err != nil {
-		return m, exit.Errorf(exit.Failed, "%s: %v", source, err)
+		return m, nil, exit.Errorf(exit.Failed, "%s: %v", source, err)
 	}
-	return m, nil
+	return m, table, nil
 }
 
 func errTooLarge(limit int) error {

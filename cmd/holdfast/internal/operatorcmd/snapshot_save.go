@@ -76,7 +76,8 @@ func saveToStdout(ctx context.Context, o *adminclient.Client, keep int, out *cli
 		if err := o.Download(ctx, s, &archive); err != nil {
 			return backup.Manifest{}, err
 		}
-		return verifyBackup(s.Address, bytes.NewReader(archive.Bytes()), io.Discard)
+		m, _, err := verifyBackup(s.Address, bytes.NewReader(archive.Bytes()), io.Discard)
+		return m, err
 	})
 	if err != nil {
 		return err
@@ -201,7 +202,7 @@ func saveFrom(ctx context.Context, o *adminclient.Client, out *cli.Output, s adm
 		m, _, err = backup.Read(f)
 	}
 	if err == nil && !s.HasLeader() {
-		if old, err := ReadBackup(name(m), io.Discard); err == nil && old.ClusterID == m.ClusterID && old.Index > m.Index {
+		if old, _, err := ReadBackup(name(m), io.Discard); err == nil && old.ClusterID == m.ClusterID && old.Index > m.Index {
 			return m, adminclient.Errorf(adminclient.ErrUnavailable, "%s: the node has no leader and its state is older than %s; the file was not replaced", s.Address, name(m))
 		}
 	}

@@ -57,14 +57,14 @@ func (z *zeros) Read(p []byte) (int, error) {
 
 func TestWhatIsNoBackupIsRejectedAtOnce(t *testing.T) {
 	var read zeros
-	if _, err := verifyBackup("zeros", &read, io.Discard); err == nil || read > 1<<20 {
+	if _, _, err := verifyBackup("zeros", &read, io.Discard); err == nil || read > 1<<20 {
 		t.Errorf("read %d bytes: %v", read, err)
 	}
 	path := filepath.Join(t.TempDir(), "sparse")
 	if err := os.WriteFile(path, nil, 0o600); err != nil || os.Truncate(path, 3e9) != nil {
 		t.Fatal("cannot create a sparse file")
 	}
-	if _, err := ReadBackup(path, io.Discard); err == nil || !strings.Contains(err.Error(), "maximum size of a backup") {
+	if _, _, err := ReadBackup(path, io.Discard); err == nil || !strings.Contains(err.Error(), "maximum size of a backup") {
 		t.Errorf("a file of 3 GB: %v", err)
 	}
 }

@@ -1,13 +1,17 @@
 package podrecovery
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/bytesize"
 )
 
 // The settings that a recovery writes.
@@ -38,8 +42,10 @@ func (env environment) index(name string) int {
 }
 
 // get returns the variable of a setting, which has no name if there is none.
-func (env environment) get(setting string) variable {
-	if i := env.index(variableName(setting)); i >= 0 {
+func (env environment) get(setting string) variable { return env.named(variableName(setting)) }
+
+func (env environment) named(name string) variable {
+	if i := env.index(name); i >= 0 {
 		return env[i]
 	}
 	return variable{}
@@ -109,6 +115,8 @@ func (c container) hiddenSource(setting string) string {
 // nodeSettings are the settings of "holdfast serve" that a recovery reads.
 type nodeSettings struct {
 	clusterName   string // empty if it is unknown
+	logStore      string
+	memoryBudget  int // 0 if it depends on the machine
 	peers         []string
 	dataDir       string
 	joinOnly      bool
@@ -118,9 +126,11 @@ type nodeSettings struct {
 
 // settings leaves out those that have a hidden source.
 func (c container) settings() (nodeSettings, error) {
-	s := nodeSettings{dataDir: imageDataDir, maxLease: 24 * time.Hour}
+	s := nodeSettings{dataDir: imageDataDir, logStore: cluster.LogStoreWAL, maxLease: 24 * time.Hour}
 	t := settings.New()
 	t.String(&s.clusterName, "cluster-name", "name", "")
+	t.String(&s.logStore, "log-store", "name", "")
+	t.Size(&s.memoryBudget, "memory-budget", "")
 	t.List(&s.peers, "peers", "list", "")
 	t.String(&s.dataDir, dataDirSetting, "name", "")
 	t.Bool(&s.joinOnly, joinOnlySetting, "")
@@ -135,7 +145,15 @@ func (c container) settings() (nodeSettings, error) {
 	}
 	err := t.Load(settings.Sources{Environ: environ})
 	s.dataDir = path.Join("/", s.dataDir)
+	s.memoryBudget = cmp.Or(s.memoryBudget, c.defaultMemoryBudget())
 	return s, err
+}
+
+func (c container) defaultMemoryBudget() int {
+	// Each is 0 if it is unset.
+	goLimit, _ := bytesize.Parse(c.Env.named("GOMEMLIMIT").Value)
+	limit, _ := bytesize.Parse(c.Resources.Limits["memory"])
+	return servecmd.DefaultMemoryBudget(goLimit, limit)
 }
 
 // settings is for a pod whose settings are valid, or do not matter because its node cannot start.

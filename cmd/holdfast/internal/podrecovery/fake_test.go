@@ -2,6 +2,7 @@ package podrecovery
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -11,6 +12,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -28,6 +30,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
+	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
@@ -55,6 +58,9 @@ func simulate(t *testing.T, size int, test func(*fake)) {
 	t.Chdir(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{T: t, world: newWorld(size), beforeChange: func(string) {}, onAsk: func(string) error { return nil }}
+		if err := os.WriteFile("b.tar", newBackup(), 0o600); err != nil {
+			t.Fatal(err)
+		}
 		test(f)
 	})
 }
@@ -179,19 +185,34 @@ func (f *fake) patch(_ context.Context, _ string, ops []patchOp) (set statefulSe
 
 func (f *fake) create(_ context.Context, kind string, meta metadata, spec any) (metadata, error) {
 	err := f.call("create "+meta.GenerateName+meta.Name, func() error {
+		if kind != "Pod" {
+			f.claims[meta.Name] = claim{metadata: meta}
+			return nil
+		}
+
 		f.created++
 		meta.Name = fmt.Sprint(meta.GenerateName, f.created)
 		p := pod{metadata: meta, Spec: convert[podSpec](spec)}
 		if f.limitRange && p.container().Resources.Requests["cpu"] == "0" {
 			return errors.New("Error from server (Forbidden)")
 		}
-		if c := claimNameOf(p); isNode(p) || (c != "" && f.disks[c] == nil) {
+		if c := claimNameOf(p); isNode(p) || (c != "" && f.disks[c] == nil && !f.mayBind(c)) {
 			f.Errorf("%s has the nodes' labels, or an unbound claim", p.Name)
 		}
 		f.pods[p.Name] = p
 		return nil
 	})
 	return meta, err
+}
+
+// mayBind reports whether an unbound claim exists, and is the only way to a volume.
+func (f *fake) mayBind(name string) bool {
+	for _, d := range f.disks {
+		if f.machines[d.machine].Status.Conditions.isReady() && !d.isBroken {
+			return false
+		}
+	}
+	return f.claims[name].Name != "" && f.set.isStopped()
 }
 
 func (f *fake) deletePod(_ context.Context, meta metadata, force bool) error {
@@ -228,6 +249,8 @@ func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string)
 			err = recoverycli.ProcessError{Code: exit.Usage}
 		case args[0] == "examine-host":
 			out, err = json.Marshal(f.examine(p))
+		case args[0] == "rebuild-dir":
+			err = f.recover(p, imageDataDir, args[1])
 		default:
 			err = f.recover(p, args[1], args[2])
 		}
@@ -238,7 +261,7 @@ func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string)
 
 func (f *fake) examine(worker pod) recovery.Host {
 	d := cmp.Or(f.disks[claimNameOf(worker)], &disk{})
-	report := recovery.Host{Clock: time.Now(), Data: maps.Clone(d.data)}
+	report := recovery.Host{Clock: time.Now(), Data: maps.Clone(d.data), Rebuilds: worker.container().Image == "new"}
 	node := f.pods[worker.Labels["holdfast/worker"]]
 	for l, data := range report.Data {
 		if d.isLocked || (f.runs(node) && node.settings().lineage() == l) {
@@ -268,14 +291,29 @@ func (f *fake) forward(context.Context, string) (string, func(), error) {
 	return "127.0.0.1:7422", func() {}, nil
 }
 
-// serveBackup returns a connection that answers one request with the backup of an empty table.
+// serveBackup returns a connection that answers one request with a backup.
 func serveBackup(context.Context, string, string) (net.Conn, error) {
 	client, server := net.Pipe()
 	go func() {
 		defer server.Close()
 		_, _ = http.ReadRequest(bufio.NewReader(server))
 		fmt.Fprint(server, "HTTP/1.0 200 OK\r\n\r\n")
-		_ = backup.Write(server, backup.Manifest{Cluster: "locks", Node: "h-0", Taken: time.Now()}, seeded.NewTable().Freeze())
+		_, _ = server.Write(newBackup())
 	}()
 	return client, nil
+}
+
+// newBackup returns a backup with one lock, of a cluster that no disk belongs to.
+func newBackup() []byte {
+	table := seeded.NewTable()
+	for i, op := range []fsm.Op{
+		{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "h-0"}},
+		{Kind: fsm.KindGrant, Key: "k", Lease: lease},
+	} {
+		entry, _ := fsm.AppendEntry(nil, &fsm.Entry{Epoch: uint64(i), Ops: []fsm.Op{op}})
+		table.Apply(uint64(i+1), entry)
+	}
+	var archive bytes.Buffer
+	_ = backup.Write(&archive, backup.Manifest{Cluster: "locks", Node: "h-0", Taken: time.Now()}, table.Freeze())
+	return archive.Bytes()
 }

@@ -20,6 +20,7 @@ func (s *site) giveUp() error {
 	config := s.set.settings()
 	dir := config.dataDir
 	if config.lineage() != "" {
+		s.request.FromBackup = nil // the look needs no place for the backup
 		nodes, err := s.Look()
 		if err != nil {
 			return err
@@ -34,7 +35,7 @@ func (s *site) giveUp() error {
 	if dir != config.dataDir {
 		env = env.with(dataDirSetting, dir)
 	}
-	if err := cmp.Or(s.deleteIdle(workerRole, s.ids...), s.deleteIdle(placeholderRole, s.ids...)); err != nil {
+	if err := cmp.Or(s.deleteIdle(workerRole, s.ids...), s.deleteIdle(workerRole, s.name), s.deleteIdle(placeholderRole, s.ids...)); err != nil {
 		return err
 	}
 	if err := s.apply(update{len(s.ids), env, map[string]string{sizeAnnotation: "", revertedAnnotation: ""}}); err != nil {

@@ -65,8 +65,7 @@ func (c *container) limitLike(node container, factor int) {
 	if memory := node.Resources.Limits["memory"]; memory != "" {
 		c.Resources.Limits["memory"] = multiply(memory, factor)
 	}
-	if i := node.Env.index("GOMEMLIMIT"); i >= 0 {
-		v := node.Env[i]
+	if v := node.Env.named("GOMEMLIMIT"); v.Name != "" {
 		v.Value = multiply(v.Value, factor)
 		c.Env = environment{v}
 	}

@@ -29,20 +29,20 @@ const (
 
 // Look waits while a node is neither examined nor absent, as when it is just starting or its machine has just failed.
 func (s *site) Look() ([]recovery.Node, error) {
+	var errLook error
 	err := s.await(settleTimeout, func() (string, error) {
-		if err := s.lookOnce(); err != nil {
-			return "", err
-		}
-		if s.set.isStopped() && s.hasLeader() {
-			return "the nodes to stop", nil
+		errLook = s.lookOnce()
+		anyRuns := slices.ContainsFunc(s.ids, func(id string) bool { return s.runs(s.pods[id]) })
+		if s.set.isStopped() && anyRuns {
+			return "the nodes to stop", errLook
 		}
 		if i := slices.IndexFunc(s.nodes, isUnknown); i >= 0 {
-			return s.nodes[i].ID + ": " + s.nodes[i].HostError, nil
+			return s.nodes[i].ID + ": " + s.nodes[i].HostError, errLook
 		}
-		return "", nil
+		return "", errLook
 	})
 	if errors.Is(err, errTimeout) {
-		err = nil // Check refuses, after the other nodes' backups are saved
+		return s.nodes, errLook // Check refuses an unknown node, after the others' backups are saved
 	}
 	return s.nodes, err
 }
@@ -61,9 +61,20 @@ func (s *site) lookOnce() error {
 		return nil
 	}
 
+	if s.request.FromBackup != nil {
+		return s.examineForRebuild()
+	}
+	return s.examineAll()
+}
+
+func (s *site) examineAll() error {
 	if err := s.mountVolumes(); err != nil {
 		return err
 	}
+	if err := s.askNodes(); err != nil { // pods may have started or stopped during the wait
+		return err
+	}
+
 	failures := make([]error, len(s.ids))
 	inParallel(s.ids, func(i int, _ string) { failures[i] = s.examine(&s.nodes[i]) })
 
@@ -91,7 +102,7 @@ func (s *site) askNodes() error {
 	s.nodes = make(recovery.Nodes, len(s.ids))
 	inParallel(s.ids, func(i int, id string) {
 		n := &s.nodes[i]
-		*n = recovery.Node{ID: id, DataDir: config.dataDir, NoGrantsUntil: config.noGrantsUntil, RevertedDir: reverted[id]}
+		*n = recovery.Node{ID: id, DataDir: config.dataDir, NoGrantsUntil: config.noGrantsUntil, MemoryBudget: config.memoryBudget, RevertedDir: reverted[id]}
 		if s.runs(s.pods[id]) {
 			n.Status, n.StatusError = s.status(id)
 		}
@@ -183,6 +194,8 @@ func (s *site) examine(n *recovery.Node) error {
 	default:
 		host.Clock = report.Clock
 		host.Data = report.Data
+		host.Rebuilds = report.Rebuilds
+		host.MemoryBudget = report.MemoryBudget
 		n.Host = &host
 	}
 	return nil

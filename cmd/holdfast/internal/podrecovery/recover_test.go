@@ -3,7 +3,7 @@ package podrecovery
 import (
 	"encoding/json"
 	"fmt"
-	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -96,6 +96,7 @@ func TestUsage(t *testing.T) {
 		f.runLine("ns/h "+lost, "--context is required.*exit 64$")
 		f.runLine("h --context c", "not NAMESPACE/STATEFULSET.*exit 64$")
 		f.runLine("ns/typo --context c", "get statefulsets -A.*exit 78$")
+		f.run("--image new", "needs --from-backup.*exit 64$")
 		f.run("--lost h-1 h-2", "with commas.*exit 64$")
 	})
 }
@@ -103,8 +104,9 @@ func TestUsage(t *testing.T) {
 func TestHealthyClusterIsLeftAlone(t *testing.T) {
 	simulate(t, 3, func(f *fake) {
 		f.run(lost+" --yes", "is the leader.*exit 78$")
+		f.run(fromBackup+" --yes", "is the leader.*exit 78$")
 		f.run("--give-up", "nothing to give up")
-		if files, _ := os.ReadDir("."); f.created > 0 || f.set.Generation > 1 || len(files) > 0 {
+		if files, _ := filepath.Glob("rescue*"); f.created > 0 || f.set.Generation > 1 || len(files) > 0 {
 			f.Errorf("created %d pods, generation %d and the files %v", f.created, f.set.Generation, files)
 		}
 	})
@@ -188,12 +190,14 @@ func TestRecoveries(t *testing.T) {
 			f.set.Annotations = map[string]string{releaseAnnotation: "locks"}
 		}},
 		"rendered chart of 0.10": {lost, "Z\"\n\n +Apply or sync", func(f *fake) { f.set.Labels = map[string]string{chartLabel: "holdfast-0.10.0"} }},
-	}, func(f *fake) {
-		until := f.pods["h-0"].settings().noGrantsUntil
-		if len(f.formed) != 1 || time.Until(until) < lease || f.set.recordedSize() != 0 {
-			f.Errorf("clusters %q, a pause until %v, and annotations %v", f.formed, until, f.set.Annotations)
-		}
-	})
+	}, checkRecovered)
+}
+
+func checkRecovered(f *fake) {
+	until := f.pods["h-0"].settings().noGrantsUntil
+	if len(f.formed) != 1 || time.Until(until) < lease || f.set.recordedSize() != 0 {
+		f.Errorf("clusters %q, a pause until %v, and annotations %v", f.formed, until, f.set.Annotations)
+	}
 }
 
 func TestRefusalsAfterTheStop(t *testing.T) {

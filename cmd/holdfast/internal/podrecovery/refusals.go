@@ -2,6 +2,7 @@ package podrecovery
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
@@ -26,6 +27,9 @@ func (s *site) Check(now recovery.Situation) error {
 			return recovery.Refuse(`%s runs from %s, but the StatefulSet has %s, so a new pod would lack its locks: restart nothing, and `+
 				`apply your values or manifests with the data-dir, join-only and no-grants-until of that pod`, n.ID, inUse.dataDir, config.dataDir)
 		}
+	}
+
+	for _, n := range slices.Concat(now.Survivors(), recovery.Nodes{now.Founder()}) {
 		if err := s.checkNotCordoned(n.ID); err != nil && !s.hasLeader() {
 			return err
 		}
@@ -53,6 +57,7 @@ func (s *site) Advice(now recovery.Situation) recovery.Advice {
 		Start:       start,
 		StartStrays: func(recovery.Nodes) string { return "name those in --reverted, because all pods get one data-dir" },
 		AddVoter:    "the StatefulSet has no such pod: scale it up or, if it is scaled to 0, raise --replicas",
+		Upgrade:     "add --image with such an image, which only a temporary pod runs",
 		Unmark:      func(string) string { return s.unmarkAdvice() },
 	}
 }

@@ -39,6 +39,20 @@ func TestRepeatCompletes(t *testing.T) {
 	})
 }
 
+// A node's pod can end at any time during a look. In a second recovery, its settings differ from the defaults.
+func TestPodEndsDuringTheLook(t *testing.T) {
+	for delay := time.Duration(0); delay < 5*time.Second; delay += pollInterval / 2 {
+		withLostMachines(t, func(f *fake) {
+			recoverAll(f)
+			f.setAside("h-1", "h-2")
+			f.terminate("h-0")
+			f.stopsAt["h-0"] = time.Now().Add(delay)
+			f.set.Spec.Replicas = 0
+			f.run(lost+" --replicas 3", recovered)
+		})
+	}
+}
+
 // The survivor does not start, so no plan is committed, and its old data advances before the repeat.
 func TestRepeatStartsNoStalePlan(t *testing.T) {
 	forEachInterruption(t, oneEmptyPod, lost, func(f *fake) {

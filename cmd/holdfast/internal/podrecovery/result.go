@@ -21,6 +21,11 @@ func (t target) retainLine(volume string) string {
 	return fmt.Sprintf(`%s patch pv %s -p '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}'`, t.kubectlLine(), volume)
 }
 
+// sameVolumeLine returns a command that fails once the claim has been replaced.
+func (t target) sameVolumeLine(c claim) string {
+	return fmt.Sprintf("%s get pvc %s -o jsonpath='{.spec.volumeName}' | grep -x %s", t.kubectlLine(), c.Name, c.volume())
+}
+
 // showResult reports the nodes as they were last asked, and the steps that remain.
 func (s *site) showResult() error {
 	var voters, missing []string
@@ -147,7 +152,7 @@ func (s *site) showVolumes(inPod string) {
 		s.showChain(
 			inPod+" healthcheck --ready",
 			fmt.Sprintf("%s get pod %s -o jsonpath='{.status.phase}' | grep -x Pending", kubectl, id),
-			fmt.Sprintf("%s get pvc %s -o jsonpath='{.spec.volumeName}' | grep -x %s", kubectl, c.Name, c.volume()),
+			s.sameVolumeLine(c),
 			s.retainLine(c.volume()),
 			fmt.Sprintf("%s delete pvc %s --wait=false", kubectl, c.Name),
 			fmt.Sprintf("%s delete pod %s --wait=false", kubectl, id))

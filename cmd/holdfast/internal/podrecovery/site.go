@@ -40,6 +40,11 @@ type site struct {
 	unmountable map[string]bool     // nodes whose worker has not started in time, and is not waited for again
 	nodes       recovery.Nodes      // from the last look
 	clockLead   time.Duration       // of the latest machine's clock over this one's
+	hasStopped  bool                // StopAll has succeeded in this run
+
+	// Only for a rebuild.
+	imageReport *recovery.Host // from the workers' image, without a volume
+	spare       string         // the node whose unbound claim a worker may mount
 }
 
 func newSite(ctx context.Context, operator recovery.Operator, k kubernetes, o options) *site {
@@ -62,7 +67,7 @@ func (s *site) run() error {
 	case s.givesUp:
 		err = recoverycli.Exit(s.giveUp())
 	default:
-		err = recoverycli.Exit(recovery.Run(s, s.request))
+		err = recoverycli.Exit(s.recover())
 	}
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), cleanupTimeout)
@@ -72,6 +77,14 @@ func (s *site) run() error {
 		return nil
 	}
 	return s.withNextStep(ctx, cmp.Or(cli.Interrupted(s.ctx), err))
+}
+
+func (s *site) recover() error {
+	err := recovery.Run(s, s.request)
+	if errors.Is(err, recovery.ErrNoDisk) {
+		s.showHowToFreeAClaim()
+	}
+	return err
 }
 
 // withNextStep adds how to go on, if the nodes may be stopped. It reads the StatefulSet again, because a patch can take
@@ -119,6 +132,10 @@ func (s *site) checkRights() error {
 		"list nodes --all-namespaces", "list persistentvolumeclaims", "list pods", "get pods", "create pods", "delete pods",
 		"create pods --subresource=exec", "patch statefulsets.apps/" + s.name,
 	}
+	if s.shared.Rebuilds() {
+		actions = append(actions, "create persistentvolumeclaims")
+	}
+
 	denied := make([]string, len(actions))
 	failures := make([]error, len(actions))
 	inParallel(actions, func(i int, action string) {

@@ -19,7 +19,7 @@ const (
 )
 
 func (s *site) StartAll(now recovery.Situation, settings recovery.Settings) error {
-	survivor := now.Best()
+	survivor := now.Founder().ID
 	if err := s.deleteIdle(placeholderRole, s.ids...); err != nil { // an earlier plan may have had another survivor
 		return err
 	}

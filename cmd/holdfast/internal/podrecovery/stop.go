@@ -29,7 +29,9 @@ func (s *site) StopAll(now recovery.Situation) error {
 	if err := s.apply(u); err != nil {
 		return err
 	}
-	return s.await(stopTimeout, s.removePods)
+	err = s.await(stopTimeout, s.removePods)
+	s.hasStopped = err == nil
+	return err
 }
 
 // MarkReverted has nothing left to do, because StopAll records the nodes in the patch that stops them.

@@ -1,10 +1,12 @@
 package podrecovery
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -19,7 +21,8 @@ const (
 
 	// mountTimeout allows for a network volume that moves to another machine.
 	mountTimeout = 2 * time.Minute
-	// lostMountTimeout applies to a node that the operator has given up. The holders' leases run down meanwhile.
+	// lostMountTimeout applies to a node that the operator has given up, once another volume is mounted. The holders'
+	// leases run down meanwhile.
 	lostMountTimeout = 15 * time.Second
 
 	// workerMemoryFactor relates a worker's memory limit to a node's. "holdfast recover" holds the table of each snapshot
@@ -50,7 +53,7 @@ func (s *site) mountVolumes() error {
 			}
 
 			limit := mountTimeout
-			if s.isNamed(id) {
+			if s.isNamed(id) && s.hasRunningWorker() {
 				limit = lostMountTimeout
 			}
 			switch {
@@ -72,7 +75,7 @@ func (s *site) obstacle(id string) string {
 	switch {
 	case s.isOnLostMachine(s.pods[id]):
 		return s.describe(s.pods[id])
-	case c.volume() == "":
+	case c.volume() == "" && id != s.spare:
 		return "it has no volume"
 	case c.isTerminating():
 		return "its claim is being deleted"
@@ -82,6 +85,10 @@ func (s *site) obstacle(id string) string {
 
 func (s *site) worker(id string) pod { return s.pods[s.workers[id].Name] }
 
+func (s *site) hasRunningWorker() bool {
+	return slices.ContainsFunc(s.ids, func(id string) bool { return s.runs(s.worker(id)) })
+}
+
 // advanceWorker takes the next step toward a running worker, and reports whether there is nothing more to wait for.
 func (s *site) advanceWorker(id string) (isSettled bool, err error) {
 	w := s.worker(id)
@@ -89,6 +96,8 @@ func (s *site) advanceWorker(id string) (isSettled bool, err error) {
 	switch state := w.state(); {
 	case !w.exists():
 		return false, s.replaceWorker(id, false)
+	case w.isUnschedulable() && id == s.spare:
+		return false, nil // its volume may yet be provisioned
 	case w.isUnschedulable() && s.hasCordonedMachine() && !toleratesCordon:
 		// The volume may be on that machine, and must not pass for lost.
 		return false, s.replaceWorker(id, true)
@@ -115,8 +124,11 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 	data := volume{Name: s.set.dataMount().Name}
 	data.Claim.Name = s.set.claimName(id)
 	p.Spec.Volumes = []volume{data}
-	p.Spec.Containers[0].VolumeMounts = []mount{s.set.dataMount()}
-	p.Spec.Containers[0].limitLike(s.set.container(), workerMemoryFactor)
+
+	c := &p.Spec.Containers[0]
+	c.Image = cmp.Or(s.image, c.Image)
+	c.VolumeMounts = []mount{s.set.dataMount()}
+	c.limitLike(s.set.container(), workerMemoryFactor)
 
 	created, err := s.createIdle(p)
 	if err == nil {
@@ -139,20 +151,18 @@ func (s *site) deleteWorkers(ctx context.Context) {
 }
 
 func (s *site) Recover(id, oldDir, newDir string) error {
-	if s.hasDirectory(id, newDir) {
-		return nil
-	}
-	s.Say("recovering %s", id)
-	_, err := s.k.exec(s.ctx, s.workers[id].Name, nil, "recover", oldDir, newDir, "--peer-addr="+s.set.settings().peerAddr(id))
-	if err != nil {
-		return fmt.Errorf("recovering %s: %w", id, err)
-	}
-	return nil
+	return s.createDirectory("recovering", id, newDir, nil, "recover", oldDir, newDir, "--peer-addr="+s.set.settings().peerAddr(id))
 }
 
-// hasDirectory reports whether the last look has found a data directory on an examined node.
-func (s *site) hasDirectory(id, dir string) bool {
+// createDirectory runs holdfast in a node's worker, unless the last look has found the directory.
+func (s *site) createDirectory(doing, id, dir string, stdin io.Reader, args ...string) error {
 	_, l := recovery.SplitDir(dir)
-	_, found := s.nodes[slices.Index(s.ids, id)].Host.Data[l]
-	return found
+	if _, exists := s.nodes[slices.Index(s.ids, id)].Host.Data[l]; exists {
+		return nil
+	}
+	s.Say("%s %s", doing, id)
+	if _, err := s.k.exec(s.ctx, s.workers[id].Name, stdin, args...); err != nil {
+		return fmt.Errorf("%s %s: %w", doing, id, err)
+	}
+	return nil
 }

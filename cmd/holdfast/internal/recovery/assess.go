@@ -20,7 +20,7 @@ func Refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(forma
 
 const (
 	seeTwoClusters = `see "Two clusters" in the manual`
-	seeRebuild     = `see "Rebuild from a backup" in the manual`
+	seeRebuild     = `repeat the command with --from-backup FILE; see "Rebuild from a backup" in the manual`
 )
 
 // Situation is the result of one look at the nodes.
@@ -53,6 +53,9 @@ func assess(site Site, nodes Nodes, r Request) (Situation, error) {
 	if err != nil || s.isCommitted() {
 		return s, err
 	}
+	if s.FromBackup != nil {
+		return s, cmp.Or(s.checkNothingNewer(), s.checkNames(), s.checkTarget())
+	}
 	return s, cmp.Or(s.checkQuorum(), s.checkNames())
 }
 
@@ -79,8 +82,21 @@ func (s Situation) Nodes() Nodes { return s.nodes }
 // Survivors returns the nodes that have usable data, and were not reverted.
 func (s Situation) Survivors() Nodes { return s.survivors }
 
-// Best returns the ID of the node that starts the new cluster.
-func (s Situation) Best() string { return s.best.ID }
+// Founder returns the node that starts the new cluster.
+func (s Situation) Founder() Node {
+	if s.rebuilds() {
+		return s.rebuildTarget()
+	}
+	return s.best
+}
+
+// source describes the data that the new cluster starts with.
+func (s Situation) source() Data {
+	if s.FromBackup != nil {
+		return s.FromBackup.data()
+	}
+	return s.data(s.best)
+}
 
 // Lineage returns the latest lineage that has served.
 func (s Situation) Lineage() Lineage { return s.current }
@@ -98,9 +114,14 @@ func (s Situation) isMarkedReverted(n Node) bool {
 	return s.data(n).Reverted || n.RevertedDir == n.dir(s.current)
 }
 
+// isRecovered reports whether the current cluster is the result of a recovery such as the requested one.
+func (s Situation) isRecovered() bool {
+	return s.current != "" && (s.FromBackup == nil || s.current.includesRebuild(*s.FromBackup))
+}
+
 // isCommitted reports whether a recovered cluster has a leader, or needs only its survivor for one.
 func (s Situation) isCommitted() bool {
-	return s.current != "" && (slices.ContainsFunc(s.nodes, Node.HasLeader) || s.isOnlyVoter(s.best))
+	return s.isRecovered() && (slices.ContainsFunc(s.nodes, Node.HasLeader) || s.isOnlyVoter(s.best))
 }
 
 func (s Situation) isOnlyVoter(n Node) bool {
@@ -123,10 +144,10 @@ func (s Situation) checkLeaders() error {
 	for _, n := range s.nodes.where(Node.HasLeader) {
 		isOther := func(o Node) bool { return s.data(o).ClusterID != n.Status.ClusterID }
 		switch {
-		case s.current != "" && n.runsFrom(s.current): // a member of the recovered cluster
+		case s.isRecovered() && n.runsFrom(s.current): // a member of the recovered cluster
 		case slices.ContainsFunc(s.survivors, isOther):
 			return Refuse("%s has a leader, but in another cluster than %s: %s", n.ID, s.survivors.where(isOther), seeTwoClusters)
-		case s.current == "" || len(s.survivors) == 0:
+		case !s.isRecovered() || len(s.survivors) == 0:
 			return Refuse(`%s is the leader, so the quorum is not lost: %ssee "Replace a lost node" in the manual. `+
 				"If nodes have been reverted to a snapshot, %s, and repeat the command with --reverted",
 				n.Status.Leader.Node, s.advice().Undo, s.advice().Stop)
@@ -145,6 +166,10 @@ func (s Situation) checkOneCluster() error {
 					`If you have given that cluster up, rename the directory to aside.old`, n.ID, n.data(l).ClusterID, n.dir(l), seeTwoClusters)
 			}
 		}
+	}
+
+	if s.rebuilds() {
+		return nil // checkNothingNewer compares each survivor with the backup
 	}
 
 	best := s.data(s.best)
@@ -170,12 +195,15 @@ func (s Situation) checkOneCluster() error {
 func (s Situation) earlierPlans() (plans []Lineage) {
 	for _, n := range s.nodes {
 		_, saved := SplitDir(n.DataDir)
-		plans = append(plans, saved, n.installed())
+		plans = slices.Concat(plans, saved.withAncestors(), n.installed().withAncestors())
 	}
 	return slices.DeleteFunc(plans, s.current.Includes)
 }
 
 func (s Situation) checkEarlierPlans() error {
+	if s.rebuilds() {
+		return nil // the backup stands in for their survivors
+	}
 	for _, l := range s.earlierPlans() {
 		n := s.nodes.get(l.survivor())
 		if !n.data(l).isUnstarted() || s.isReverted(n) {
@@ -224,7 +252,7 @@ func (s Situation) checkNames() error {
 		return Refuse("found no usable data for %s. If a host can come back or a volume be mounted, do that, because it loses nothing. "+
 			"If the data is gone for good, repeat the command with --lost %s", unnamed, strings.Join(unusable.ids(), ","))
 	}
-	if len(s.survivors) == 0 {
+	if len(s.survivors) == 0 && s.FromBackup == nil {
 		return Refuse("no node has usable data: %s", seeRebuild)
 	}
 

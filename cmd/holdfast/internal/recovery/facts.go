@@ -13,7 +13,8 @@ import (
 // Request is what the operator has stated.
 type Request struct {
 	Lost, Reverted []string
-	Backups        []Backup
+	Backups        []Backup  // to compare with the source
+	FromBackup     *Backup   // the source, in place of a survivor
 	Until          time.Time // the end of the pause; zero = compute it
 	NoPause        bool
 	Confirmed      bool   // ask no questions
@@ -27,6 +28,8 @@ func (r Request) ChoosesPause() bool { return r.NoPause || !r.Until.IsZero() }
 type Backup struct {
 	File string
 	backup.Manifest
+	TableBytes int    // the memory that its locks need
+	Archive    []byte // the uncompressed file; only for Request.FromBackup
 }
 
 // Node is what is known of one node.
@@ -34,6 +37,7 @@ type Node struct {
 	ID            string
 	DataDir       string    // according to cluster.yaml or the StatefulSet
 	NoGrantsUntil time.Time // likewise
+	MemoryBudget  int       // likewise; 0 = that of Host
 	RevertedDir   string    // stands for Data.Reverted at a site that keeps the mark outside the directory
 
 	Host      *Host // nil unless the host has reported
@@ -65,6 +69,10 @@ type Host struct {
 	JoinOnly      bool          `json:"join_only"`
 	NoGrantsUntil time.Time     `json:"no_grants_until"`
 	MaxLease      time.Duration `json:"max_lease"`
+
+	// These are zero before release 0.13.
+	Rebuilds     bool `json:"rebuilds"`      // its program can write a backup as a data directory
+	MemoryBudget int  `json:"memory_budget"` // the default for its memory
 
 	Data map[Lineage]Data `json:"data"` // the base directory, and every data directory inside it
 }

@@ -76,8 +76,8 @@ func startNodes(site Hosts, s Situation, settings Settings, nodes Nodes) error {
 		warnOfOldGrants(site, s, now.where(func(n Node) bool { return nodes.has(n.ID) }), settings)
 	}
 
-	first := nodes.where(func(n Node) bool { return n.ID == s.best.ID })
-	others := nodes.where(func(n Node) bool { return n.ID != s.best.ID })
+	first := nodes.where(func(n Node) bool { return n.ID == s.Founder().ID })
+	others := nodes.where(func(n Node) bool { return n.ID != s.Founder().ID })
 	for _, n := range slices.Concat(first, others) {
 		if err := site.Start(n.ID); err != nil {
 			return err

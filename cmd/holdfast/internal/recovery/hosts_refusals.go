@@ -77,6 +77,7 @@ func (hostSite) Advice(s Situation) Advice {
 		Start:       func(nodes Nodes) string { return fmt.Sprintf(`%srun "cluster.sh start %s"`, s.undoAdvice(), nodes) },
 		StartStrays: s.startAdvice,
 		AddVoter:    "is not in cluster.yaml: use the current copy of the setup directory, or add it to peers",
+		Upgrade:     "install it on one host",
 		Unmark:      func(dir string) string { return "delete the file REVERTED in " + dir },
 	}
 }

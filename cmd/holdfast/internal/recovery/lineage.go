@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -57,3 +58,16 @@ func (l Lineage) WithoutPlans(nodes Nodes) Lineage {
 
 // parent returns the lineage before the latest recovery, of which l must have one.
 func (l Lineage) parent() Lineage { return l[:strings.LastIndex(string(l), "/")] }
+
+// withAncestors returns l and the lineages of the recoveries before it.
+func (l Lineage) withAncestors() (all []Lineage) {
+	for ; l != ""; l = l.parent() {
+		all = append(all, l)
+	}
+	return all
+}
+
+// includesRebuild reports whether one of the recoveries in l was made from the backup.
+func (l Lineage) includesRebuild(b Backup) bool {
+	return slices.ContainsFunc(l.withAncestors(), func(step Lineage) bool { return step == step.parent().next(step.survivor(), b.data()) })
+}

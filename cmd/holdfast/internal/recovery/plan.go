@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -19,7 +20,7 @@ type Settings struct {
 	NoGrantsUntil time.Time // zero = no pause
 }
 
-// plan is a recovery from the best survivor.
+// plan is a recovery from the best survivor, or from a backup.
 type plan struct {
 	Settings
 	lease   time.Duration // the longest that a lost grant may have
@@ -32,26 +33,20 @@ func (s Situation) plan(rescued []Backup) (plan, error) {
 		return plan{}, Refuse("found %s running after all nodes were stopped: suspend whatever starts nodes, and repeat the command", running)
 	}
 
-	best := s.data(s.best)
-	rescued = slices.DeleteFunc(slices.Clone(rescued), func(b Backup) bool {
-		return b.ClusterID != best.ClusterID || s.isReverted(s.nodes.get(b.Node))
-	})
-	p := plan{lease: s.longestLease()}
-	for _, b := range slices.Concat(s.Backups, rescued) {
-		if err := s.checkBackup(b); err != nil {
-			return p, err
-		}
+	best := s.source()
+	p := plan{lease: max(s.longestLease(), best.LongestLease)}
+	for _, b := range s.comparedBackups(rescued) {
 		p.lease = max(p.lease, b.LongestLease())
 	}
 
-	p.Lineage = s.current.next(s.best.ID, best)
+	p.Lineage = s.parentLineage().next(s.Founder().ID, best)
 	// A pause that is still on protects the grants that an earlier recovery has lost.
 	p.safeEnd = later(PauseEnd(s.Clock(), p.lease), s.earlierPause())
 	p.NoGrantsUntil = p.safeEnd
 	if s.ChoosesPause() {
 		p.NoGrantsUntil = s.Until
 	}
-	return p, s.checkUntil()
+	return p, cmp.Or(s.checkBackups(rescued), s.checkUntil())
 }
 
 func (s Situation) checkUntil() error {
@@ -62,16 +57,41 @@ func (s Situation) checkUntil() error {
 		FormatTime(s.Clock()))
 }
 
+// comparedBackups returns the operator's backups, and the rescued ones of the source's cluster.
+func (s Situation) comparedBackups(rescued []Backup) []Backup {
+	rescued = slices.DeleteFunc(slices.Clone(rescued), func(b Backup) bool {
+		return b.ClusterID != s.source().ClusterID || s.isReverted(s.nodes.get(b.Node))
+	})
+	return slices.Concat(s.Backups, rescued)
+}
+
+// checkBackups names the newest backup first, which is the one to rebuild from.
+func (s Situation) checkBackups(rescued []Backup) error {
+	backups := s.comparedBackups(rescued)
+	slices.SortStableFunc(backups, func(a, b Backup) int { return cmp.Compare(b.Index, a.Index) })
+	for _, b := range backups {
+		if err := s.checkBackup(b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (s Situation) checkBackup(b Backup) error {
-	best := s.data(s.best)
+	best := s.source()
+	holder := s.best.ID
+	if s.FromBackup != nil {
+		holder = s.FromBackup.File
+	}
+
 	sameCluster := b.ClusterID == best.ClusterID
 	switch {
 	case sameCluster && b.Index > best.Index:
-		return Refuse("%s is newer than the best survivor, with log index %d against %d on %s: %s",
-			b.File, b.Index, best.Index, s.best.ID, seeRebuild)
+		return Refuse("%s is newer than %s, with log index %d against %d: %s",
+			b.File, holder, b.Index, best.Index, seeRebuild)
 	case !sameCluster && b.Taken.After(best.LastWrite):
 		return Refuse("%s has cluster ID %s, and was taken after the last write to %s, which has %s: %s",
-			b.File, b.ClusterID, s.best.ID, best.ClusterID, seeTwoClusters)
+			b.File, b.ClusterID, holder, best.ClusterID, seeTwoClusters)
 	}
 	return nil
 }

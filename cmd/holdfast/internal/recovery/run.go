@@ -19,6 +19,9 @@ func Run(site Site, r Request) error {
 
 	// Even before a refusal: its remedy may restart a node, which then serves no backup.
 	rescued, err := site.Rescue(s.nodes.where(Node.servesBackups).ids())
+	if verdict == nil && s.rebuilds() { // a survivor, in contrast, can be compared only once it has stopped
+		verdict = s.checkBackups(rescued)
+	}
 	// --yes does not answer this question, because it was given before the failure was known.
 	mayWaive := errors.Is(err, ErrNotRescued) && verdict == nil && !r.Confirmed
 	if mayWaive {
@@ -47,10 +50,18 @@ func Run(site Site, r Request) error {
 	if err != nil {
 		return s.leftStopped(err)
 	}
-	if err := site.Recover(s.best.ID, s.best.dir(s.current), s.best.dir(p.Lineage)); err != nil {
+	if err := createDirectory(site, s, p.Lineage); err != nil {
 		return err
 	}
 	return site.StartAll(s, p.Settings)
+}
+
+func createDirectory(site Site, s Situation, l Lineage) error {
+	n := s.Founder()
+	if s.FromBackup != nil {
+		return site.Rebuild(n.ID, s.FromBackup.Archive, n.dir(l))
+	}
+	return site.Recover(n.ID, n.dir(s.current), n.dir(l))
 }
 
 // complete goes on with a committed recovery.
@@ -166,17 +177,22 @@ func agreeOnPlan(site Site, s Situation, rescued []Backup) (plan, error) {
 }
 
 func showPlan(site Site, s Situation, p plan) {
-	d := s.data(s.best)
+	d := s.source()
+	n := s.Founder()
 	site.Say("Plan:")
-	site.Say("  survivor       %s, last written %s", s.best.ID, FormatTime(d.LastWrite))
+	if s.FromBackup != nil {
+		site.Say("  backup         %s, taken %s, to be written to %s", s.FromBackup.File, FormatTime(d.LastWrite), n.ID)
+	} else {
+		site.Say("  survivor       %s, last written %s", n.ID, FormatTime(d.LastWrite))
+	}
 	site.Say("  locks          %d", d.Locks)
-	site.Say("  data-dir       %s", s.best.dir(p.Lineage))
+	site.Say("  data-dir       %s", n.dir(p.Lineage))
 	site.Say("  longest lease  %v; choose a longer pause if clients have just begun to use a longer one", p.lease)
 	if p.NoGrantsUntil.IsZero() {
 		site.Say("  grants resume  at once")
 	} else {
 		site.Say("  grants resume  %s, in %v by the clock of %s",
-			FormatTime(p.NoGrantsUntil), p.NoGrantsUntil.Sub(s.best.Host.Clock).Round(time.Second), s.best.ID)
+			FormatTime(p.NoGrantsUntil), p.NoGrantsUntil.Sub(n.Host.Clock).Round(time.Second), n.ID)
 	}
 
 	if p.NoGrantsUntil.Before(p.safeEnd) {
@@ -188,7 +204,10 @@ func showPlan(site Site, s Situation, p plan) {
 				"the survivor may belong to a cluster that was formed empty: %s", b.File, b.ClusterID, d.ClusterID, seeTwoClusters)
 		}
 	}
-	if len(s.Backups) == 0 {
+	if s.FromBackup != nil && p.Lineage.parent().includesRebuild(*s.FromBackup) {
+		site.Say("warning: the cluster has been rebuilt from this backup before, so the backup lacks all grants since then, and their leases")
+	}
+	if len(s.Backups) == 0 && s.FromBackup == nil {
 		site.Say("warning: without --backup, the survivor was not compared with your last backup")
 	}
 }

@@ -20,7 +20,7 @@ func lostQuorum(t *testing.T) (*fakeSite, Request) {
 }
 
 func backups(node, clusterID string, index uint64, taken time.Time) []Backup {
-	return []Backup{{"b.tar", backup.Manifest{Node: node, ClusterID: clusterID, Index: index, Taken: taken, LongestLeaseMS: 3600e3}}}
+	return []Backup{{File: "b.tar", Manifest: backup.Manifest{Node: node, ClusterID: clusterID, Index: index, Taken: taken, LongestLeaseMS: 3600e3}}}
 }
 
 type variant struct {
@@ -92,11 +92,13 @@ func TestRefusalsThatStopNothing(t *testing.T) {
 			s.boot("n2", "n5")
 			return nil
 		})},
-	}, func(s *fakeSite, err error) {
-		if !errors.As(err, new(Refusal)) || len(s.changes) > 0 {
-			s.Errorf("error %v after %q", err, s.changes)
-		}
-	})
+	}, checkNothingStopped)
+}
+
+func checkNothingStopped(s *fakeSite, err error) {
+	if !errors.As(err, new(Refusal)) || len(s.changes) > 0 {
+		s.Errorf("error %v after %q", err, s.changes)
+	}
 }
 
 func TestRefusalsThatStartNothing(t *testing.T) {
@@ -152,21 +154,29 @@ func TestPlans(t *testing.T) {
 		"colleague was faster": {"from n1 already", during(1, func(s *fakeSite) error {
 			return Run(OnHosts(s), Request{Lost: []string{"n3", "n4", "n5"}})
 		})},
-	}, func(s *fakeSite, err error) {
-		if err != nil || len(s.formed) != 1 {
-			s.Errorf("error %v, and clusters %v", err, s.formed)
-		}
-	})
+	}, checkOneFormed)
+}
+
+func checkOneFormed(s *fakeSite, err error) {
+	if err != nil || len(s.formed) != 1 {
+		s.Errorf("error %v, and clusters %v", err, s.formed)
+	}
 }
 
 // forEachInterruption runs a test after each number of steps, with the same and with another copy of the directory.
 func forEachInterruption(t *testing.T, test func(*fakeSite, Request)) {
+	forEachInterruptionOf(t, func(*fakeSite, *Request) {}, test)
+}
+
+func forEachInterruptionOf(t *testing.T, prepare func(*fakeSite, *Request), test func(*fakeSite, Request)) {
 	whole, r := lostQuorum(t)
+	prepare(whole, &r)
 	_ = whole.run(r, "OK$")
 	for i, step := range whole.changes {
 		for _, dir := range []string{"same", "copy"} {
 			t.Run(fmt.Sprint(step, "/", dir), func(t *testing.T) {
 				s, r := lostQuorum(t)
+				prepare(s, &r)
 				s.safeFrom = s.now.Add(lease)
 				s.failAt = i + 1
 				_ = s.run(r, "interrupted$")

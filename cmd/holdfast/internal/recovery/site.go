@@ -17,6 +17,8 @@ type Storage interface {
 	MarkReverted(id, dir string) error
 	// Recover creates newDir, unless it exists.
 	Recover(id, oldDir, newDir string) error
+	// Rebuild is Recover for an uncompressed backup.
+	Rebuild(id string, archive []byte, newDir string) error
 }
 
 // ErrNotRescued marks a failure of Rescue that the operator may accept.
@@ -52,5 +54,6 @@ type Advice struct {
 	Start       func(Nodes) string      // how to start nodes with their old data
 	StartStrays func(Nodes) string      // the same, if some have their votes in another directory
 	AddVoter    string                  // where a voter is missing, and the remedy
+	Upgrade     string                  // how to get a program that can write a backup
 	Unmark      func(dir string) string // how to undo MarkReverted
 }

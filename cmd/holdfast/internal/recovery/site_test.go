@@ -70,7 +70,7 @@ func newSite(t *testing.T, size int) *fakeSite {
 		id := fmt.Sprint("n", i+1)
 		voters[id] = id
 		d := Data{Incarnation: id, ClusterID: "old", Voters: voters, Term: 2, Index: uint64(100 - i), LastWrite: s.now, LongestLease: lease}
-		s.hosts = append(s.hosts, &fakeHost{id: id, Host: Host{DataDir: base, MaxLease: 24 * time.Hour, Data: map[Lineage]Data{"": d}}})
+		s.hosts = append(s.hosts, &fakeHost{id: id, Host: Host{DataDir: base, MaxLease: 24 * time.Hour, Rebuilds: true, Data: map[Lineage]Data{"": d}}})
 	}
 	return s
 }
@@ -253,6 +253,10 @@ func (s *fakeSite) Recover(id, oldDir, newDir string) error {
 		self := id + string(to)
 		data[to] = Data{Incarnation: self, Voters: map[string]string{id: self}, Index: data[from].Index, LongestLease: lease}
 	})
+}
+
+func (s *fakeSite) Rebuild(id string, _ []byte, newDir string) error {
+	return s.Recover(id, base, newDir)
 }
 
 func (s *fakeSite) Save(settings Settings) error {

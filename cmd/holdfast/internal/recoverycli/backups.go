@@ -11,14 +11,17 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
-// ReadBackup verifies a backup file.
-func ReadBackup(file string) (recovery.Backup, error) {
-	m, err := operatorcmd.ReadBackup(file, io.Discard)
-	return recovery.Backup{File: file, Manifest: m}, err
+// readBackup verifies a backup file, and copies it to archive without compression.
+func readBackup(file string, archive io.Writer) (recovery.Backup, error) {
+	m, table, err := operatorcmd.ReadBackup(file, archive)
+	if err != nil {
+		return recovery.Backup{}, err
+	}
+	return recovery.Backup{File: file, Manifest: m, TableBytes: table.Bytes()}, nil
 }
 
-func readBackupOf(cluster, file string) (recovery.Backup, error) {
-	b, err := ReadBackup(file)
+func readBackupOf(cluster, file string, archive io.Writer) (recovery.Backup, error) {
+	b, err := readBackup(file, archive)
 	if err == nil && cluster != "" && b.Cluster != cluster {
 		err = fmt.Errorf("%s is of cluster %s: give the last backup of %s", file, b.Cluster, cluster)
 	}
@@ -37,7 +40,7 @@ func Rescued(o recovery.Operator, dir string) (saved []recovery.Backup) {
 		if filepath.Ext(e.Name()) != ".tar" {
 			continue
 		}
-		b, err := ReadBackup(filepath.Join(dir, e.Name()))
+		b, err := readBackup(filepath.Join(dir, e.Name()), io.Discard)
 		if err != nil {
 			o.Say("warning: %v", err)
 			continue

@@ -3,7 +3,9 @@
 package recoverycli
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"slices"
 	"strings"
 
@@ -16,6 +18,7 @@ import (
 type Flags struct {
 	request    recovery.Request
 	backupFile string
+	sourceFile string
 }
 
 // Declare adds the flags to t.
@@ -24,10 +27,14 @@ func (f *Flags) Declare(t *settings.Table) {
 	t.List(&r.Lost, "lost", "node,...", "Nodes whose data is gone for good")
 	t.List(&r.Reverted, "reverted", "node,...", "Nodes whose data must not be used, as after a revert to a snapshot")
 	t.String(&f.backupFile, "backup", "file", "Your last backup; refuse if it is newer than the nodes' data")
+	t.String(&f.sourceFile, "from-backup", "file", "Rebuild from this backup, if no node has data that is as new")
 	t.Time(&r.Until, "no-grants-until", "End the pause at this time, and not after the longest lease")
 	t.Bool(&r.NoPause, "no-pause", "Grant at once, even keys that lost grants still hold")
 	t.Bool(&r.Confirmed, "yes", "Confirm the precautions and the plan, and ask no questions")
 }
+
+// Rebuilds reports whether --from-backup is set.
+func (f *Flags) Rebuilds() bool { return f.sourceFile != "" }
 
 // Check fails if the flags contradict each other.
 func (f *Flags) Check() error {
@@ -46,11 +53,20 @@ func (f *Flags) Resolve(cluster string, ids []string) (recovery.Request, error) 
 		}
 	}
 	if f.backupFile != "" {
-		b, err := readBackupOf(cluster, f.backupFile)
+		b, err := readBackupOf(cluster, f.backupFile, io.Discard)
 		if err != nil {
 			return r, exit.Usagef("--backup: %v", err)
 		}
 		r.Backups = append(r.Backups, b)
+	}
+	if f.Rebuilds() {
+		var archive bytes.Buffer // a scheduled job may replace the file before it is sent
+		b, err := readBackupOf(cluster, f.sourceFile, &archive)
+		if err != nil {
+			return r, exit.Usagef("--from-backup: %v", err)
+		}
+		b.Archive = archive.Bytes()
+		r.FromBackup = &b
 	}
 	return r, nil
 }

@@ -31,6 +31,13 @@ func memoryLimit(goLimit int64, available int, source string) (int, string) {
 	return int(goLimit), "GOMEMLIMIT"
 }
 
+// DefaultMemoryBudget returns --memory-budget for a node with the given GOMEMLIMIT and available memory. In both
+// arguments and in the result, 0 means none.
+func DefaultMemoryBudget(goLimit, available int) int {
+	limit, _ := memoryLimit(cmp.Or(int64(goLimit), math.MaxInt64), available, "")
+	return limit / 100 * budgetPercent
+}
+
 // budgetMemory sets the runtime's memory limit, and derives --memory-budget from it unless that is set.
 func (c *serveConfig) budgetMemory(log *slog.Logger) {
 	available, source := memlimit.Of(os.DirFS("/"))
@@ -39,7 +46,7 @@ func (c *serveConfig) budgetMemory(log *slog.Logger) {
 		return
 	}
 	debug.SetMemoryLimit(int64(limit))
-	safe := max(limit/100*budgetPercent, 1)
+	safe := max(DefaultMemoryBudget(limit, 0), 1)
 	f := &c.frontend
 	f.MemoryLimit = limit
 	f.MemoryBudget = cmp.Or(f.MemoryBudget, safe)

@@ -45,6 +45,7 @@ Flags of recover:
   --lost NODE,...         Nodes whose data is gone for good
   --reverted NODE,...     Nodes whose data must not be used, as after a snapshot
   --backup FILE           Your last backup; refuse if it is newer than the nodes
+  --from-backup FILE      Rebuild from this backup, if no node's data is as new
   --no-grants-until TIME  End the pause then, and not after the longest lease
   --no-pause              Grant at once, even keys that lost grants still hold
   --yes                   Confirm that absent hosts stay off, that backups and

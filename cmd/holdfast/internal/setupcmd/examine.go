@@ -16,15 +16,17 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/memlimit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
+	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 )
 
 // revertedFile marks a data directory that the operator has named in --reverted. Only "cluster.sh recover" reads it.
 const revertedFile = "REVERTED"
 
-// newExamineHost returns the hidden command with which "cluster.sh recover" gets a host's report. It changes nothing.
+// newExamineHost returns the hidden command with which a recovery gets the report of a host or a volume. It changes nothing.
 func newExamineHost(env *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:    "examine-host CLUSTER NODE DATA-DIR",
@@ -38,10 +40,24 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			h.Running = exec.CommandContext(cmd.Context(), "systemctl", "is-active", "--quiet", "holdfast").Run() == nil
 			base, _ := recovery.SplitDir(cmp.Or(h.DataDir, args[2]))
 			h.Data = examineTree(base)
+			h.Rebuilds = true
+			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment").Output()
+			machine, _ := memlimit.Of(os.DirFS("/"))
+			h.MemoryBudget = serviceMemoryBudget(string(unit), machine)
 			h.Clock = time.Now()
 			return json.NewEncoder(env.Out).Encode(h)
 		},
 	}
+}
+
+// serviceMemoryBudget returns the node's default budget, given the properties of its unit, if any, and the machine's memory.
+func serviceMemoryBudget(unit string, machine int) int {
+	size := func(name string) int {
+		assignment := regexp.MustCompile(`\b` + name + `=\w+`).FindString(unit)
+		bytes, _ := bytesize.Parse(strings.TrimPrefix(assignment, name+"=")) // 0 for "infinity"
+		return bytes
+	}
+	return servecmd.DefaultMemoryBudget(size("GOMEMLIMIT"), min(machine, cmp.Or(size("MemoryMax"), machine)))
 }
 
 // installedSettings fails on the host of another node, which must not be stopped.

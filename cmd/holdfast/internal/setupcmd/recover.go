@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
+	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -38,11 +39,12 @@ func newRecoverHosts(env *cli.Env) *cobra.Command {
 // sshSite is the recovery.Hosts of a setup directory. It reaches the hosts through cluster.sh.
 type sshSite struct {
 	recovery.Operator
-	ctx   context.Context
-	env   *cli.Env
-	dir   string
-	plan  plan
-	nodes []recovery.Node // as last seen, in the order of plan.nodes
+	ctx     context.Context
+	env     *cli.Env
+	dir     string
+	plan    plan
+	configs map[string]string // each node's holdfast.yaml
+	nodes   []recovery.Node   // as last seen, in the order of plan.nodes
 }
 
 func (s *sshSite) recoverCluster(flags recoverycli.Flags) error {
@@ -71,10 +73,11 @@ func (s *sshSite) load() (err error) {
 	if err != nil {
 		return err
 	}
-	configs, err := s.plan.nodeConfigs(s.env, path)
+	s.configs, err = s.plan.nodeConfigs(s.env, path)
 	for _, n := range s.plan.nodes {
-		config := configs[n.id]
-		s.nodes = append(s.nodes, recovery.Node{ID: n.id, DataDir: configuredDir(config), NoGrantsUntil: configuredPause(config)})
+		config := s.configs[n.id]
+		budget, _ := bytesize.Parse(configured(config, "memory-budget")) // 0 if it is unset
+		s.nodes = append(s.nodes, recovery.Node{ID: n.id, DataDir: configuredDir(config), NoGrantsUntil: configuredPause(config), MemoryBudget: budget})
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package setupcmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
@@ -43,10 +45,14 @@ func (s *sshSite) output(name string, args ...string) ([]byte, error) {
 	return recoverycli.Output(s.command(name, args...))
 }
 
-// on runs a line of sh as root on a node's host. sudo's secure_path may lack /usr/local/bin.
-func (s *sshSite) on(id, line string, args ...string) ([]byte, error) {
+// commandOn returns a command that runs a line of sh as root on a node's host. sudo's secure_path may lack /usr/local/bin.
+func (s *sshSite) commandOn(id, line string, args ...string) *exec.Cmd {
 	call := []string{currentScript(s.dir), "on", id, "sh", "-c", "PATH=$PATH:/usr/local/bin; " + line, "sh"}
-	return s.output("sh", append(call, args...)...)
+	return s.command("sh", append(call, args...)...)
+}
+
+func (s *sshSite) on(id, line string, args ...string) ([]byte, error) {
+	return recoverycli.Output(s.commandOn(id, line, args...))
 }
 
 // step announces a line for a host, and runs it.
@@ -147,6 +153,24 @@ func (s *sshSite) Recover(id, oldDir, newDir string) error {
 	n, _ := s.plan.node(id)
 	const line = `{ [ -e "$2" ] || holdfast recover "$1" "$2" --peer-addr "$3"; } && chown -R ` + servecmd.ServiceUser + `: "$2"`
 	return s.step("recovering", id, line, oldDir, newDir, n.addr(connect.PeerPort))
+}
+
+func (s *sshSite) Rebuild(id string, archive []byte, newDir string) error {
+	// On a new disk, root also creates the directories from the base down to newDir.
+	const line = `base=$1 dir=$2 owner=` + servecmd.ServiceUser + `:; shift
+		(umask 022 && mkdir -p "$(dirname "$base")") && { [ -e "$dir" ] || holdfast rebuild-dir "$@"; } && chown -R $owner "$dir" &&
+		while [ "$dir" != "$base" ]; do dir=$(dirname "$dir") && chown $owner "$dir" || exit; done`
+	n, _ := s.plan.node(id)
+	base, _ := recovery.SplitDir(newDir)
+	store := cmp.Or(configured(s.configs[id], "log-store"), cluster.LogStoreWAL)
+
+	s.Say("writing the backup to %s", id)
+	cmd := s.commandOn(id, line, base, newDir, id, n.addr(connect.PeerPort), "--log-store", store)
+	cmd.Stdin = bytes.NewReader(archive)
+	if _, err := recoverycli.Output(cmd); err != nil {
+		return fmt.Errorf("writing the backup to %s: %w", id, err)
+	}
+	return nil
 }
 
 func (s *sshSite) Push(id string) error {

@@ -11,14 +11,17 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
+// configured returns a setting in a holdfast.yaml, or "".
+func configured(config, name string) string { return parseAssignments(config).get(name).value() }
+
 // configuredDir returns the data-dir in a holdfast.yaml.
-func configuredDir(config string) string { return parseAssignments(config).get("data-dir").value() }
+func configuredDir(config string) string { return configured(config, "data-dir") }
 
 // configuredPause returns no-grants-until in a valid holdfast.yaml, in any form that a node accepts.
 func configuredPause(config string) (until time.Time) {
 	const name = "no-grants-until"
 	var mapping yaml.Node
-	_ = mapping.Encode(map[string]string{name: parseAssignments(config).get(name).value()})
+	_ = mapping.Encode(map[string]string{name: configured(config, name)})
 
 	table := settings.New()
 	table.Time(&until, name, "")

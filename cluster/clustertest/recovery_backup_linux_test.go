@@ -1,0 +1,42 @@
+//go:build integration
+
+package clustertest
+
+import "testing"
+
+// TestRebuildFromBackup rebuilds on one new disk, under two jobs of which the backup lacks one. The old majority
+// returns afterward.
+func TestRebuildFromBackup(t *testing.T) {
+	t.Parallel()
+	if !inNetworkNamespace(t) {
+		return
+	}
+	r := &recoveryRun{hosts: startRecoveryHosts(t)}
+	startJob := func(key string) {
+		StartProcess(t, r.env, "sh", "-c", `cd "$HOSTS"; `+asOps+
+			`holdfast lock $0 --lease 90s -- sh -c "touch $0.runs; until [ -e finish ]; do sleep 0.2; done"; echo $? >$0.code`, key)
+		r.eventually(0, "", "test -e "+key+".runs")
+	}
+	startJob("saved")
+	command := shellBlocks(t, "rebuild.md", rebuild)[0]
+	r.fails(command, 78, "nothing was stopped: n. is the leader")
+	r.run("holdfast snapshot save - | gzip >locks.tar")
+	startJob("missing")
+
+	r.on("10.0.0.2", 0, "", crash)
+	r.on("10.0.0.3", 0, "", crash)
+	r.on("10.0.0.1", 0, "", crash+newDisk+"chmod 700 /var/lib/holdfast")
+	r.fails(command, 78, "nothing was stopped: .*the backup is not newer")
+	r.expect(0, `(?s)written to n1.*locks +2\n.*lease +7h0m0s.*voters: n1\n`, "touch 10.0.0.2/off 10.0.0.3/off; yes | "+command)
+	r.fails("holdfast acquire missing --wait 0", 73, "")
+	r.expect(0, "from n1 already", command)
+
+	r.on("10.0.0.2", 0, "", "systemctl start holdfast")
+	r.on("10.0.0.3", 0, "", "systemctl start holdfast")
+	r.eventually(0, "(?s)n2 +superseded.*n3 +superseded", "holdfast status")
+	r.run("rm 10.0.0.2/off 10.0.0.3/off; " + addHosts)
+	r.eventually(0, "^74", "cat missing.code")
+	r.finish()
+	r.expect(0, "\nsaved ", asOps+"holdfast locks; touch finish")
+	r.eventually(0, "^0", "cat saved.code")
+}

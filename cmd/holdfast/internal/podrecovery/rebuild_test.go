@@ -1,0 +1,67 @@
+package podrecovery
+
+import (
+	"os"
+	"testing"
+)
+
+const (
+	fromBackup = "--lost h-0,h-1,h-2 --from-backup b.tar"
+	fromZero   = fromBackup + " --replicas 3"
+)
+
+// noVolume leaves one machine, and a stopped StatefulSet without claims. It then makes another change.
+func noVolume(change func(*fake)) func(*fake) {
+	return func(f *fake) {
+		f.scale(0)
+		f.setAside("h-0", "h-1", "h-2")
+		change(f)
+	}
+}
+
+func withSetting(name, value string) func(*fake) {
+	return noVolume(func(f *fake) { f.node().Env = f.node().Env.with(name, value) })
+}
+
+func withImage(image string) func(*fake) { return noVolume(func(f *fake) { f.node().Image = image }) }
+
+func TestRebuildRefusals(t *testing.T) {
+	runVariants(t, map[string]variant{
+		"usable disk":    {fromBackup, "h-0 has cluster ID old", unchanged},
+		"damaged":        {fromBackup, "--from-backup: b.tar.*exit 64$", func(*fake) { _ = os.Truncate("b.tar", 1500) }},
+		"unnamed":        {"--from-backup b.tar --replicas 3", "--lost h-0,h-1,h-2", noVolume(unchanged)},
+		"other name":     {fromZero, "is of cluster locks", withSetting("cluster-name", "other")},
+		"unknown name":   {fromZero, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
+		"budget":         {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},
+		"memory limit":   {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200" })},
+		"last release":   {fromZero, "release 0.13.*add --image", withImage("0.12")},
+		"no pause":       {fromZero + " --image new", "older than release 0.10", withImage("0.9")},
+		"mistyped image": {fromZero + " --image typo", "typo: ErrImagePull", noVolume(unchanged)},
+		"no machine":     {fromZero, "timed out.*fits no machine", noVolume(func(f *fake) { delete(f.machines, "m0") })},
+		"every claim on a lost machine": {fromBackup, "--replicas=0.*pv-data-h-0.*Retain.*--force=true.*exit 78$", func(f *fake) {
+			f.setMachine("m0", "Unknown")
+			f.setMachine("m9", "True")
+		}},
+	}, checkNothingChanged)
+}
+
+func TestRebuilds(t *testing.T) {
+	runVariants(t, map[string]variant{
+		"new claim":    {fromZero, "creating the claim data-h-0.*" + recovered, noVolume(unchanged)},
+		"last release": {fromZero + " --image new", recovered, withImage("0.12")},
+		"empty volume": {fromBackup, recovered, func(f *fake) { f.setAside("h-0") }},
+		"reverted":     {lost + " --reverted h-0 --from-backup b.tar", recovered, unchanged},
+		"unbound claim": {fromZero, recovered, noVolume(func(f *fake) {
+			f.claims["data-h-0"] = claim{metadata: metadata{Name: "data-h-0"}}
+		})},
+	}, checkRecovered)
+}
+
+func TestRebuildContinues(t *testing.T) {
+	forEachInterruption(t, noVolume(unchanged), fromZero, func(f *fake) {
+		f.run(fromZero, recovered)
+		f.run(fromZero, "already.*"+recovered)
+		f.checkNoIdlePods()
+		checkRecovered(f)
+	})
+}

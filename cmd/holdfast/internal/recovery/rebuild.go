@@ -1,0 +1,94 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-lock/holdfast/internal/bytesize"
+	"github.com/holdfast-lock/holdfast/internal/membudget"
+)
+
+// A rebuild is a recovery whose survivor is a backup. This file has the rules that compare the backup with the nodes.
+
+// ErrNoDisk is the refusal of a rebuild that has no node to write to.
+const ErrNoDisk = Refusal("no node has a disk within reach, and the backup needs one: provide one, and repeat the command")
+
+func (b Backup) data() Data {
+	return Data{ClusterID: b.ClusterID, Index: b.Index, LastWrite: b.Taken, Locks: b.Locks, LongestLease: b.LongestLease()}
+}
+
+// isNewerThan reports whether the backup is of a later state of the data's cluster, or of a descendant.
+func (b Backup) isNewerThan(d Data) bool {
+	if d.ClusterID == b.ClusterID {
+		return b.Index > d.Index
+	}
+	return slices.Contains(strings.Fields(b.Origin.Ancestors), d.ClusterID)
+}
+
+// rebuilds reports whether a backup has yet to be written.
+func (s Situation) rebuilds() bool { return s.FromBackup != nil && !s.isCommitted() }
+
+// checkNothingNewer refuses if a disk may have locks that the backup lacks.
+func (s Situation) checkNothingNewer() error {
+	b := *s.FromBackup
+	// --reverted does not count here, because a repeated command line means the data from before the rebuild.
+	rebuilt := s.nodes.where(func(n Node) bool { return s.isRecovered() && s.data(n).isUsable() })
+	if len(rebuilt) > 0 {
+		return Refuse("the cluster has been rebuilt from %s already, and these nodes have its newer data: %s. "+
+			"Repeat the command without --from-backup, --lost and --reverted", b.File, rebuilt)
+	}
+
+	const remedy = "To use the node's data, repeat the command without --from-backup. To give that data up, name the node in --reverted"
+	for _, n := range s.survivors {
+		switch d := s.data(n); {
+		case b.isNewerThan(d):
+		case d.ClusterID == b.ClusterID:
+			return Refuse("%s has log index %d, and %s has %d, so the backup is not newer. %s", n.ID, d.Index, b.File, b.Index, remedy)
+		default:
+			return Refuse("%s has cluster ID %s, from which %s does not descend, so it may have newer locks: %s. %s",
+				n.ID, d.ClusterID, b.File, seeTwoClusters, remedy)
+		}
+	}
+	return nil
+}
+
+// rebuildTarget returns the node that gets the backup, or the zero Node. It avoids a disk that has corrupted its data.
+func (s Situation) rebuildTarget() Node {
+	able := s.nodes.reached().where(func(n Node) bool { return n.Host.Rebuilds })
+	sound := able.where(func(n Node) bool { return s.data(n).isUsable() || !s.data(n).hasServed() })
+	return slices.Concat(sound, able, Nodes{{}})[0]
+}
+
+// checkTarget refuses unless the nodes can take the backup. It need not check for protocol version 2: only release 0.10 and
+// later can be examined, and a leader whose table needs that version admits no node without it.
+func (s Situation) checkTarget() error {
+	switch {
+	case len(s.nodes.reached()) == 0:
+		return ErrNoDisk
+	case s.rebuildTarget().ID == "":
+		return Refuse("writing a backup as a data directory needs release 0.13 or later: %s", s.advice().Upgrade)
+	}
+
+	b := s.FromBackup
+	for _, n := range s.nodes.reached() {
+		budget := cmp.Or(n.MemoryBudget, n.Host.MemoryBudget)
+		if budget > 0 && b.TableBytes > membudget.RestoreLimit(budget) {
+			return Refuse("the %d locks of %s need %s, but %s has a memory budget of %s: give the nodes more memory (see --memory-budget)",
+				b.Locks, b.File, bytesize.Format(b.TableBytes), n.ID, bytesize.Format(budget))
+		}
+	}
+	return nil
+}
+
+// parentLineage returns the lineage in which the new directory is created. For a rebuild, the settings can name a later one
+// than any disk shows. Its name must not be used again, because an absent node may have that cluster's data in it.
+func (s Situation) parentLineage() Lineage {
+	parent := s.current
+	for _, l := range s.earlierPlans() {
+		if served := l.WithoutPlans(s.nodes); served.Includes(parent) {
+			parent = served
+		}
+	}
+	return parent
+}
