@@ -27,7 +27,12 @@ func TestRebuildFromBackup(t *testing.T) {
 	r.on("10.0.0.3", 0, "", crash)
 	r.on("10.0.0.1", 0, "", crash+newDisk+"chmod 700 /var/lib/holdfast")
 	r.fails(command, 78, "nothing was stopped: .*the backup is not newer")
-	r.expect(0, `(?s)written to n1.*locks +2\n.*lease +7h0m0s.*voters: n1\n`, "touch 10.0.0.2/off 10.0.0.3/off; yes | "+command)
+
+	r.run("touch 10.0.0.2/off 10.0.0.3/off")
+	r.on("10.0.0.1", 0, "", "echo 'memory-budget: 1' >>/etc/holdfast/holdfast.yaml")
+	r.fails(command, 78, "nothing was stopped: .*n1 has a memory budget")
+	r.on("10.0.0.1", 0, "", "sed -i /^memory-budget/d /etc/holdfast/holdfast.yaml")
+	r.expect(0, `(?s)written to n1.*locks +2\n.*lease +7h0m0s.*voters: n1\n`, "yes | "+command)
 	r.fails("holdfast acquire missing --wait 0", 73, "")
 	r.expect(0, "from n1 already", command)
 

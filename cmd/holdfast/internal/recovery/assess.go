@@ -111,7 +111,11 @@ func (s Situation) isReverted(n Node) bool {
 }
 
 func (s Situation) isMarkedReverted(n Node) bool {
-	return s.data(n).Reverted || n.RevertedDir == n.dir(s.current)
+	if n.RevertedDir != n.dir(s.current) {
+		return s.data(n).Reverted
+	}
+	// A mark outside the directory outlives it. It is void once that data is gone, and a later cluster has served.
+	return s.data(n).hasServed() || s.parentLineage() == s.current
 }
 
 // isRecovered reports whether the current cluster is the result of a recovery such as the requested one.
@@ -147,6 +151,9 @@ func (s Situation) checkLeaders() error {
 		case s.isRecovered() && n.runsFrom(s.current): // a member of the recovered cluster
 		case slices.ContainsFunc(s.survivors, isOther):
 			return Refuse("%s has a leader, but in another cluster than %s: %s", n.ID, s.survivors.where(isOther), seeTwoClusters)
+		case s.FromBackup != nil && !s.isRecovered() && n.Status.ClusterID != s.FromBackup.ClusterID:
+			return Refuse("%s is the leader of another cluster than that of %s. If it was formed empty, it grants held keys: %s. "+
+				"To give it up, %s, and name its nodes in --reverted", n.Status.Leader.Node, s.FromBackup.File, seeTwoClusters, s.advice().Stop)
 		case !s.isRecovered() || len(s.survivors) == 0:
 			return Refuse(`%s is the leader, so the quorum is not lost: %ssee "Replace a lost node" in the manual. `+
 				"If nodes have been reverted to a snapshot, %s, and repeat the command with --reverted",

@@ -72,7 +72,7 @@ type Host struct {
 
 	// These are zero before release 0.13.
 	Rebuilds     bool `json:"rebuilds"`      // its program can write a backup as a data directory
-	MemoryBudget int  `json:"memory_budget"` // the default for its memory
+	MemoryBudget int  `json:"memory_budget"` // as installed, or else the default for its memory
 
 	Data map[Lineage]Data `json:"data"` // the base directory, and every data directory inside it
 }

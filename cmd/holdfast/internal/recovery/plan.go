@@ -57,10 +57,13 @@ func (s Situation) checkUntil() error {
 		FormatTime(s.Clock()))
 }
 
-// comparedBackups returns the operator's backups, and the rescued ones of the source's cluster.
+// comparedBackups returns the operator's backups, and the rescued ones of the source's cluster. For a rebuild, those of its
+// descendants count too. A survivor's descendant may be a cluster that the operator has given up.
 func (s Situation) comparedBackups(rescued []Backup) []Backup {
 	rescued = slices.DeleteFunc(slices.Clone(rescued), func(b Backup) bool {
-		return b.ClusterID != s.source().ClusterID || s.isReverted(s.nodes.get(b.Node))
+		id := s.source().ClusterID
+		isRelated := b.ClusterID == id || (s.FromBackup != nil && b.descendsFrom(id))
+		return !isRelated || s.isReverted(s.nodes.get(b.Node))
 	})
 	return slices.Concat(s.Backups, rescued)
 }
@@ -68,7 +71,9 @@ func (s Situation) comparedBackups(rescued []Backup) []Backup {
 // checkBackups names the newest backup first, which is the one to rebuild from.
 func (s Situation) checkBackups(rescued []Backup) error {
 	backups := s.comparedBackups(rescued)
-	slices.SortStableFunc(backups, func(a, b Backup) int { return cmp.Compare(b.Index, a.Index) })
+	slices.SortStableFunc(backups, func(a, b Backup) int {
+		return cmp.Or(cmp.Compare(len(b.Origin.Ancestors), len(a.Origin.Ancestors)), cmp.Compare(b.Index, a.Index))
+	})
 	for _, b := range backups {
 		if err := s.checkBackup(b); err != nil {
 			return err
@@ -84,11 +89,14 @@ func (s Situation) checkBackup(b Backup) error {
 		holder = s.FromBackup.File
 	}
 
+	const useIt = `repeat the command with --from-backup %[1]s; see "Rebuild from a backup" in the manual`
 	sameCluster := b.ClusterID == best.ClusterID
 	switch {
 	case sameCluster && b.Index > best.Index:
-		return Refuse("%s is newer than %s, with log index %d against %d: %s",
-			b.File, holder, b.Index, best.Index, seeRebuild)
+		return Refuse("%s is newer than %s, with log index %d against %d: "+useIt,
+			b.File, holder, b.Index, best.Index)
+	case s.FromBackup != nil && b.descendsFrom(best.ClusterID):
+		return Refuse("%s is newer than %s, from whose cluster it descends: "+useIt, b.File, holder)
 	case !sameCluster && b.Taken.After(best.LastWrite):
 		return Refuse("%s has cluster ID %s, and was taken after the last write to %s, which has %s: %s",
 			b.File, b.ClusterID, holder, best.ClusterID, seeTwoClusters)

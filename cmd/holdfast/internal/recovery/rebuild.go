@@ -23,7 +23,11 @@ func (b Backup) isNewerThan(d Data) bool {
 	if d.ClusterID == b.ClusterID {
 		return b.Index > d.Index
 	}
-	return slices.Contains(strings.Fields(b.Origin.Ancestors), d.ClusterID)
+	return b.descendsFrom(d.ClusterID)
+}
+
+func (b Backup) descendsFrom(clusterID string) bool {
+	return slices.Contains(strings.Fields(b.Origin.Ancestors), clusterID)
 }
 
 // rebuilds reports whether a backup has yet to be written.
@@ -36,7 +40,8 @@ func (s Situation) checkNothingNewer() error {
 	rebuilt := s.nodes.where(func(n Node) bool { return s.isRecovered() && s.data(n).isUsable() })
 	if len(rebuilt) > 0 {
 		return Refuse("the cluster has been rebuilt from %s already, and these nodes have its newer data: %s. "+
-			"Repeat the command without --from-backup, --lost and --reverted", b.File, rebuilt)
+			"Repeat the command without --from-backup, --lost and --reverted. If that data is damaged or reverted, "+
+			`see "Rebuild from a backup" in the manual`, b.File, rebuilt)
 	}
 
 	const remedy = "To use the node's data, repeat the command without --from-backup. To give that data up, name the node in --reverted"

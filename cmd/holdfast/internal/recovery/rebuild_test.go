@@ -23,7 +23,7 @@ func loseAll(s *fakeSite, r *Request) {
 func TestRebuildRefusals(t *testing.T) {
 	runVariants(t, map[string]variant{
 		"leader": {"is the leader", rebuilding(func(s *fakeSite, _ *Request) { s.boot("n2", "n5") })},
-		"leader of a recovered cluster": {"is the leader", rebuilding(func(s *fakeSite, r *Request) {
+		"leader of a recovered cluster": {"is the leader of another cluster", rebuilding(func(s *fakeSite, r *Request) {
 			_ = s.run(Request{Lost: r.Lost}, "OK$")
 		})},
 		"unnamed":       {"--lost n3,n4,n5$", rebuilding(func(_ *fakeSite, r *Request) { r.Lost = nil })},
@@ -50,7 +50,7 @@ func TestRebuildRefusals(t *testing.T) {
 
 func TestRebuildPlans(t *testing.T) {
 	runVariants(t, map[string]variant{
-		"no disk left": {"backup +b.tar.*written to n1.*01T01:01:00Z", rebuilding(loseAll)},
+		"no disk left": {"backup +b.tar.*written to n1.*01T01:01:00Z.*has no locks", rebuilding(loseAll)},
 		"older quorum": {"voters: n1 n2 n3 n4 n5", rebuilding(func(s *fakeSite, r *Request) {
 			s.host("n5").noSSH = false
 			r.Lost = r.Lost[:2]
@@ -75,7 +75,11 @@ func TestRebuildPrefersANewerRescue(t *testing.T) {
 	s, r := lostQuorum(t)
 	rebuilding(loseAll)(s, &r)
 	s.rescued = append(backups("n1", "old", 102, s.now), backups("n2", "old", 103, s.now)...)
-	checkNothingStopped(s, s.run(r, "is newer.*103 against 101.*--from-backup"))
+	checkNothingStopped(s, s.run(r, "is newer.*103 against 101.*--from-backup b.tar;"))
+
+	s.rescued = append(s.rescued, backups("n1", "child", 5, s.now)...)
+	s.rescued[2].Origin.Ancestors = "old"
+	checkNothingStopped(s, s.run(r, "is newer.*descends"))
 }
 
 func TestRebuildContinues(t *testing.T) {

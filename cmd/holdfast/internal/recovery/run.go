@@ -207,6 +207,9 @@ func showPlan(site Site, s Situation, p plan) {
 	if s.FromBackup != nil && p.Lineage.parent().includesRebuild(*s.FromBackup) {
 		site.Say("warning: the cluster has been rebuilt from this backup before, so the backup lacks all grants since then, and their leases")
 	}
+	if s.FromBackup != nil && d.Locks == 0 {
+		site.Say("warning: the backup has no locks: make sure that it is not from a cluster that was formed empty after the loss")
+	}
 	if len(s.Backups) == 0 && s.FromBackup == nil {
 		site.Say("warning: without --backup, the survivor was not compared with your last backup")
 	}

@@ -43,7 +43,7 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			h.Rebuilds = true
 			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment").Output()
 			machine, _ := memlimit.Of(os.DirFS("/"))
-			h.MemoryBudget = serviceMemoryBudget(string(unit), machine)
+			h.MemoryBudget = cmp.Or(h.MemoryBudget, serviceMemoryBudget(string(unit), machine))
 			h.Clock = time.Now()
 			return json.NewEncoder(env.Out).Encode(h)
 		},
@@ -76,6 +76,7 @@ func installedSettings(clusterName, id string) (recovery.Host, error) {
 	}
 	return recovery.Host{
 		DataDir: filepath.Clean(node.DataDir), JoinOnly: node.JoinOnly, NoGrantsUntil: frontend.NoGrantsUntil, MaxLease: frontend.MaxLease,
+		MemoryBudget: frontend.MemoryBudget,
 	}, nil
 }
 
