@@ -4,7 +4,6 @@ package tests
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -27,10 +26,13 @@ func losePods(r *liveRelease, pods string) {
 	for pod := range strings.FieldsSeq(pods) {
 		loseVolume(r, "data-"+pod)
 	}
+	// If a new pod came before its claim was bound, the scheduler would ask for another volume.
+	r.run("kubectl -n $ns create quota no-pods --hard=pods=0")
 	r.run("kubectl -n $ns delete pod --grace-period=1 --wait=false " + pods)
 	for pod := range strings.FieldsSeq(pods) {
 		r.await("kubectl -n $ns get pvc data-"+pod, "Bound +"+r.prefix)
 	}
+	r.run("kubectl -n $ns delete quota no-pods")
 }
 
 // timeRecovery answers the questions, notes the time to a leader, and returns the output.
@@ -133,10 +135,6 @@ func recoverAgain(r *liveRelease) {
 		kill -KILL $!`)
 
 	out := timeRecovery(r, command)
-	r.editPods(func(pod *corev1.PodSpec) {
-		node := &pod.Containers[0]
-		node.Env = slices.DeleteFunc(node.Env, func(v corev1.EnvVar) bool { return v.Name == "HOLDFAST_NO_GRANTS_UNTIL" })
-	})
 	applyPrinted(r, out)
 	setAsidePrinted(r, out, "data-$name-0 data-$name-1", "3")
 }

@@ -73,7 +73,7 @@ func (p *recovery) start(dir string) {
 		return
 	}
 
-	p.run(startCommands(p.t))
+	p.overwrite(startCommands(p.t))
 	p.await("helm -n $ns history $release", `^REVISION.*\n.*deployed.*$`)
 	p.fails("helm -n $ns rollback $release 1", "release has no")
 }
@@ -226,13 +226,15 @@ func (v volume) bringBack(r *liveRelease) {
 // returnToOldCluster undoes a rebuild, after the first of two old volumes has given way to it.
 func returnToOldCluster(r *liveRelease, old []volume) {
 	p := &recovery{liveRelease: r}
-	stopAndSetAside(r, "0")
+	stopAndSetAside(r, "2")
 	old[0].bringBack(r)
-	p.run("apply")
-	p.await("kubectl -n $ns exec $name-0 -- /holdfast status", "locks-holdfast-0 +superseded")
+	p.overwrite("apply")
+	p.checkCluster()
+	p.run("kubectl -n $ns set env statefulset/$name HOLDFAST_DATA_DIR=/var/lib/holdfast") // the rollout ends at pod 2
+	p.await("kubectl -n $ns exec $name-2 -- /holdfast status", "locks-holdfast-2 +superseded")
 
-	p.run(p.commands(recoveryFile, "## Keep one of two clusters"))
-	stopAndSetAside(r, "1 2")
+	p.run(p.commands(recoveryFile, "## Keep one of two clusters", "$name-0", "$name-2"))
+	stopAndSetAside(r, "0 1")
 	old[1].bringBack(r)
 	p.start("/var/lib/holdfast")
 	p.check()

@@ -182,7 +182,7 @@ func (r *liveRelease) overwrite(script string) {
 	r.t.Helper()
 	out, err := r.try(script)
 	if strings.Contains(out, "conflict occurred while applying object") {
-		_, err = r.try(regexp.MustCompile("(upgrade|rollback) locks").ReplaceAllString(script, "$0 --force-conflicts"))
+		_, err = r.try(regexp.MustCompile("(upgrade|rollback) locks|^apply").ReplaceAllString(script, "$0 --force-conflicts"))
 	}
 	if err != nil {
 		r.t.Fatal(err)

@@ -35,7 +35,7 @@ func TestLive(t *testing.T) {
 		r.step("start a job with a long lease", startLongJob)
 		r.whileHeld("find a wrong image tag", findWrongTag)
 		r.whileHeld("roll back a stuck rollout", rollBackStuckRollout)
-		old := []volume{volumeOf(r, "0"), volumeOf(r, "1")}
+		old := []volume{volumeOf(r, "2"), volumeOf(r, "1")}
 		r.whileHeld("recover with no disk left", rebuildFromBackup)
 		r.whileHeld("return to the old cluster", func(r *liveRelease) { returnToOldCluster(r, old) })
 	})

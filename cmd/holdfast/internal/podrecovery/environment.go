@@ -70,15 +70,16 @@ func (env environment) with(setting, value string) environment {
 	return slices.Insert(env, i, v)
 }
 
-// withPause returns the container's environment with another end of the pause, which is zero for none.
+// withPause returns the container's environment with another end of the pause, which is zero for none. An earlier variable
+// becomes empty, because no value makes "helm upgrade --reuse-values" remove one.
 func (c container) withPause(until time.Time) environment {
 	switch {
 	case !until.IsZero():
 		return c.Env.with(pauseSetting, until.UTC().Format(time.RFC3339Nano))
-	case c.mayImport(pauseSetting):
+	case c.Env.get(pauseSetting).Name != "":
 		return c.Env.with(pauseSetting, "")
 	}
-	return slices.DeleteFunc(slices.Clone(c.Env), func(v variable) bool { return v.Name == variableName(pauseSetting) })
+	return c.Env
 }
 
 // mayImport reports whether envFrom can supply a setting. A variable under env takes precedence.

@@ -41,8 +41,10 @@ type fake struct {
 	mu sync.Mutex
 
 	denied        string
-	limitRange    bool     // it forbids a request of 0
-	hung          []string // pods
+	limitRange    bool          // it forbids a request of 0
+	maxPods       int           // a quota for the idle pods; 0 = none
+	latency       time.Duration // of each creation
+	hung          []string      // pods
 	cannotForward bool
 
 	output       strings.Builder
@@ -184,6 +186,7 @@ func (f *fake) patch(_ context.Context, _ string, ops []patchOp) (set statefulSe
 }
 
 func (f *fake) create(_ context.Context, kind string, meta metadata, spec any) (metadata, error) {
+	time.Sleep(f.latency)
 	err := f.call("create "+meta.GenerateName+meta.Name, func() error {
 		if kind != "Pod" {
 			f.claims[meta.Name] = claim{metadata: meta}
@@ -193,6 +196,9 @@ func (f *fake) create(_ context.Context, kind string, meta metadata, spec any) (
 		f.created++
 		meta.Name = fmt.Sprint(meta.GenerateName, f.created)
 		p := pod{metadata: meta, Spec: convert[podSpec](spec)}
+		if f.maxPods > 0 && len(f.pods)-f.set.Status.Replicas >= f.maxPods {
+			return errors.New("Error from server (Forbidden): exceeded quota")
+		}
 		if f.limitRange && p.container().Resources.Requests["cpu"] == "0" {
 			return errors.New("Error from server (Forbidden)")
 		}

@@ -4,7 +4,10 @@ import (
 	"maps"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
 // idleLifetime ends the pods that a killed command leaves behind.
@@ -56,7 +59,11 @@ func (s *site) createIdle(p pod) (metadata, error) {
 
 	c.limitLike(node, 1)
 	c.Resources.Requests = node.Resources.Requests
-	return s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+	created, err = s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+	if err != nil && strings.Contains(err.Error(), "exceeded quota") {
+		err = recovery.Refuse("%v. Raise the quota by one pod for each node, with twice a node's limits, and repeat the command", err)
+	}
+	return created, err
 }
 
 // limitLike gives a container a node's limits, with a multiple of its memory.

@@ -3,6 +3,7 @@ package podrecovery
 import (
 	"os"
 	"testing"
+	"time"
 )
 
 const (
@@ -63,5 +64,14 @@ func TestRebuildContinues(t *testing.T) {
 		f.run(fromZero, "already.*"+recovered)
 		f.checkNoIdlePods()
 		checkRecovered(f)
+	})
+}
+
+func TestOldRevertDoesNotProlongThePause(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.run("--reverted h-1,h-2", recovered)
+		time.Sleep(48 * time.Hour)
+		noVolume(unchanged)(f)
+		f.run(fromZero, "longest lease +5m0s.*"+recovered)
 	})
 }

@@ -181,6 +181,7 @@ func TestRecoveries(t *testing.T) {
 		}},
 		"stopped by hand":   {lost + " --replicas 3", recovered, func(f *fake) { f.scale(0) }},
 		"without a rescue":  {lost, "Go on without a backup.*" + recovered, func(f *fake) { f.cannotForward = true }},
+		"quota":             {lost, recovered, func(f *fake) { f.maxPods = 3 }},
 		"limit range":       {lost, recovered, func(f *fake) { f.limitRange = true }},
 		"harmless args":     {lost, recovered, func(f *fake) { f.node().Args = []string{"serve", "--log-level=$(LEVEL)"} }},
 		"harmless envFrom":  {lost, recovered, func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{"OTEL_"}} }},
@@ -202,6 +203,11 @@ func checkRecovered(f *fake) {
 
 func TestRefusalsAfterTheStop(t *testing.T) {
 	runVariants(t, map[string]variant{
+		"small quota": {lost, "Raise the quota", func(f *fake) { f.maxPods = 2 }},
+		"slow API": {lost + " --yes", "a quorum still has its data", func(f *fake) {
+			f.disk("h-1").machine = ""
+			f.latency = 2 * lostMountTimeout
+		}},
 		"network volume":   {lost, "by force.*a quorum still has its data.*--give-up", func(f *fake) { f.disk("h-1").machine = "" }},
 		"majority returns": {lost, "Plan:.*a quorum still has its data.*--give-up", func(f *fake) { f.at("Recover?", f.bootMachines) }},
 	}, func(f *fake) {
@@ -280,6 +286,23 @@ func TestRevertIsRemembered(t *testing.T) {
 		f.declinePlan("--reverted h-1,h-2")
 		delete(f.set.Annotations, revertedAnnotation)
 		f.run("--give-up", "exit 0$")
+	})
+}
+
+func TestReconcilerStartsRevertedNodes(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.at("Recover?", func() { f.scale(3) })
+		f.run("--reverted h-1,h-2", "something else has changed.*can grant held keys.*--replicas=0")
+	})
+}
+
+// The chart's schema rejects null, and "helm upgrade --reuse-values" ignores it.
+func TestValuesWithoutAPause(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.set.Labels = map[string]string{chartLabel: "holdfast-0.12.0"}
+		f.run(lost+" --no-pause", "join-only: true\nguardPause")
+		f.run("--no-grants-until 2000-01-01T05:00:00Z", recovered)
+		f.run("--no-pause", `no-grants-until: ""`)
 	})
 }
 

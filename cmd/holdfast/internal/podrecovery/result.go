@@ -1,7 +1,6 @@
 package podrecovery
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -88,14 +87,16 @@ func (s *site) showValues() {
 	values := []string{"settings:"}
 	var assignments []string
 	for _, setting := range writtenSettings {
-		value := s.set.container().Env.get(setting).Value
-		text := strconv.Quote(value)
-		if value == "" || setting == joinOnlySetting {
-			value = cmp.Or(value, "null")
-			text = value
+		v := s.set.container().Env.get(setting)
+		if v.Name == "" {
+			continue
+		}
+		text := strconv.Quote(v.Value)
+		if setting == joinOnlySetting {
+			text = v.Value
 		}
 		values = append(values, fmt.Sprintf("  %s: %s", setting, text))
-		assignments = append(assignments, fmt.Sprintf("settings.%s=%s", setting, value))
+		assignments = append(assignments, fmt.Sprintf("settings.%s=%s", setting, v.Value))
 	}
 	chart := s.set.Labels[chartLabel]
 	if !chartWithoutGuard.MatchString(chart) {
@@ -130,7 +131,7 @@ func (s *site) showVariables() {
 		place = "after " + v.Name
 	}
 
-	s.Say("1. Put these under env in every copy of your StatefulSet's manifest, and remove any of an earlier recovery.")
+	s.Say("1. Put these under env in every copy of your StatefulSet's manifest, in place of any earlier values.")
 	s.Say("   Then commit and apply it. With the variables in these places, that restarts no pod.")
 	s.showBlock(lines...)
 }
@@ -145,6 +146,9 @@ func (s *site) showVolumes(inPod string) {
 		c := s.claimOf(id)
 		p := s.pods[id]
 		waitsForVolume := p.Status.Phase == "Pending" && c.volume() != "" && (p.isUnschedulable() || s.isNamed(id))
+		if s.runs(p) && s.isNamed(id) {
+			s.Say("   %s has started on the volume %s.", id, c.volume())
+		}
 		if !waitsForVolume {
 			continue
 		}

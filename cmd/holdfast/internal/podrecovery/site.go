@@ -20,7 +20,6 @@ import (
 const (
 	pollInterval   = 500 * time.Millisecond
 	reportInterval = 10 * time.Second
-	cleanupTimeout = 10 * time.Second
 )
 
 // site is the recovery.Site of a StatefulSet.
@@ -70,8 +69,7 @@ func (s *site) run() error {
 		err = recoverycli.Exit(s.recover())
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), cleanupTimeout)
-	defer cancel()
+	ctx := context.WithoutCancel(s.ctx) // each request has its own timeout
 	s.deleteWorkers(ctx)
 	if err == nil {
 		return nil
@@ -91,13 +89,19 @@ func (s *site) recover() error {
 // effect although kubectl fails.
 func (s *site) withNextStep(ctx context.Context, err error) error {
 	failure := exit.Of(err)
-	failure.Text = cmp.Or(failure.Text, "interrupted: repeat the command")
+	failure.Text = cmp.Or(failure.Text, "interrupted")
+	const choice = "repeat the command to go on, or add --give-up to start them with their old data"
 	set, errRead := s.k.statefulSet(ctx, s.name)
 	switch {
 	case errRead != nil:
-		failure.Text += ". If the nodes are stopped, repeat the command to go on, or add --give-up to start them with their old data"
+		failure.Text += ". If the nodes are stopped, " + choice
+	case set.isStopped() && strings.Contains(failure.Text, "--give-up"):
+		failure.Text += ". The nodes are stopped"
 	case set.isStopped():
-		failure.Text += ". The nodes are stopped: repeat the command to go on, or add --give-up to start them with their old data"
+		failure.Text += ". The nodes are stopped: " + choice
+	case set.usesRevertedDir():
+		failure.Text += fmt.Sprintf(". The StatefulSet is scaled up with nodes that are recorded as reverted, and those can grant held keys: "+
+			"%s, and repeat the command", s.stopAdvice())
 	}
 	return &failure
 }

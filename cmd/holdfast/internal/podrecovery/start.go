@@ -20,13 +20,16 @@ const (
 
 func (s *site) StartAll(now recovery.Situation, settings recovery.Settings) error {
 	survivor := now.Founder().ID
+	s.deleteWorkers(s.ctx) // first, because they count toward a quota
+	if err := s.refresh(); err != nil {
+		return err
+	}
 	if err := s.deleteIdle(placeholderRole, s.ids...); err != nil { // an earlier plan may have had another survivor
 		return err
 	}
 	if err := s.reserveMachine(survivor); err != nil {
 		return err
 	}
-	s.deleteWorkers(s.ctx)
 
 	s.Say("scaling %s to %d, with data-dir, join-only and the pause", s.name, len(s.ids))
 	if err := s.apply(s.set.running(len(s.ids), settings)); err != nil {

@@ -42,6 +42,12 @@ func (set statefulSet) revertedDirs() (map[string]string, error) {
 	return dirs, nil
 }
 
+// usesRevertedDir reports whether a pod would start from a directory that is recorded as reverted.
+func (set statefulSet) usesRevertedDir() bool {
+	dirs, _ := set.revertedDirs() // a look reports an invalid record
+	return slices.Contains(slices.Collect(maps.Values(dirs)), set.settings().dataDir)
+}
+
 // mountOf returns the innermost mount that contains a path.
 func (c container) mountOf(file string) (found mount) {
 	for _, m := range c.VolumeMounts {

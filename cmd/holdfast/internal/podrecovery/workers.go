@@ -35,7 +35,7 @@ const (
 
 // mountVolumes starts a worker for each node whose volume may be mountable, and waits until they run or cannot.
 func (s *site) mountVolumes() error {
-	started := time.Now()
+	firstSeen := map[string]time.Time{} // by worker; a slow API must not use up its time
 	return s.await(2*mountTimeout, func() (string, error) {
 		var starting []string
 		for _, id := range s.ids {
@@ -52,16 +52,20 @@ func (s *site) mountVolumes() error {
 				return "", fmt.Errorf("start a pod for the volume of %s: %w", id, err)
 			}
 
+			w := s.worker(id)
+			if !w.exists() || firstSeen[w.Name].IsZero() {
+				firstSeen[w.Name] = time.Now()
+			}
 			limit := mountTimeout
 			if s.isNamed(id) && s.hasRunningWorker() {
 				limit = lostMountTimeout
 			}
 			switch {
 			case isSettled || s.unmountable[id]:
-			case time.Since(started) > limit:
+			case time.Since(firstSeen[w.Name]) > limit:
 				s.unmountable[id] = true
 			default:
-				starting = append(starting, fmt.Sprintf("the volume of %s (%s)", id, s.describe(s.worker(id))))
+				starting = append(starting, fmt.Sprintf("a pod to mount the volume of %s", id))
 			}
 		}
 		return strings.Join(starting, ", "), nil
