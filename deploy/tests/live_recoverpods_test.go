@@ -30,7 +30,10 @@ func losePods(r *liveRelease, pods string) {
 	r.run("kubectl -n $ns create quota no-pods --hard=pods=0")
 	r.run("kubectl -n $ns delete pod --grace-period=1 --wait=false " + pods)
 	for pod := range strings.FieldsSeq(pods) {
-		r.await("kubectl -n $ns get pvc data-"+pod, "Bound +"+r.prefix)
+		// The controller stops at the first pod that it cannot create, and so creates only that pod's claim.
+		r.await(`echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-'`+pod+`'"},
+			"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}' |
+			kubectl -n $ns create -f - || kubectl -n $ns get pvc data-`+pod, "Bound +"+r.prefix)
 	}
 	r.run("kubectl -n $ns delete quota no-pods")
 }
