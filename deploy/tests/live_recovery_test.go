@@ -130,8 +130,10 @@ func loseVolume(r *liveRelease, claim string) {
 
 // replaceBackupsVolume requires that the manual's commands replace a lost volume and no other.
 func replaceBackupsVolume(r *liveRelease) {
+	takeBackup(r) // a claim that is still unbound would take the lost volume itself
 	loseVolume(r, "$name-backup")
 	r.run("kubectl -n $ns delete jobs --all && kubectl -n $ns wait --timeout=2m --for=delete pvc/$name-backup && apply")
+	r.await("kubectl -n $ns get pvc $name-backup", "Bound +"+r.prefix) // an earlier pod would get it another volume
 	r.fails(r.commands(recoveryFile, fetchHeading, "2m", "never"), "timed out")
 	r.fails(r.commands(kubernetesPage, "## Backups", "5m", "5s"), "timed out")
 	r.await("kubectl -n $ns get pods -l $backups -o jsonpath='{..reason}'", "Unschedulable")
