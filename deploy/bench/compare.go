@@ -17,17 +17,18 @@ import (
 
 // The parts of the comparison.
 const (
-	partRows     = "rows"
-	partFailover = "failover"
-	partRenewals = "renewals"
-	partNetwork  = "network"
-	partFaults   = "faults"
-	partFleet    = "fleet"
+	partRows      = "rows"
+	partLibraries = "libraries"
+	partFailover  = "failover"
+	partRenewals  = "renewals"
+	partNetwork   = "network"
+	partFaults    = "faults"
+	partFleet     = "fleet"
 )
 
 var (
 	defaultParts = []string{partRows, partFailover, partRenewals, partNetwork}
-	allParts     = append(slices.Clip(defaultParts), partFaults, partFleet)
+	allParts     = append(slices.Clip(defaultParts), partLibraries, partFaults, partFleet)
 
 	single    = row{1, 1, 0}
 	handoffs  = row{64, 1, 1}
@@ -40,17 +41,18 @@ var (
 // comparison holds the options and results of one run of compare.
 type comparison struct {
 	setup
-	rounds    int
-	duration  time.Duration
-	warmup    time.Duration
-	roundTrip time.Duration
-	renewers  int
-	fleet     fleetOptions
-	parts     []string
-	rows      []row
-	faults    []fault
-	systems   []entry
-	progress  io.Writer
+	rounds      int
+	duration    time.Duration
+	warmup      time.Duration
+	roundTrip   time.Duration
+	renewers    int
+	fleet       fleetOptions
+	parts       []string
+	rows        []row
+	libraryRows []row
+	faults      []fault
+	systems     []entry
+	progress    io.Writer
 	results
 }
 
@@ -80,6 +82,9 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 			c.loopbackTurn(ctx, e)
 		}
 		for _, e := range order {
+			c.librariesTurn(ctx, e)
+		}
+		for _, e := range order {
 			c.renewalsTurn(ctx, e)
 			c.networkTurn(ctx, e, networks[partNetwork])
 			c.faultsTurn(ctx, e, networks[partFaults])
@@ -100,9 +105,11 @@ func (c *comparison) configure(ctx context.Context, args []string) (err error) {
 	var o systemOptions
 	o.flags(flags)
 	c.fleet.flags(flags)
-	parts := flags.String("parts", strings.Join(defaultParts, ","), "parts to run; \"faults\" and \"fleet\" are two more, and take minutes per round")
+	parts := flags.String("parts", strings.Join(defaultParts, ","), "parts to run; \"libraries\", \"faults\" and \"fleet\" are three more, and take minutes per round.\n"+
+		"\"libraries\" drives every system through its Go library, and \"rows\" drives holdfast and Redis with a load generator")
 	faults := flags.String("faults", "leader", "faults of the part \"faults\": silent, kill, fsync, starved and loss, which together are \"leader\",\nand follower-fsync, follower-starved and follower-loss, which are \"follower\"")
-	rows := flags.String("rows", "all", "rows of the part \"rows\", each CONNECTIONSxLOCKS with /KEYS if callers share keys, such as 256x1,64x1/1;\n\"all\" is the standard rows, and \"redis\" those of them that Redis can run")
+	rows := flags.String("rows", "all", "rows of the parts \"rows\" and \"libraries\", each CONNECTIONSxLOCKS with /KEYS if callers share keys, such as 256x1,64x1/1;\n"+
+		"in \"libraries\", a connection is a client. \"all\" is each part's standard rows, and \"redis\" those that the load generator can run on Redis")
 	flags.IntVar(&c.rounds, "rounds", 3, "number of turns per system; the median is reported")
 	flags.DurationVar(&c.duration, "duration", 1500*time.Millisecond, "minimum duration of each measurement")
 	flags.DurationVar(&c.warmup, "warmup", 300*time.Millisecond, "minimum warm-up time before each measurement")
@@ -123,7 +130,11 @@ func (c *comparison) configure(ctx context.Context, args []string) (err error) {
 	if err := c.fleet.check(); err != nil {
 		return err
 	}
-	if c.rows, err = parseRows(*rows); err != nil {
+	if c.rows, err = parseRows(*rows, allRows); err != nil {
+		return err
+	}
+	c.libraryRows, err = parseRows(*rows, libraryRows)
+	if err != nil {
 		return err
 	}
 	c.systems, err = o.systems(ctx, &c.setup, c.progress)
@@ -148,9 +159,10 @@ func choose(flag, list string, known []string) ([]string, error) {
 
 var rowPattern = regexp.MustCompile(`^([1-9]\d{0,4})x([1-9]\d{0,3})(?:/([1-9]\d{0,4}))?$`)
 
-func parseRows(list string) (rows []row, err error) {
+// parseRows parses the value of -rows, in which "all" stands for the standard rows.
+func parseRows(list string, standard []row) (rows []row, err error) {
 	for _, item := range splitList(list) {
-		more := map[string][]row{"all": allRows, "redis": redisRows}[item]
+		more := map[string][]row{"all": standard, "redis": redisRows}[item]
 		if match := rowPattern.FindStringSubmatch(item); match != nil {
 			number := func(i int) int { n, _ := strconv.Atoi(match[i]); return n }
 			more = []row{{number(1), number(2), number(3)}}
@@ -211,20 +223,20 @@ func (o *systemOptions) systems(ctx context.Context, s *setup, progress io.Write
 		}
 	}
 	extra, extraB := strings.Fields(o.nodeFlags), strings.Fields(o.nodeFlagsB)
-	rowsOnly, version := []string{partRows}, []string{"--version"}
+	ratesOnly, version := []string{partRows, partLibraries}, []string{"--version"}
 	for _, e := range []entry{
 		{id: "holdfast", name: "holdfast", path: s.binary, queues: true, parts: allParts, system: &holdfast{flags: extra}},
 		{id: "b", name: "holdfast B", path: o.binaryB, queues: true, parts: allParts, system: &holdfast{flags: extraB}},
-		{id: "bolt", name: "holdfast, bolt", path: s.binary, queues: true, parts: rowsOnly, system: &holdfast{flags: slices.Concat(extra, []string{"--log-store", "bolt"})}},
-		{id: "tls", name: "holdfast, TLS", path: s.binary, queues: true, parts: rowsOnly, system: &holdfast{flags: extra, secure: true}},
-		{id: "tls-b", name: "holdfast B, TLS", path: o.binaryB, queues: true, parts: rowsOnly, system: &holdfast{flags: extraB, secure: true}},
-		{id: "gateway", name: "holdfast, Redis gateway", path: s.binary, parts: rowsOnly, system: gateway{&holdfast{flags: extra}}},
-		{id: "gateway-b", name: "holdfast B, Redis gateway", path: o.binaryB, parts: rowsOnly, system: gateway{&holdfast{flags: extraB}}},
-		{id: "redis", name: "Redis, in memory", path: o.redis, version: version, parts: rowsOnly, system: &redis{}},
-		{id: "redis-tls", name: "Redis, TLS", path: o.redis, version: version, parts: rowsOnly, system: &redis{issuer: s.binary}},
-		{id: "redis-fsync", name: "Redis, fsync", path: o.redis, version: version, parts: rowsOnly, system: &redis{fsync: true}},
-		{id: "etcd", name: "etcd", path: o.etcd, version: version, queues: true, parts: []string{partRows, partFailover, partNetwork, partFaults, partFleet}, system: etcd{}},
-		{id: "zookeeper", name: "ZooKeeper", path: o.zookeeper, version: []string{"version"}, queues: true, jit: true, parts: []string{partRows, partFailover, partFaults}, system: zookeeper{}},
+		{id: "bolt", name: "holdfast, bolt", path: s.binary, queues: true, parts: ratesOnly, system: &holdfast{flags: slices.Concat(extra, []string{"--log-store", "bolt"})}},
+		{id: "tls", name: "holdfast, TLS", path: s.binary, queues: true, parts: ratesOnly, system: &holdfast{flags: extra, secure: true}},
+		{id: "tls-b", name: "holdfast B, TLS", path: o.binaryB, queues: true, parts: ratesOnly, system: &holdfast{flags: extraB, secure: true}},
+		{id: "gateway", name: "holdfast, Redis gateway", path: s.binary, parts: ratesOnly, system: gateway{&holdfast{flags: extra}}},
+		{id: "gateway-b", name: "holdfast B, Redis gateway", path: o.binaryB, parts: ratesOnly, system: gateway{&holdfast{flags: extraB}}},
+		{id: "redis", name: "Redis, in memory", path: o.redis, version: version, parts: ratesOnly, system: &redis{}},
+		{id: "redis-tls", name: "Redis, TLS", path: o.redis, version: version, parts: ratesOnly, system: &redis{issuer: s.binary}},
+		{id: "redis-fsync", name: "Redis, fsync", path: o.redis, version: version, parts: ratesOnly, system: &redis{fsync: true}},
+		{id: "etcd", name: "etcd", path: o.etcd, version: version, queues: true, parts: []string{partRows, partLibraries, partFailover, partNetwork, partFaults, partFleet}, system: etcd{}},
+		{id: "zookeeper", name: "ZooKeeper", path: o.zookeeper, version: []string{"version"}, queues: true, jit: true, parts: []string{partRows, partLibraries, partFailover, partFaults}, system: zookeeper{}},
 	} {
 		if !slices.Contains(chosen, e.id) {
 			continue

@@ -64,7 +64,8 @@ func TestCompareOthers(t *testing.T) {
 			if _, err := exec.LookPath(program); err != nil {
 				t.Skip(err)
 			}
-			compareBriefly(t, "-parts rows -rows 2x4 -systems "+system, `\| 2 x 4 \| `+figure)
+			compareBriefly(t, "-parts rows,libraries -rows 2x4,3x1/1 -systems "+system,
+				`\| 2 x 4 \| `+figure, `\| 8 on 2 clients \| `+figure, `\| 3 on one key, held 1 ms \| `+figure)
 		})
 	}
 }

@@ -79,6 +79,8 @@ func (e etcd) connect(ctx context.Context, d *deployment, i int) (connection, er
 	return e.session(ctx, d, d.addr(i, 0))
 }
 
+func (e etcd) libraries() []library { return []library{{open: e.connectAll}} }
+
 func (e etcd) connectAll(ctx context.Context, d *deployment) (*libraryConn, error) {
 	return e.session(ctx, d, d.clientAddrs()...)
 }
@@ -100,7 +102,7 @@ func (e etcd) session(ctx context.Context, d *deployment, endpoints ...string) (
 		_ = cl.Close()
 		return nil, err
 	}
-	return &libraryConn{func() bench.Locker { return etcdCaller{session} }, func() {
+	return &libraryConn{locker: func() bench.Locker { return etcdCaller{session} }, done: func() {
 		// Revoke the lease, or it would expire during a later measurement.
 		revoke, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"strings"
 )
 
@@ -31,4 +32,10 @@ func (g gateway) leads(ctx context.Context, d *deployment, i int) bool {
 
 func (gateway) connect(ctx context.Context, d *deployment, _ int) (connection, error) {
 	return connectRedis(ctx, d, d.addr(0, gatewayPort), nil)
+}
+
+// libraries leaves out rueidis, whose defaults need client-side caching, which the gateway does not serve.
+func (gateway) libraries() []library {
+	endpoint := redisEndpoint(func(d *deployment) (string, *tls.Config) { return d.addr(0, gatewayPort), nil })
+	return []library{endpoint.goRedis()}
 }

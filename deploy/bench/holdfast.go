@@ -79,6 +79,8 @@ func exchange(ctx context.Context, conn net.Conn, req *wire.Request, want wire.O
 	return reply, err
 }
 
+func (h *holdfast) libraries() []library { return []library{{open: h.connectAll}} }
+
 func (h *holdfast) connectAll(ctx context.Context, d *deployment) (*libraryConn, error) {
 	cl, err := client.Open(ctx, d.clientAddrs(), client.WithTLS(h.tls), client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return d.client.dial(ctx, addr)
@@ -86,7 +88,7 @@ func (h *holdfast) connectAll(ctx context.Context, d *deployment) (*libraryConn,
 	if err != nil {
 		return nil, err
 	}
-	return &libraryConn{func() bench.Locker { return bench.Holdfast(cl)(0) }, cl.Close}, nil
+	return &libraryConn{locker: func() bench.Locker { return bench.Holdfast(cl)(0) }, done: cl.Close}, nil
 }
 
 func (*holdfast) term(ctx context.Context, d *deployment, i int) (float64, error) {

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
 // row is a closed-loop workload. Every caller acquires its key, releases it, and starts again.
@@ -41,7 +39,7 @@ func (r row) String() string {
 	return fmt.Sprintf("%s, %d keys", name, r.keys)
 }
 
-// connection is one TCP connection to a server.
+// connection is one TCP connection to a server, or one client of a library.
 type connection interface {
 	// drive runs the callers until the meter stops and each has released its lock.
 	drive(ctx context.Context, m *meter, callers []caller)
@@ -53,6 +51,7 @@ type connection interface {
 type caller struct {
 	id        uint32 // from 1, consecutive on a connection
 	key       []byte
+	holders   *atomic.Int32   // of the key, shared by its callers
 	pairs     atomic.Int64    // completed lock+unlock pairs
 	latencies []time.Duration // of the acquires that were granted during the measurement
 
@@ -69,12 +68,14 @@ func (c *caller) owner() uint64 { return uint64(c.id)<<32 | uint64(c.attempt) }
 func newCallers(r row) []caller {
 	prefix := "bench-" + rand.Text()[:6]
 	callers := make([]caller, r.conns*r.depth)
+	holders := make([]atomic.Int32, len(callers))
 	for i := range callers {
 		key := i
 		if r.keys > 0 {
 			key %= r.keys
 		}
 		callers[i].id, callers[i].key = uint32(i+1), fmt.Appendf(nil, "%s-%d", prefix, key)
+		callers[i].holders = &holders[key]
 	}
 	return callers
 }
@@ -111,40 +112,6 @@ func (m *meter) err() error {
 	return fmt.Errorf("%d errors, the first: %w", m.failures, m.first)
 }
 
-// libraryConn is a connection through a system's client library, with a goroutine per caller.
-type libraryConn struct {
-	locker func() bench.Locker
-	done   func()
-}
-
-func (l *libraryConn) close() { l.done() }
-
-func (l *libraryConn) drive(ctx context.Context, m *meter, callers []caller) {
-	var wg sync.WaitGroup
-	for i := range callers {
-		wg.Go(func() {
-			ctx, cancel := context.WithCancel(ctx) // callers would contend for a shared context
-			defer cancel()
-			c, locker, key := &callers[i], l.locker(), string(callers[i].key)
-			for !m.stopped.Load() {
-				start := time.Now()
-				unlock, err := locker.Lock(ctx, key)
-				if err == nil {
-					m.granted(c, time.Since(start))
-					err = unlock(ctx)
-				}
-				if err != nil {
-					m.fail(err)
-					_ = pause(ctx, 10*time.Millisecond)
-					continue
-				}
-				c.pairs.Add(1)
-			}
-		})
-	}
-	wg.Wait()
-}
-
 // inParallel calls f for 0 to n-1. At most 32 calls run at a time, which fits any listen backlog.
 func inParallel(n int, f func(i int) error) error {
 	g, failed := errgroup.WithContext(context.Background())
@@ -158,8 +125,11 @@ func inParallel(n int, f func(i int) error) error {
 // requestTimeout bounds connecting, and the wait for the last replies of a run.
 const requestTimeout = 30 * time.Second
 
+// connector opens one connection, like system.connect.
+type connector func(ctx context.Context, d *deployment, server int) (connection, error)
+
 // connectMany opens n connections to one server. closeAll may be called more than once.
-func (d *deployment) connectMany(ctx context.Context, server, n int) (conns []connection, closeAll func(), err error) {
+func (d *deployment) connectMany(ctx context.Context, connect connector, server, n int) (conns []connection, closeAll func(), err error) {
 	conns = make([]connection, n)
 	closeAll = sync.OnceFunc(func() {
 		_ = inParallel(n, func(i int) error {
@@ -172,7 +142,7 @@ func (d *deployment) connectMany(ctx context.Context, server, n int) (conns []co
 	err = inParallel(n, func(i int) error {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		conn, err := d.connect(ctx, d, server)
+		conn, err := connect(ctx, d, server)
 		if err != nil {
 			return fmt.Errorf("open connection %d of %d: %w", i+1, n, err)
 		}
@@ -220,14 +190,19 @@ func (d *deployment) observe(ctx context.Context, leader int, callers []caller, 
 	return reading{}, err
 }
 
-// measure runs one row against the leader. If requests failed, it returns both the figures, which count
-// only the pairs that succeeded, and an error.
+// measure runs one row with all connections to the leader.
 func (d *deployment) measure(ctx context.Context, r row, warmup, duration time.Duration) (figures, error) {
+	return d.measureWith(ctx, d.connect, r, warmup, duration)
+}
+
+// measureWith runs one row. If requests failed, it returns both the figures, which count
+// only the pairs that succeeded, and an error.
+func (d *deployment) measureWith(ctx context.Context, connect connector, r row, warmup, duration time.Duration) (figures, error) {
 	leader, err := d.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	conns, closeAll, err := d.connectMany(ctx, leader, r.conns)
+	conns, closeAll, err := d.connectMany(ctx, connect, leader, r.conns)
 	if err != nil {
 		return nil, err
 	}

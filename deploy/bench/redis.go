@@ -50,6 +50,11 @@ func (r *redis) connect(ctx context.Context, d *deployment, i int) (connection, 
 	return connectRedis(ctx, d, d.addr(i, 0), r.tls)
 }
 
+func (r *redis) libraries() []library {
+	endpoint := redisEndpoint(func(d *deployment) (string, *tls.Config) { return d.addr(0, 0), r.tls })
+	return []library{endpoint.goRedis(), endpoint.rueidis()}
+}
+
 func connectRedis(ctx context.Context, d *deployment, addr string, config *tls.Config) (connection, error) {
 	conn, err := d.dialServer(ctx, addr, config)
 	if err != nil {

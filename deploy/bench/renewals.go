@@ -25,7 +25,7 @@ func (d *deployment) renewals(ctx context.Context, n int, warmup, duration time.
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	conns, closeAll, err := d.connectMany(ctx, leader, n)
+	conns, closeAll, err := d.connectMany(ctx, d.connect, leader, n)
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,8 @@ func (c *comparison) print(ctx context.Context, out io.Writer) {
 			fmt.Fprintln(out)
 		}
 	}
+	section("Through each Go library, lock+unlock per second", c.libraryTable(pairsPerSecond))
+	section("Through each Go library, acquire latency, p99 in ms", c.libraryTable(acquireP99))
 	section("Lock+unlock per second", c.rowTable(pairsPerSecond))
 	section("Acquire latency, p99 in ms", c.rowTable(acquireP99))
 	section("The leader's CPU time per lock+unlock, in µs", c.rowTable(leaderCPU))
@@ -27,6 +29,10 @@ func (c *comparison) print(ctx context.Context, out io.Writer) {
 	section("The floor in those runs", c.floorTable())
 	section(fmt.Sprintf("Time to the next grant, or one caller's lock+unlock per second %v into the fault and before it", recoveryLimit), c.faultTable())
 	section(fmt.Sprintf("%s waiting clients with TLS (%s)", grouped(float64(c.fleet.size)), c.fleet.tls), c.fleetTable())
+	if c.mixesClients(partRows) || c.mixesClients(partNetwork) {
+		fmt.Fprint(out, "In the parts \"rows\" and \"network\", only etcd and ZooKeeper pay for a client library. "+
+			"To compare them with the others, use `-parts libraries`.\n\n")
+	}
 	if len(c.notes) > 0 {
 		fmt.Fprint(out, "Errors occurred. Failed requests are not counted as work, and the affected figures are marked (!).\n\n")
 		for _, note := range c.notes {
@@ -52,40 +58,69 @@ func (c *comparison) print(ctx context.Context, out io.Writer) {
 	}
 }
 
+// hasFigures reports whether the system has a figure in the part.
+func (c *comparison) hasFigures(e entry, part string) bool {
+	for at := range c.samples {
+		if at.system == e.id && at.part == part {
+			return true
+		}
+	}
+	return false
+}
+
 // measured returns the systems that have a figure in the part.
 func (c *comparison) measured(part string) []entry {
-	return slices.DeleteFunc(slices.Clone(c.systems), func(e entry) bool {
-		for at := range c.samples {
-			if at.system == e.id && at.part == part {
-				return false
-			}
+	return slices.DeleteFunc(slices.Clone(c.systems), func(e entry) bool { return !c.hasFigures(e, part) })
+}
+
+// mixesClients reports whether the part has figures both from the load generator and from a library.
+func (c *comparison) mixesClients(part string) bool {
+	var generator, library bool
+	for _, e := range c.measured(part) {
+		switch e.system.(type) {
+		case etcd, zookeeper:
+			library = true
+		default:
+			generator = true
 		}
-		return true
-	})
+	}
+	return generator && library
 }
 
 func (c *comparison) rowTable(q quantity) [][]string {
-	systems := c.measured(partRows)
-	if len(systems) == 0 {
+	var columns []column
+	for _, e := range c.measured(partRows) {
+		columns = append(columns, column{e.name, e.id, partRows})
+	}
+	return c.table(q, "connections x locks in flight", columns, c.rows, row.String)
+}
+
+// column has the cells of one system in one part.
+type column struct{ name, system, part string }
+
+// table returns the medians of a quantity. The first column has the heading, and a label for each row.
+func (c *comparison) table(q quantity, heading string, columns []column, rows []row, label func(row) string) [][]string {
+	if len(columns) == 0 {
 		return nil
 	}
-	head := []string{"connections x locks in flight"}
-	for _, e := range systems {
-		head = append(head, e.name)
+	head := []string{heading}
+	for _, col := range columns {
+		head = append(head, col.name)
 	}
-	withB := len(systems) > 1 && systems[0].id == "holdfast" && systems[1].id == "b"
+	withB := len(columns) > 1 && columns[0].system == "holdfast" && columns[1].system == "b"
 	if withB {
 		head = append(head, "B / holdfast")
 	}
+
 	table := [][]string{head}
-	for _, r := range c.rows {
-		of := func(system string) value { return c.median(cell{system, partRows, r}, q) }
-		line := []string{r.String()}
-		for _, e := range systems {
-			line = append(line, of(e.id).with(""))
+	for _, r := range rows {
+		of := func(col column) value { return c.median(cell{col.system, col.part, r}, q) }
+		line := []string{label(r)}
+		for _, col := range columns {
+			line = append(line, of(col).with(""))
 		}
 		if withB {
-			line = append(line, of("b").over(of("holdfast")).with(""))
+			line = append(line, of(columns[1]).over(of(columns[0])).with(""))
 		}
 		table = append(table, line)
 	}

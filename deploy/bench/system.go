@@ -26,6 +26,8 @@ type system interface {
 	leads(ctx context.Context, d *deployment, i int) bool
 	// connect opens one connection to server i.
 	connect(ctx context.Context, d *deployment, i int) (connection, error)
+	// libraries returns the Go libraries for the part "libraries".
+	libraries() []library
 }
 
 // replicated is a system that survives the loss of its leader.

@@ -6,12 +6,18 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 )
 
 // includes reports whether a part is selected and applies to the system.
 func (c *comparison) includes(e entry, part string) bool {
 	return slices.Contains(c.parts, part) && slices.Contains(e.parts, part)
 }
+
+var warmupRow = row{16, 4, 0}
+
+// jitWarmup is how long a system with a JIT compiler is under load before its rows are measured.
+func (c *comparison) jitWarmup() time.Duration { return 10 * c.duration }
 
 // turn starts a system, measures it and removes it. Only one system exists at a time, so the compactions,
 // snapshots and heartbeats of one cannot count against another.
@@ -26,11 +32,7 @@ func (c *comparison) turn(ctx context.Context, e entry, n *network, measure func
 	}
 	defer d.remove()
 	// Warm up the new processes, and let the last member join. The measurements report any failure.
-	warmup := c.warmup
-	if e.jit && c.includes(e, partRows) {
-		warmup = 10 * c.duration
-	}
-	_, _ = d.measure(ctx, row{16, 4, 0}, 0, warmup)
+	_, _ = d.measure(ctx, warmupRow, 0, c.warmup)
 	d.settle(ctx, c.duration)
 	measure(d)
 }
@@ -65,6 +67,10 @@ func (c *comparison) loopbackTurn(ctx context.Context, e entry) {
 		return
 	}
 	c.turn(ctx, e, loopback(), func(d *deployment) {
+		if e.jit && len(rows) > 0 {
+			_, _ = d.measure(ctx, warmupRow, 0, c.jitWarmup())
+			d.settle(ctx, c.duration)
+		}
 		for _, r := range rows {
 			f, err := d.measure(ctx, r, c.warmup, c.duration)
 			c.report(ctx, e, cell{e.id, partRows, r}, f, err)

@@ -58,6 +58,8 @@ func (z zookeeper) connect(ctx context.Context, d *deployment, i int) (connectio
 	return z.session(ctx, d, d.addr(i, 0))
 }
 
+func (z zookeeper) libraries() []library { return []library{{open: z.connectAll}} }
+
 func (z zookeeper) connectAll(ctx context.Context, d *deployment) (*libraryConn, error) {
 	return z.session(ctx, d, d.clientAddrs()...)
 }
@@ -81,7 +83,7 @@ func (zookeeper) session(ctx context.Context, d *deployment, servers ...string) 
 			return nil, ctx.Err()
 		}
 	}
-	return &libraryConn{func() bench.Locker { return zkCaller{conn} }, conn.Close}, nil
+	return &libraryConn{locker: func() bench.Locker { return zkCaller{conn} }, done: conn.Close}, nil
 }
 
 type discardLogger struct{}
