@@ -5,7 +5,8 @@
 //
 // The package guarantees that a node never forgets an entry or a vote that it has acknowledged, and never
 // returns one that differs from what was written. When it cannot keep that guarantee, it stops the node or
-// refuses to open the directory. docs/internals/raft-workarounds.md lists the parts that depend on raft's internals.
+// refuses to open the directory. docs/internals/raft-workarounds.md lists the parts that depend on raft's internals,
+// and docs/internals/storage-libraries.md those that depend on the internals of raft-wal, bbolt and raft-boltdb.
 //
 // # The data directory
 //
