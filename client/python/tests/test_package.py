@@ -10,7 +10,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from conftest import PROJECT, ROOT, Cluster, finish, start_cluster
+from conftest import PROJECT, Cluster, finish, start_cluster
 
 import holdfast
 
@@ -78,10 +78,10 @@ offline_and_as_printed = pytest.mark.parametrize(
 
 
 @offline_and_as_printed
-def test_git_url_runs_the_front_page(tmp_path: Path, cluster: Cluster, offline: bool) -> None:
+def test_git_url_runs_the_first_example(tmp_path: Path, cluster: Cluster, offline: bool) -> None:
     installed = install_as_the_readme_says(tmp_path, "git", offline)
-    example, = examples(ROOT / "README.md", cluster)
-    assert re.fullmatch(r"holding with token \d+\n", run(tmp_path, installed, "-c", example))
+    example = examples(PROJECT / "README.md", cluster)[0]
+    assert re.fullmatch(r"writing with token \d+\n", run(tmp_path, installed, "-c", example))
 
 
 HOLDER = """

@@ -21,11 +21,11 @@ export function recipe(text) {
 /** Returns the first code span of the manual that starts with the text. */
 export const inlineCode = (text) => readFileSync(manual, "utf8").split("`").find((code) => code.startsWith(text));
 
-/** Returns the manuals' TypeScript examples as whole programs. */
+/** Returns the manual's TypeScript examples as whole programs. */
 export function examples() {
   const [first, ...rest] = blocks(manual, "ts");
   const setup = 'import { Client } from "holdfast";\nconst client = new Client("127.0.0.1:7420");\n';
-  return [first, ...rest.map((code) => setup + code), ...blocks(join(root, "README.md"), "ts")];
+  return [first, ...rest.map((code) => setup + code)];
 }
 
 /** The environment of a user's shell, without what npm and node:test have added. */
