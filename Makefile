@@ -167,9 +167,10 @@ bench: ## microbenchmarks in benchstat's format, COUNT times each
 	@$(GO) test -tags $(TAGS) -run '^$$' -bench . -benchmem -count $(or $(COUNT),1) \
 		./client ./cluster/frontend ./cluster/internal/audience ./fsm ./wire
 compare: ## throughput, latency and failover beside Redis, etcd and ZooKeeper
+	deploy/bench/compare -parts libraries,rows,failover,renewals,network
 growth: ## the rate as callers and held locks grow
 limits: ## memory, disk use and restart times at the capacity limits
-compare growth limits:
+growth limits:
 	deploy/bench/$@
 
 # Each run of a fleet has a process of its own, so that it can report its peak memory.
