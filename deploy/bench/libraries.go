@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"time"
@@ -41,7 +42,11 @@ func (l library) measure(ctx context.Context, d *deployment, r row, warmup, dura
 		}
 		return conn, nil
 	}
-	return d.measureWith(ctx, connect, r, warmup, duration)
+	f, err := d.measureWith(ctx, connect, r, warmup, duration)
+	if errors.Is(err, errOverlap) {
+		return nil, err // the rate is not that of a lock
+	}
+	return f, err
 }
 
 // librariesTurn measures each of a system's libraries on a new deployment.

@@ -110,6 +110,24 @@ func TestCallersOfOneKeyMustExcludeEachOther(t *testing.T) {
 	}
 }
 
+func TestOverlapGivesNoFigures(t *testing.T) {
+	t.Parallel()
+	s := setup{dir: t.TempDir(), port: basePort(t)}
+	d, err := deploy(t.Context(), entry{id: "holdfast", path: holdfastPath, system: &holdfast{}}, &s, loopback())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.remove()
+
+	broken := library{open: func(context.Context, *deployment) (*libraryConn, error) {
+		return &libraryConn{locker: func() bench.Locker { return make(semaphore, 1) }, done: func() {}}, nil
+	}}
+	f, err := broken.measure(t.Context(), d, row{16, 1, 1}, 0, 100*time.Millisecond)
+	if f != nil || !errors.Is(err, errOverlap) {
+		t.Errorf("got %v, %v; want only an overlap", f, err)
+	}
+}
+
 // busyRedis has one key, which is taken until a given time. No release finds it held.
 type busyRedis struct {
 	redsyncredis.Conn

@@ -86,7 +86,7 @@ type meter struct {
 
 	mu       sync.Mutex
 	failures int
-	first    error
+	first    error // or an overlap, which no other error may hide
 }
 
 func (m *meter) granted(c *caller, latency time.Duration) {
@@ -98,7 +98,8 @@ func (m *meter) granted(c *caller, latency time.Duration) {
 func (m *meter) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.failures++; m.first == nil {
+	m.failures++
+	if m.first == nil || errors.Is(err, errOverlap) {
 		m.first = err
 	}
 }
@@ -109,7 +110,7 @@ func (m *meter) err() error {
 	if m.first == nil {
 		return nil
 	}
-	return fmt.Errorf("%d errors, the first: %w", m.failures, m.first)
+	return fmt.Errorf("%d errors, such as: %w", m.failures, m.first)
 }
 
 // inParallel calls f for 0 to n-1. At most 32 calls run at a time, which fits any listen backlog.

@@ -10,11 +10,15 @@ import (
 	goredispool "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	rueidispool "github.com/go-redsync/redsync/v4/redis/rueidis"
 	goredis "github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
 	"github.com/redis/rueidis"
 	"github.com/redis/rueidis/rueidiscompat"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
+
+// go-redis logs every failed dial. The measurement reports the failure once.
+func init() { logging.Disable() }
 
 // redisEndpoint returns the address at which a deployment speaks the Redis protocol, and the clients' TLS configuration,
 // which is nil for plain TCP.
