@@ -62,7 +62,7 @@ func TestWrongAddressBehindASlowItemIsNamedInARepeat(t *testing.T) {
 		s.triggers["n2 passed"] = func() { slowItem.Store(true) }
 		s.startCaller("a", client.DefaultLease, func(c *caller) {
 			c.work(1000, func(item int) time.Duration {
-				// The item that is under way at the transfer becomes the slow one.
+				// The item that is in progress at the transfer becomes the slow one.
 				sleep.For(s.running, 4*time.Second+time.Duration(item%2)*1600*time.Millisecond)
 				if slowItem.Swap(false) {
 					return 4 * time.Second
