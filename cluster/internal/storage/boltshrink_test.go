@@ -2,11 +2,14 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
 )
 
 // What raft writes between the bulk copy and the replacement of the file survives a restart.
@@ -72,4 +75,61 @@ func TestShrinkLosesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// ShrinkBolt copies the entries and the known keys. Whatever else raft-boltdb or Raft stored would be lost.
+func TestShrinkCopiesEveryKey(t *testing.T) {
+	t.Parallel()
+	s := usedDirIn(t, LogStoreBolt).open()
+	defer func() { _ = s.Close() }()
+	last, err := s.Log.LastIndex()
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Compact the log, and leave most of the file free. bbolt doubles the file to fit the large entry.
+	err = errors.Join(
+		s.Log.StoreLog(&raft.Log{Index: last + 1, Data: make([]byte, 3<<20)}),
+		s.Log.DeleteRange(last+1, last+1),
+		s.Log.DeleteRange(1, 10))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	old, _ := s.boltLog.current()
+	want := boltContent(t, old)
+	err = s.ShrinkBolt(t.Context(), 0)
+	shrunk, _ := s.boltLog.current()
+	if err != nil || shrunk == old {
+		t.Fatalf("the file was not replaced: %v", err)
+	}
+
+	got := boltContent(t, shrunk)
+	for path, value := range want {
+		if copied, found := got[path]; !found || copied != value {
+			t.Errorf("%q is missing or different in the copy", path)
+		}
+	}
+}
+
+// boltContent returns, by path, every value in the store's file and the sequence number of every bucket.
+func boltContent(t *testing.T, store *raftboltdb.BoltStore) map[string]string {
+	t.Helper()
+	content := map[string]string{}
+	var walk func(path string, bucket *bbolt.Bucket) error
+	walk = func(path string, bucket *bbolt.Bucket) error {
+		content[path] = fmt.Sprint(bucket.Sequence())
+		return bucket.ForEach(func(key, value []byte) error {
+			if nested := bucket.Bucket(key); nested != nil {
+				return walk(path+string(key)+"/", nested)
+			}
+			content[path+string(key)] = string(value)
+			return nil
+		})
+	}
+
+	err := databaseOf(store).View(func(tx *bbolt.Tx) error { return walk("/", tx.Cursor().Bucket()) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return content
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -85,5 +86,37 @@ func TestCrashDuringSegmentRotation(t *testing.T) {
 				_ = w.Close()
 			}
 		})
+	}
+}
+
+// raft-wal lists a segment before it creates the file. After a crash in between, the log is intact and accepts appends.
+func TestCrashBeforeAListedSegmentIsCreated(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	w := openTestLog(t, dir, false)
+	err := errors.Join(
+		w.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}}),
+		w.DeleteRange(2, 2), // starts a new segment
+		w.Close())
+	segments := files(t, dir, "wal/*.wal")
+	if err != nil || len(segments) != 2 {
+		t.Fatalf("got the segments %q, want two: %v", segments, err)
+	}
+	if err := os.Remove(segments[1]); err != nil {
+		t.Fatal(err)
+	}
+
+	w = openTestLog(t, dir, true)
+	if err := errors.Join(w.StoreLog(&raft.Log{Index: 2, Term: 2}), w.Close()); err != nil {
+		t.Fatal(err)
+	}
+
+	w = openTestLog(t, dir, true)
+	defer func() { _ = w.Close() }()
+	for index := uint64(1); index <= 2; index++ {
+		var entry raft.Log
+		if err := w.GetLog(index, &entry); err != nil || entry.Term != index {
+			t.Errorf("entry %d has term %d, %v", index, entry.Term, err)
+		}
 	}
 }
