@@ -133,3 +133,14 @@ func TestAllWaitersReachLeader(t *testing.T) {
 		return c.eventually(ctx, func(ctx context.Context) error { return c.queued(ctx, n*9/10) })
 	})
 }
+
+// deployHoldfast starts a cluster with the default settings. The caller removes it.
+func deployHoldfast(t *testing.T, n *network) *deployment {
+	t.Helper()
+	s := setup{dir: t.TempDir(), port: basePort(t)}
+	d, err := deploy(t.Context(), entry{id: "holdfast", path: holdfastPath, system: &holdfast{}}, &s, n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}

@@ -72,11 +72,7 @@ func TestCompareOthers(t *testing.T) {
 
 func TestRenewals(t *testing.T) {
 	t.Parallel()
-	s := setup{dir: t.TempDir(), port: basePort(t)}
-	d, err := deploy(t.Context(), entry{id: "holdfast", path: holdfastPath, system: &holdfast{}}, &s, loopback())
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := deployHoldfast(t, loopback())
 	defer d.remove()
 	// A busy machine may fall short of the rate, which is reported as an error beside the figures.
 	if f, err := d.renewals(t.Context(), 200, 0, renewalPeriod); f[renewalsPerSecond] <= 0 || f[coreShare] <= 0 {
@@ -95,11 +91,7 @@ func TestDelayedNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer remove()
-	s := setup{dir: t.TempDir(), port: basePort(t)}
-	d, err := deploy(t.Context(), entry{id: "holdfast", path: holdfastPath, system: &holdfast{}}, &s, n)
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := deployHoldfast(t, n)
 	defer d.remove()
 	if f, err := d.floor(t.Context()); err != nil || min(f[clientRoundTrip], f[peerRoundTrip]) < millis(roundTrip) {
 		t.Errorf("floor: got %v, %v; want round trips of at least %v", f, err, roundTrip)

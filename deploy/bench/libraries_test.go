@@ -112,11 +112,7 @@ func TestCallersOfOneKeyMustExcludeEachOther(t *testing.T) {
 
 func TestOverlapGivesNoFigures(t *testing.T) {
 	t.Parallel()
-	s := setup{dir: t.TempDir(), port: basePort(t)}
-	d, err := deploy(t.Context(), entry{id: "holdfast", path: holdfastPath, system: &holdfast{}}, &s, loopback())
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := deployHoldfast(t, loopback())
 	defer d.remove()
 
 	broken := library{open: func(context.Context, *deployment) (*libraryConn, error) {
@@ -125,6 +121,18 @@ func TestOverlapGivesNoFigures(t *testing.T) {
 	f, err := broken.measure(t.Context(), d, row{16, 1, 1}, 0, 100*time.Millisecond)
 	if f != nil || !errors.Is(err, errOverlap) {
 		t.Errorf("got %v, %v; want only an overlap", f, err)
+	}
+}
+
+func TestNoErrorHidesAnOverlap(t *testing.T) {
+	for _, failures := range [][]error{{io.EOF, errOverlap}, {errOverlap, io.EOF}} {
+		var m meter
+		for _, err := range failures {
+			m.fail(err)
+		}
+		if err := m.err(); !errors.Is(err, errOverlap) {
+			t.Errorf("after %q, got %v", failures, err)
+		}
 	}
 }
 

@@ -86,7 +86,7 @@ type meter struct {
 
 	mu       sync.Mutex
 	failures int
-	first    error // or an overlap, which no other error may hide
+	reported error // the failure that err wraps
 }
 
 func (m *meter) granted(c *caller, latency time.Duration) {
@@ -95,22 +95,23 @@ func (m *meter) granted(c *caller, latency time.Duration) {
 	}
 }
 
+// fail counts a failure. The first one is reported, unless there is an overlap, which invalidates the figures.
 func (m *meter) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failures++
-	if m.first == nil || errors.Is(err, errOverlap) {
-		m.first = err
+	if m.reported == nil || errors.Is(err, errOverlap) {
+		m.reported = err
 	}
 }
 
 func (m *meter) err() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.first == nil {
+	if m.reported == nil {
 		return nil
 	}
-	return fmt.Errorf("%d errors, such as: %w", m.failures, m.first)
+	return fmt.Errorf("%d errors, such as: %w", m.failures, m.reported)
 }
 
 // inParallel calls f for 0 to n-1. At most 32 calls run at a time, which fits any listen backlog.
