@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"testing"
@@ -22,6 +23,7 @@ const boltCommitEnv = "HOLDFAST_TEST_BOLT_COMMIT"
 func TestBoltSyncsPagesBeforeTheMetaPage(t *testing.T) {
 	t.Parallel()
 	if path := os.Getenv(boltCommitEnv); path != "" {
+		runtime.LockOSThread() // strace counts the calls of each thread separately
 		commitToBolt(t, path)
 		return
 	}
@@ -40,10 +42,11 @@ func TestBoltSyncsPagesBeforeTheMetaPage(t *testing.T) {
 		t.Errorf("a commit made the calls %q, want %q: %v", got, want, err)
 	}
 
-	got, err = traceBoltCommit(t, path, "-e", "inject=fsync,fdatasync:error=EIO")
-	want = []string{"pages", "fsync"}
-	if err == nil || !slices.Equal(got, want) {
-		t.Errorf("a commit whose fsync fails made the calls %q and returned %v, want %q and an error", got, err, want)
+	for nth, want := range map[string][]string{"1": want[:2], "2": want} {
+		got, err := traceBoltCommit(t, path, "-e", "inject=fsync,fdatasync:error=EIO:when="+nth)
+		if err == nil || !slices.Equal(got, want) {
+			t.Errorf("a commit whose fsync %s fails made the calls %q and returned %v, want %q and an error", nth, got, err, want)
+		}
 	}
 }
 
@@ -80,7 +83,7 @@ func traceBoltCommit(t *testing.T, path string, straceFlags ...string) ([]string
 	cmd.Env = append(os.Environ(), boltCommitEnv+"="+path)
 	out, err := cmd.CombinedOutput()
 	t.Cleanup(func() {
-		if t.Failed() { // or the log of a passing test would contain the injected failure
+		if t.Failed() { // an injected failure would mislead in the log of a passing test
 			t.Logf("%s:\n%s", cmd, out)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+	"go.etcd.io/bbolt"
 )
 
 // These tests check assumptions about the log stores that no other test would notice a change of.
@@ -122,4 +123,35 @@ func TestStoresCopyTheirEntries(t *testing.T) {
 			t.Errorf("got %q, %v", got.Data, err)
 		}
 	})
+}
+
+// raft-boltdb deletes from the lowest index, so a crash between two transactions would leave a gap before the suffix.
+func TestBoltDeletionIsAtomic(t *testing.T) {
+	t.Parallel()
+	s := newDir(t, LogStoreBolt).open()
+	defer func() { _ = s.Close() }()
+	lastTransaction := func() (id int) {
+		err := databaseOf(s.bolt).View(func(tx *bbolt.Tx) error {
+			id = tx.ID()
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return id
+	}
+	const last = 2 * deleteChunk
+	var logs []*raft.Log
+	for index := uint64(1); index <= last; index++ {
+		logs = append(logs, &raft.Log{Index: index})
+	}
+	if err := s.Log.StoreLogs(logs); err != nil {
+		t.Fatal(err)
+	}
+
+	before := lastTransaction()
+	err := s.Log.DeleteRange(2, last)
+	if got := lastTransaction() - before; err != nil || got != 1 {
+		t.Errorf("deleting a suffix took %d transactions, want 1: %v", got, err)
+	}
 }

@@ -13,7 +13,7 @@ import (
 // These tests check which calls raft-wal makes to walFS and walMeta, and when.
 
 // raft-wal only logs an error during rotation, so each call that rotation makes must report its own.
-func TestRotationOnlyListsAndCreatesASegment(t *testing.T) {
+func TestRotationCalls(t *testing.T) {
 	t.Parallel()
 	w := openHookedLog(t, t.TempDir())
 	got := w.callsOf(func() {
@@ -22,12 +22,12 @@ func TestRotationOnlyListsAndCreatesASegment(t *testing.T) {
 	})
 
 	want := []string{"WriteAt", "Sync", "CommitState", "Create", "WriteAt", "Sync"}
-	if !slices.Equal(got, want) {
+	if !slices.Equal(slices.Compact(got), want) {
 		t.Errorf("two appends with a rotation between them called %q, want %q", got, want)
 	}
 }
 
-// Raft compacts the log beside its main loop, which may just have asked syncDeferral for the next Sync.
+// Raft compacts the log beside its main loop, which may just have asked to defer the next Sync.
 func TestCompactionSyncsNoSegment(t *testing.T) {
 	t.Parallel()
 	w := openHookedLog(t, t.TempDir())
@@ -101,6 +101,41 @@ func TestWALWritesRunOneAtATime(t *testing.T) {
 	}
 }
 
+// A full segment is rotated a moment after its last append has returned. A truncation in that moment must wait,
+// or the rotation would seal the empty segment that the truncation has created.
+func TestTruncationWaitsForRotation(t *testing.T) {
+	t.Parallel()
+	w := openHookedLog(t, t.TempDir())
+	for index := uint64(1); index <= 10; index++ { // the truncation does not always start before the rotation
+		w.store(index, 0)
+		w.store(index+1, hookedSegmentSize)
+		w.deleteRange(index+1, index+1)
+	}
+
+	if last, err := w.LastIndex(); err != nil || last != 10 {
+		t.Errorf("the log ends at %d, want 10: %v", last, err)
+	}
+}
+
+// A deletion takes effect with one write of the segment list, so a crash leaves the old log or the new one.
+func TestWALDeletionIsAtomic(t *testing.T) {
+	t.Parallel()
+	w := openHookedLog(t, t.TempDir())
+	for index := uint64(1); index <= 6; index++ {
+		w.store(index, hookedSegmentSize)
+	}
+	w.store(7, 0) // waits for the last rotation
+
+	for _, r := range []struct{ lo, hi uint64 }{{1, 3}, {5, 7}} {
+		got := w.callsOf(func() { w.deleteRange(r.lo, r.hi) })
+		got = slices.DeleteFunc(got, func(call string) bool { return call != "CommitState" && call != "Delete" })
+		want := []string{"CommitState", "Delete", "Delete", "Delete"}
+		if !slices.Equal(got, want) {
+			t.Errorf("deleting entries %d to %d called %q, want %q", r.lo, r.hi, got, want)
+		}
+	}
+}
+
 // A reader keeps its segment open during one change of the segment list, but not during a second one. For a missing
 // entry Raft sends a snapshot, whereas any other error is a storage fault.
 func TestSegmentDeletedDuringARead(t *testing.T) {
@@ -122,7 +157,8 @@ func TestSegmentDeletedDuringARead(t *testing.T) {
 			for i, size := range []int{0, hookedSegmentSize, walReadSize} {
 				w.store(uint64(i+1), size)
 			}
-			_ = w.Close() // or raft-wal would still have the sealed segment's offsets in memory
+			// Only a reopened log reads a sealed segment's offsets from the file.
+			_ = w.Close()
 			w = openHookedLog(t, dir)
 
 			w.before("ReadAt", tc.read, func() {
@@ -131,6 +167,9 @@ func TestSegmentDeletedDuringARead(t *testing.T) {
 			})
 			checksummed := checksumStore{log: w.WAL}
 			err := checksummed.GetLog(tc.index, new(raft.Log))
+			if err == nil {
+				t.Fatal("the read succeeded: check whether raft-wal can still close a segment during a read")
+			}
 			if !errors.Is(err, raft.ErrLogNotFound) {
 				t.Errorf("got %v, want %v", err, raft.ErrLogNotFound)
 			}

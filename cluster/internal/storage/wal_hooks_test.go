@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 	walfs "github.com/hashicorp/raft-wal/fs"
@@ -36,6 +37,7 @@ func openHookedLog(t *testing.T, dir string) *hookedLog {
 
 	var err error
 	w.WAL, err = wal.Open(missing, wal.WithSegmentSize(hookedSegmentSize),
+		wal.WithLogger(failingLogger{hclog.NewNullLogger(), t}),
 		wal.WithMetaStore(hookedMeta{&walMeta{fail: fail}, w}),
 		wal.WithSegmentFiler(segment.NewFiler(missing, hookedFS{files, w})))
 	if err != nil {
@@ -45,6 +47,14 @@ func openHookedLog(t *testing.T, dir string) *hookedLog {
 	files.opened.Store(true)
 	return w
 }
+
+// failingLogger fails the test if raft-wal logs an error.
+type failingLogger struct {
+	hclog.Logger
+	t *testing.T
+}
+
+func (l failingLogger) Error(msg string, args ...any) { l.t.Errorf("raft-wal logged %q %v", msg, args) }
 
 // store appends an entry with size bytes of data and a valid checksum.
 func (w *hookedLog) store(index uint64, size int) {
