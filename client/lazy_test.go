@@ -158,7 +158,9 @@ func TestLazyConnectWhileTheLeaderIsUnreachable(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if n := w.dialled("leader:1"); n > 10*int(outage.Seconds()) {
+					// Each attempt starts a new search, which pauses for 50 to 100 ms between dials, and longer after 2 s.
+					const meanBackoff = 75 * time.Millisecond
+					if n := w.dialled("leader:1"); n > int(outage/meanBackoff) {
 						t.Errorf("%d connections in %v", n, outage)
 					}
 					warned := len(lines) > 0 && strings.Contains(<-lines, "leader:1")
