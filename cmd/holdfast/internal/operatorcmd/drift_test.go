@@ -124,7 +124,7 @@ func TestGrantPauseIsReported(t *testing.T) {
 		c.Nodes[2].Parts().Cluster.OnRelay(c.Nodes[2].Parts().Admin.Relayed)
 		time.Sleep(2 * drift.Interval)
 		operator{t: t, c: c}.at(n1).exits(0, "status --expect-voters 3",
-			`warning: node n1 grants no new locks until 2026-06-01T00:00:40Z .* in 20s by its clock`,
+			`warning: node n1 grants no new locks until 2026-06-01T00:00:40Z .* in 19s by its clock`,
 			`--no-grants-until differs between nodes \(n1, n2: 2026-06-01T00:00:40Z; n3: unset\)`)
 
 		c.Nodes[1].Kill() // its last report must expire too

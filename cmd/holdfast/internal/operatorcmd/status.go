@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -24,6 +25,9 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/problem"
 )
+
+// freshMembersAfter is longer than viewTTL in package admin, for which a node caches /v1/members.
+const freshMembersAfter = 600 * time.Millisecond
 
 func newStatus(env *cli.Env) *cobra.Command {
 	var timeout = 2 * time.Second
@@ -67,7 +71,7 @@ clock. A note names a follower that has no sessions while another has many.`,
 			return err
 		}
 		var statuses []adminclient.NodeStatus
-		verdict := o.Retry(cmd.Context(), func() error {
+		check := func() error {
 			if shared.Assumed("admin-endpoints") {
 				statuses = o.MemberStatuses(cmd.Context(), connect.DevAddrs(connect.DevBasePort, connect.PeerPort), timeout)
 			} else {
@@ -80,10 +84,36 @@ clock. A note names a follower that has no sessions while another has many.`,
 				return err
 			}
 			return checkVoters(cmd.Context(), o, statuses, voters)
+		}
+		verdict := o.Retry(cmd.Context(), func() error {
+			freshAt := time.Now().Add(freshMembersAfter)
+			err := check()
+			mayBeOutdated := voters > 0 && !allVotersReady(statuses) && time.Now().Before(freshAt)
+			if err != nil || !mayBeOutdated {
+				return err
+			}
+
+			// A voter that stopped a moment ago is still healthy in the cached list of members. But its admin port
+			// may also just be blocked or not listed, so a check with a fresh list decides.
+			cli.Sleep(cmd.Context(), time.Until(freshAt))
+			return check()
 		})
 		return cmp.Or(printReport(out, statuses, statusReport), verdict)
 	}
 	return cmd
+}
+
+// allVotersReady reports whether every voter has itself responded that it is ready.
+func allVotersReady(statuses []adminclient.NodeStatus) bool {
+	ready := map[string]bool{}
+	var members []admin.Member
+	for _, st := range statuses {
+		if st.Responded() {
+			ready[st.Incarnation] = st.Ready
+			members = append(members, st.Members...)
+		}
+	}
+	return !slices.ContainsFunc(members, func(m admin.Member) bool { return m.Voter && !ready[m.Incarnation] })
 }
 
 func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {

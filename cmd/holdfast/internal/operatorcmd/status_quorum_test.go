@@ -1,6 +1,8 @@
 package operatorcmd
 
 import (
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,6 +34,93 @@ func TestStatusCountsOnlyVotersThatCouldTakeOver(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Scripts use the check to decide whether a node may stop. Here, each node has just cached a list of healthy members.
+func TestStatusDoesNotCountAVoterThatJustStopped(t *testing.T) {
+	for fault, stop := range map[string]func(*virtual.Node){
+		"stop":      (*virtual.Node).Stop,
+		"kill":      (*virtual.Node).Kill,
+		"power off": (*virtual.Node).PowerOff,
+		"restart without peers": func(n *virtual.Node) {
+			n.Kill()
+			for _, peer := range n.Cluster().Others(n) {
+				n.Cluster().Net.Cut(n.Host, peer.Host)
+			}
+			n.Start()
+		},
+	} {
+		for name, tc := range map[string]struct{ victim, endpoints int }{
+			"leader":            {0, 3},
+			"follower":          {1, 3},
+			"unlisted follower": {1, 1},
+		} {
+			t.Run(fault+"/"+name, func(t *testing.T) {
+				operate(t, func(o operator, c *virtual.Cluster) {
+					o.admins = o.admins[:tc.endpoints]
+					c.Transfer(c.Nodes[0])
+					time.Sleep(time.Second)
+					for _, n := range c.Nodes {
+						n.Get("/v1/members")
+					}
+
+					stop(c.Nodes[tc.victim])
+					o.exits(exit.Unavailable, "status --expect-voters 3 --wait 2s")
+				})
+			})
+		}
+	}
+}
+
+func TestStatusShowsAVoterThatReturnsDuringTheCheck(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		c.Transfer(c.Nodes[0])
+		time.Sleep(time.Second)
+		all.exits(0, "status --expect-voters 3")
+
+		c.Nodes[1].Kill()
+		var restart sync.WaitGroup
+		defer restart.Wait()
+		restart.Go(func() {
+			time.Sleep(100 * time.Millisecond)
+			c.Nodes[1].Start()
+		})
+		out := all.exits(0, "status --expect-voters 3 --wait 10s")
+		if strings.Contains(out, "unreachable") {
+			t.Errorf("the check passed with an outdated table:\n%s", out)
+		}
+	})
+}
+
+// An endpoint may be outdated or behind a firewall, so its silence proves nothing about the voters.
+func TestStatusCountsVotersDespiteADeadEndpoint(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		c.Transfer(c.Nodes[0])
+		time.Sleep(time.Second)
+		n1, n2, n3 := all.admins[0], all.admins[1], all.admins[2]
+		refusing := c.Nodes[2].Host + ":1"
+		const silent = "silent.test:1"
+		c.Net.Host("silent.test")
+		c.Net.Cut(virtual.ClientHost, "silent.test")
+
+		for _, tc := range []struct {
+			endpoints []string
+			within    time.Duration
+		}{
+			{[]string{n1, n2, n3}, freshMembersAfter},
+			{[]string{n1, n2, n3, refusing}, freshMembersAfter},
+			{[]string{n1, n2, refusing}, time.Second},
+			{[]string{n1}, time.Second},
+			{[]string{n1, n2, silent}, 3 * time.Second}, // --timeout passes only once
+		} {
+			start := time.Now()
+			all.admins = tc.endpoints
+			all.exits(0, "status --expect-voters 3")
+			if took := time.Since(start); took >= tc.within {
+				t.Errorf("with the endpoints %q, the check took %v, want less than %v", tc.endpoints, took, tc.within)
+			}
+		}
+	})
 }
 
 func TestStatusNamesAHungDisk(t *testing.T) {
