@@ -21,8 +21,10 @@ func TestRotationCalls(t *testing.T) {
 		w.store(2, 0) // waits for the rotation
 	})
 
+	// A batch may take several writes.
+	got = slices.CompactFunc(got, func(a, b string) bool { return a == "WriteAt" && b == "WriteAt" })
 	want := []string{"WriteAt", "Sync", "CommitState", "Create", "WriteAt", "Sync"}
-	if !slices.Equal(slices.Compact(got), want) {
+	if !slices.Equal(got, want) {
 		t.Errorf("two appends with a rotation between them called %q, want %q", got, want)
 	}
 }
