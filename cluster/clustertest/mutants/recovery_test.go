@@ -72,6 +72,16 @@ var recoveryMutants = []mutant{
 	{"a repeat rebuilds again", "cmd/holdfast/internal/recovery/rebuild.go",
 		"len(rebuilt) > 0", "len(rebuilt) < 0",
 		"./cmd/holdfast/internal/recovery", "TestRebuildNeverReplacesItsResult"},
+	{"a repeat rebuilds again while the founder reboots", "cmd/holdfast/internal/recovery/assess.go",
+		"s.checkEarlierRebuild()", "error(nil)",
+		"./cmd/holdfast/internal/recovery", "TestRepeatedRebuildWhileTheFounderReboots"},
+	{"any --lost-dir permits a second rebuild", "cmd/holdfast/internal/recovery/rebuild.go",
+		"n.dir(rebuilt) == path.Clean(s.LostDir)", "path.IsAbs(s.LostDir)",
+		"./cmd/holdfast/internal/recovery", "TestLostDirNamesOneLoss"},
+	// Grants are lost that a rescued backup still has.
+	{"giving up an empty cluster hides a newer backup", "cmd/holdfast/internal/recovery/plan.go",
+		"s.isReverted(n) && !hasOtherCluster", "s.isReverted(n) && (!hasOtherCluster || true)",
+		"./cmd/holdfast/internal/recovery", "TestRescuedBackupOfARevertedNode"},
 	// An absent node returns with another cluster in the same directory.
 	{"a second rebuild reuses the directory", "cmd/holdfast/internal/recovery/plan.go",
 		"s.parentLineage()", "s.current",

@@ -103,6 +103,7 @@ func (s *site) askNodes() error {
 	inParallel(s.ids, func(i int, id string) {
 		n := &s.nodes[i]
 		*n = recovery.Node{ID: id, DataDir: config.dataDir, NoGrantsUntil: config.noGrantsUntil, MemoryBudget: config.memoryBudget, RevertedDir: reverted[id]}
+		n.NoDisk = s.claimOf(id).volume() == ""
 		if s.runs(s.pods[id]) {
 			n.Status, n.StatusError = s.status(id)
 		}

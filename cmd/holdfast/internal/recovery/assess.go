@@ -54,7 +54,7 @@ func assess(site Site, nodes Nodes, r Request) (Situation, error) {
 		return s, err
 	}
 	if s.FromBackup != nil {
-		return s, cmp.Or(s.checkNothingNewer(), s.checkNames(), s.checkTarget())
+		return s, cmp.Or(s.checkNothingNewer(), s.checkEarlierRebuild(), s.checkNames(), s.checkTarget())
 	}
 	return s, cmp.Or(s.checkQuorum(), s.checkNames())
 }

@@ -15,6 +15,7 @@ type Request struct {
 	Lost, Reverted []string
 	Backups        []Backup  // to compare with the source
 	FromBackup     *Backup   // the source, in place of a survivor
+	LostDir        string    // the data directory of an earlier rebuild from FromBackup, whose data is gone for good
 	Until          time.Time // the end of the pause; zero = compute it
 	NoPause        bool
 	Confirmed      bool   // ask no questions
@@ -43,6 +44,7 @@ type Node struct {
 	Host      *Host // nil unless the host has reported
 	HostError string
 	Absent    bool // the host or the volume is out of reach
+	NoDisk    bool // the site proves that the node has no disk, as for a pod without a bound claim
 	Copy      Comparison
 
 	Status      *admin.Status // nil unless the admin port has reported
@@ -131,6 +133,9 @@ func (n Node) data(l Lineage) Data {
 func (n Node) runsFrom(l Lineage) bool {
 	return n.Host != nil && n.Status != nil && n.Status.Incarnation == n.Host.Data[l].Incarnation
 }
+
+// isUnexamined reports whether the node may have a disk of which nothing is known.
+func (n Node) isUnexamined() bool { return n.Absent && !n.NoDisk }
 
 func (n Node) isRunning() bool {
 	return n.Status != nil || n.Refuses || (n.Host != nil && n.Host.Running)

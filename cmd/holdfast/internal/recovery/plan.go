@@ -23,8 +23,9 @@ type Settings struct {
 // plan is a recovery from the best survivor, or from a backup.
 type plan struct {
 	Settings
-	lease   time.Duration // the longest that a lost grant may have
-	safeEnd time.Time     // of the pause, whatever the operator has chosen
+	lease         time.Duration // the longest that a lost grant may have
+	recordedLease time.Duration // the longest that the data and the backups show
+	safeEnd       time.Time     // of the pause, whatever the operator has chosen
 }
 
 // plan needs stopped nodes. rescued are the backups that this and earlier runs have saved from them.
@@ -34,9 +35,14 @@ func (s Situation) plan(rescued []Backup) (plan, error) {
 	}
 
 	best := s.source()
-	p := plan{lease: max(s.longestLease(), best.LongestLease)}
+	p := plan{recordedLease: max(s.longestLease(), best.LongestLease)}
 	for _, b := range s.comparedBackups(rescued) {
-		p.lease = max(p.lease, b.LongestLease())
+		p.recordedLease = max(p.recordedLease, b.LongestLease())
+	}
+	p.lease = p.recordedLease
+	// A revert or a divergence can erase the record on every node.
+	if slices.ContainsFunc(s.nodes, s.isReverted) || s.hasDiverged() {
+		p.lease = max(p.lease, s.maxLease())
 	}
 
 	p.Lineage = s.parentLineage().next(s.Founder().ID, best)
@@ -63,9 +69,17 @@ func (s Situation) comparedBackups(rescued []Backup) []Backup {
 	rescued = slices.DeleteFunc(slices.Clone(rescued), func(b Backup) bool {
 		id := s.source().ClusterID
 		isRelated := b.ClusterID == id || (s.FromBackup != nil && b.descendsFrom(id))
-		return !isRelated || s.isReverted(s.nodes.get(b.Node))
+		return !isRelated || s.isOfRevertedData(b)
 	})
 	return slices.Concat(s.Backups, rescued)
+}
+
+// isOfRevertedData reports whether --reverted gives up a rescued backup along with its node's data. If the node has since
+// become a member of another cluster, such as one that was formed empty, the operator means only that cluster.
+func (s Situation) isOfRevertedData(b Backup) bool {
+	n := s.nodes.get(b.Node)
+	hasOtherCluster := s.data(n).isUsable() && s.data(n).ClusterID != b.ClusterID
+	return s.isReverted(n) && !hasOtherCluster
 }
 
 // checkBackups names the newest backup first, which is the one to rebuild from.
@@ -104,16 +118,24 @@ func (s Situation) checkBackup(b Backup) error {
 	return nil
 }
 
-// longestLease falls back on --max-lease after a revert or a divergence, which can erase the record on every node.
+// longestLease returns the longest lease that any node's data records.
 func (s Situation) longestLease() (lease time.Duration) {
-	isUnknown := slices.ContainsFunc(s.nodes, func(n Node) bool { return s.isReverted(n) || s.data(n).Diverged })
 	for _, n := range s.nodes.reached() {
 		lease = max(lease, s.data(n).LongestLease)
-		if isUnknown {
-			lease = max(lease, n.Host.MaxLease)
-		}
 	}
 	return lease
+}
+
+// maxLease returns the highest --max-lease of the nodes.
+func (s Situation) maxLease() (lease time.Duration) {
+	for _, n := range s.nodes.reached() {
+		lease = max(lease, n.Host.MaxLease)
+	}
+	return lease
+}
+
+func (s Situation) hasDiverged() bool {
+	return slices.ContainsFunc(s.nodes, func(n Node) bool { return s.data(n).Diverged })
 }
 
 // Clock returns the latest of the hosts' clocks, because any host may lead when the pause ends.

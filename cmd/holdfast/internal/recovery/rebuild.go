@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strings"
 
@@ -56,6 +57,39 @@ func (s Situation) checkNothingNewer() error {
 		}
 	}
 	return nil
+}
+
+// checkEarlierRebuild refuses if an unexamined disk may have the newer locks of a cluster that was rebuilt from this backup.
+// --lost and --reverted do not count, because the command line of that rebuild may have both. It cannot have named the
+// directory that it was about to create, so that name is the operator's word for a new loss.
+func (s Situation) checkEarlierRebuild() error {
+	rebuilt := s.earlierRebuild()
+	unexamined := s.nodes.where(Node.isUnexamined)
+	if rebuilt == "" || len(unexamined) == 0 {
+		return nil
+	}
+
+	isNamed := func(n Node) bool { return n.dir(rebuilt) == path.Clean(s.LostDir) }
+	if slices.ContainsFunc(s.nodes, isNamed) { // on hosts, the nodes can differ in their base directory
+		return nil
+	}
+	return Refuse("the cluster has been rebuilt from %s before, and its newer locks may be on the disks of %s, which could not be examined: "+
+		"bring those back, and repeat the command. If they are gone for good, or have never had that cluster's data, add --lost-dir %s",
+		s.FromBackup.File, unexamined, s.nodes[0].dir(rebuilt))
+}
+
+// earlierRebuild returns the latest lineage that descends from a rebuild from this backup and may have served, or "".
+func (s Situation) earlierRebuild() Lineage {
+	lineages := []Lineage{s.parentLineage()}
+	for _, l := range s.earlierPlans() { // a host may have settings from another copy of the setup directory
+		lineages = append(lineages, l.WithoutPlans(s.nodes))
+	}
+	for _, l := range lineages {
+		if l.includesRebuild(*s.FromBackup) {
+			return l
+		}
+	}
+	return ""
 }
 
 // rebuildTarget returns the node that gets the backup, or the zero Node. It avoids a disk that has corrupted its data.

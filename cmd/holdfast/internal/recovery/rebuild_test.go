@@ -1,6 +1,8 @@
 package recovery
 
 import (
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 )
@@ -110,6 +112,7 @@ func TestSecondRebuild(t *testing.T) {
 	rebuilding(loseAll)(s, &r)
 	_ = s.run(r, "OK$")
 	loseAll(s, &r)
+	r.LostDir = s.saved.Lineage.In(base)
 	s.failAt = 11 // the first start
 	_ = s.run(r, `from-n1-\w+/recovered-from-n1-.*from this backup before.*interrupted$`)
 
@@ -118,4 +121,122 @@ func TestSecondRebuild(t *testing.T) {
 	_ = s.run(Request{Lost: r.Lost[:4]}, "recovered from n1 before")
 	s.turnOff("n5")
 	_ = s.run(r, "OK$")
+}
+
+// rebuiltOnN1 returns a cluster of three that serves on n1 alone after a rebuild, and the command line of that rebuild.
+// n2 and n3 were off meanwhile, and have returned with empty disks.
+func rebuiltOnN1(t *testing.T, r Request) (*fakeSite, Request) {
+	s := newSite(t, 3)
+	s.wipe("n1", "n2", "n3")
+	s.turnOff("n2", "n3")
+	r.FromBackup = &backups("n1", "old", 101, s.now)[0]
+	_ = s.run(r, "voters: n1\n.*OK$")
+	s.host("n2").noSSH = false
+	s.host("n3").noSSH = false
+	return s, r
+}
+
+var allThree = []string{"n1", "n2", "n3"}
+
+const mayBeOnN1 = "rebuilt from b.tar before.* disks of n1, which"
+
+func TestRepeatedRebuildWhileTheFounderReboots(t *testing.T) {
+	for name, first := range map[string]Request{
+		"lost":              {Lost: allThree},
+		"reverted":          {Reverted: allThree},
+		"lost and reverted": {Lost: allThree, Reverted: allThree[:1]},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, r := rebuiltOnN1(t, first)
+			s.turnOff("n1")
+			checkNothingStopped(s, s.run(r, mayBeOnN1))
+
+			s.boot("n1")
+			r.Reverted = nil
+			_ = s.run(r, "already.*voters: n1 n2 n3\n.*OK$")
+			checkOneFormed(s, nil)
+		})
+	}
+}
+
+func TestLostDirNamesOneLoss(t *testing.T) {
+	s, r := rebuiltOnN1(t, Request{Lost: allThree})
+	s.turnOff("n1")
+	dir := regexp.MustCompile(`--lost-dir (.*)$`).FindStringSubmatch(s.run(r, mayBeOnN1).Error())[1]
+	for _, wrong := range []string{base, ".", strings.TrimPrefix(dir, base+"/"), "/other" + dir, dir + "/x", dir[:len(dir)-1]} {
+		r.LostDir = wrong
+		checkNothingStopped(s, s.run(r, mayBeOnN1))
+	}
+
+	s.now = s.now.Add(2 * time.Hour)
+	r.LostDir = "/" + dir + "/"
+	_ = s.run(r, "written to n2.*01T03:01:00Z.*from this backup before.*voters: n2 n3\n.*OK$")
+
+	s.turnOff("n2", "n3")
+	s.host("n1").noSSH = false
+	s.wipe("n1")
+	checkNothingStopped(s, s.run(r, "disks of n2 n3, which.*--lost-dir "+dir+`/recovered-from-n2-\w+$`))
+}
+
+func TestRepeatedRebuildAfterALaterRecovery(t *testing.T) {
+	s, r := rebuiltOnN1(t, Request{Lost: allThree})
+	r.LostDir = s.saved.Lineage.In(base)
+	_ = s.run(Request{}, "voters: n1 n2 n3\n")
+	s.wipe("n2", "n3")
+	_ = s.run(Request{Lost: allThree[1:]}, "OK$")
+
+	s.wipe("n2", "n3")
+	s.turnOff("n1")
+	checkNothingStopped(s, s.run(r, mayBeOnN1+".*--lost-dir "+s.saved.Lineage.In(base)+"$"))
+}
+
+// Only the hosts' settings name the rebuild, and cluster.yaml names a plan that a colleague has abandoned.
+func TestRepeatedRebuildFromAnotherCopy(t *testing.T) {
+	for _, saved := range []Lineage{"", "/recovered-from-n1-0123456789"} {
+		s, r := rebuiltOnN1(t, Request{Lost: allThree})
+		_ = s.run(r, "voters: n1 n2 n3\n")
+		s.wipe("n2", "n3")
+		s.turnOff("n1")
+		s.saved = Settings{Lineage: saved}
+		checkNothingStopped(s, s.run(r, mayBeOnN1))
+	}
+}
+
+func TestSecondLossWithAFreshBackup(t *testing.T) {
+	s, r := rebuiltOnN1(t, Request{Lost: allThree})
+	n1 := s.host("n1")
+	r.FromBackup = &backups("n1", n1.Data[n1.from].ClusterID, 7, s.now)[0]
+	s.turnOff("n1")
+	_ = s.run(r, "voters: n2 n3\n.*OK$")
+}
+
+func TestDrillsReuseOneBackup(t *testing.T) {
+	s, r := rebuiltOnN1(t, Request{Lost: allThree})
+	for range 3 {
+		s.wipe(allThree...)
+		_ = s.run(r, "from this backup before.*not mounted looks the same.*voters: n1 n2 n3\n.*OK$")
+	}
+}
+
+// n2 is reverted, and an earlier run has saved a backup from it that is newer than all other data.
+func TestRescuedBackupOfARevertedNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Data)
+		want   string
+	}{
+		"same cluster":         {func(*Data) {}, "OK$"},
+		"empty cluster":        {func(d *Data) { d.ClusterID = "empty" }, "is newer.*102 against"},
+		"unusable data":        {func(d *Data) { *d = Data{ClusterID: "empty", Problem: "corrupt"} }, "OK$"},
+		"no data, or no proof": {func(d *Data) { *d = Data{} }, "OK$"},
+	} {
+		revert := func(s *fakeSite, r *Request) {
+			s.edit("n2", "", c.change)
+			r.Reverted = []string{"n2"}
+			s.rescued = backups("n2", "old", 102, s.now)
+		}
+		runVariants(t, map[string]variant{
+			name + " in a recovery": {c.want, revert},
+			name + " in a rebuild":  {c.want, rebuilding(revert)},
+		}, func(*fakeSite, error) {})
+	}
 }

@@ -188,6 +188,10 @@ func showPlan(site Site, s Situation, p plan) {
 	site.Say("  locks          %d", d.Locks)
 	site.Say("  data-dir       %s", n.dir(p.Lineage))
 	site.Say("  longest lease  %v; choose a longer pause if clients have just begun to use a longer one", p.lease)
+	if p.recordedLease < p.lease && !s.hasDiverged() {
+		site.Say("                 That is --max-lease, because a revert can erase the record of a longer lease. If no disk")
+		site.Say("                 was really reverted, a pause for the recorded longest lease of %v suffices.", p.recordedLease)
+	}
 	if p.NoGrantsUntil.IsZero() {
 		site.Say("  grants resume  at once")
 	} else {
@@ -204,8 +208,9 @@ func showPlan(site Site, s Situation, p plan) {
 				"the survivor may belong to a cluster that was formed empty: %s", b.File, b.ClusterID, d.ClusterID, seeTwoClusters)
 		}
 	}
-	if s.FromBackup != nil && p.Lineage.parent().includesRebuild(*s.FromBackup) {
-		site.Say("warning: the cluster has been rebuilt from this backup before, so the backup lacks all grants since then, and their leases")
+	if s.FromBackup != nil && s.earlierRebuild() != "" {
+		site.Say("warning: the cluster has been rebuilt from this backup before, so the backup lacks all grants since then, and their leases. " +
+			"No examined disk has that data, but a volume that is not mounted looks the same")
 	}
 	if s.FromBackup != nil && d.Locks == 0 {
 		site.Say("warning: the backup has no locks: make sure that it is not from a cluster that was formed empty after the loss")

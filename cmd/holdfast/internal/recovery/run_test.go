@@ -128,11 +128,11 @@ func TestRefusalsThatStartNothing(t *testing.T) {
 
 func TestPlans(t *testing.T) {
 	runVariants(t, map[string]variant{
-		"usual":             {"survivor +n1.*01T00:06:00Z.*missing: n5", func(*fakeSite, *Request) {}},
+		"usual":             {"survivor +n1.*longer one\n +grants resume +2030-01-01T00:06:00Z.*missing: n5", func(*fakeSite, *Request) {}},
 		"check of the jobs": {"recovered: .*Before grants resume, check.*its token.*renews.*longer pause", func(*fakeSite, *Request) {}},
 		"term before index": {"survivor +n2", onN2(func(d *Data) { d.Term++ })},
 		"another's lease":   {"01T02:01:00Z", onN2(func(d *Data) { d.LongestLease = 2 * time.Hour })},
-		"diverged":          {"02T00:01:00Z", onN2(func(d *Data) { d.Diverged = true })},
+		"diverged":          {"longer one\n +grants resume +2030-01-02T00:01:00Z", onN2(func(d *Data) { d.Diverged = true })},
 		"other rules": {"warning: access.yaml differs .* n2,", func(s *fakeSite, _ *Request) {
 			s.host("n2").copy = Comparison{OtherRules: true, OtherSecrets: []string{"has another secret"}}
 		}},
@@ -142,7 +142,11 @@ func TestPlans(t *testing.T) {
 		"ancestor's backup": {"warning: b.tar has cluster ID older", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "older", 999, s.now.Add(-time.Hour)) }},
 		"own time":          {"warning: until.*themselves at .*00:02:00Z", func(s *fakeSite, r *Request) { r.Until = s.now.Add(2 * time.Minute) }},
 		"no pause":          {"at once.warning: until", func(_ *fakeSite, r *Request) { r.NoPause = true }},
-		"reverted": {"survivor +n2.*02T00:01:00Z", func(s *fakeSite, r *Request) {
+		"reverted and diverged": {"longer one\n +grants resume +2030-01-02T00:01:00Z", func(s *fakeSite, r *Request) {
+			r.Reverted = []string{"n1"}
+			s.edit("n2", "", func(d *Data) { d.Diverged = true })
+		}},
+		"reverted": {"survivor +n2.*lease +24h.*recorded longest lease of 5m0s.*02T00:01:00Z", func(s *fakeSite, r *Request) {
 			r.Reverted = []string{"n1"}
 			s.rescued = backups("n1", "old", 100, s.now)
 		}},

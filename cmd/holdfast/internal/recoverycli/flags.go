@@ -28,6 +28,7 @@ func (f *Flags) Declare(t *settings.Table) {
 	t.List(&r.Reverted, "reverted", "node,...", "Nodes whose data must not be used, as after a revert to a snapshot")
 	t.String(&f.backupFile, "backup", "file", "Your last backup; refuse if it is newer than the nodes' data")
 	t.String(&f.sourceFile, "from-backup", "file", "Rebuild from this backup, if no node has data that is as new")
+	t.String(&r.LostDir, "lost-dir", "dir", "With --from-backup, the data-dir of an earlier rebuild from that backup, if its data is gone for good")
 	t.Time(&r.Until, "no-grants-until", "End the pause at this time, and not after the longest lease")
 	t.Bool(&r.NoPause, "no-pause", "Grant at once, even keys that lost grants still hold")
 	t.Bool(&r.Confirmed, "yes", "Confirm the precautions and the plan, and ask no questions")
@@ -40,6 +41,9 @@ func (f *Flags) Rebuilds() bool { return f.sourceFile != "" }
 func (f *Flags) Check() error {
 	if f.request.NoPause && !f.request.Until.IsZero() {
 		return exit.Usagef("--no-pause contradicts --no-grants-until: give one of them")
+	}
+	if f.request.LostDir != "" && !f.Rebuilds() {
+		return exit.Usagef("--lost-dir needs --from-backup: leave it out, and name lost nodes in --lost")
 	}
 	return nil
 }
