@@ -86,7 +86,7 @@ func decompress(r io.Reader, limit int) (*content, error) {
 	start, _ := in.Peek(8) // the next read meets the error again
 	for magic, program := range otherCompressors {
 		if bytes.HasPrefix(start, []byte(magic)) {
-			return nil, fmt.Errorf("compressed with %s, and only gzip is supported: pipe it through \"%[1]s -dc\" and use - as the file name", program)
+			return nil, fmt.Errorf("compressed with %s, and only gzip is supported: decompress it with \"%[1]s -dc FILE >NEW-FILE\", and name the new file", program)
 		}
 	}
 	if !bytes.HasPrefix(start, []byte("\x1f\x8b")) {

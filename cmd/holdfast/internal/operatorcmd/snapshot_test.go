@@ -36,9 +36,9 @@ func TestDecompress(t *testing.T) {
 		zipped[:len(zipped)-1]:              "truncated or corrupt",
 		zipped[:len(zipped)-8] + "checksum": "truncated or corrupt",
 		zipped + zipped:                     "maximum size",
-		"\x28\xb5\x2f\xfd...":               "zstd -dc",
-		"\xfd7zXZ\x00...":                   "xz -dc",
-		"BZh9...":                           "bzip2 -dc",
+		"\x28\xb5\x2f\xfd...":               "zstd -dc FILE >",
+		"\xfd7zXZ\x00...":                   "xz -dc FILE >",
+		"BZh9...":                           "bzip2 -dc FILE >",
 	} {
 		if _, err := read(in); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", in, err, want)
