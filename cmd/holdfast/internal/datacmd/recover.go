@@ -28,8 +28,8 @@ func newRecover(env *cli.Env) *cobra.Command {
 		Long: `Create NEW-DIR from the data directory of a stopped node. In NEW-DIR the node is
 a single-member cluster with all the locks and tokens that it had. Use this only
 if a majority of the nodes is permanently lost. If a majority can be restarted,
-restart it instead. After "holdfast setup", use "cluster.sh recover", which runs
-the whole procedure.
+restart it instead. After "holdfast setup", use "cluster.sh recover", and on
+Kubernetes "holdfast recover-pods". Each runs the whole procedure.
 
 Writes that the other nodes acknowledged but this node had not received are
 lost. If several nodes survive, choose the one whose last log entry has the
