@@ -12,5 +12,6 @@
 //   - Only the size and the reverted nodes are recorded, in annotations. A repeat derives the rest from the volumes.
 //   - The template has join-only from the stop on, so that empty nodes form no cluster, whatever starts them.
 //   - A node's pod is deleted by force only if the operator has named it, and its machine is not ready.
+//   - The nodes start only after their new directory has been examined.
 //   - No claim, volume or data is deleted.
 package podrecovery

@@ -41,16 +41,19 @@ type fake struct {
 	mu sync.Mutex
 
 	denied        string
-	limitRange    bool          // it forbids a request of 0
-	maxPods       int           // a quota for the idle pods; 0 = none
-	latency       time.Duration // of each creation
-	hung          []string      // pods
+	admit         func(pod) error // a policy for the idle pods
+	losesAnswer   func(pod) bool  // the pod is created, but kubectl fails
+	breaksStream  bool            // "kubectl exec" exits with 0, and writes no directory
+	maxPods       int             // a quota for the idle pods; 0 = none
+	latency       time.Duration   // of each creation
+	hung          []string        // pods
 	cannotForward bool
 
 	output       strings.Builder
 	changes      []string
 	created      int
-	killAfter    int // the last change that takes effect; 0 = all do
+	interrupt    func() // Ctrl-C
+	killAfter    int    // the last change that takes effect; 0 = all do
 	beforeChange func(what string)
 	onAsk        func(question string) error
 }
@@ -60,6 +63,8 @@ func simulate(t *testing.T, size int, test func(*fake)) {
 	t.Chdir(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{T: t, world: newWorld(size), beforeChange: func(string) {}, onAsk: func(string) error { return nil }}
+		f.admit = func(pod) error { return nil }
+		f.losesAnswer = func(pod) bool { return false }
 		if err := os.WriteFile("b.tar", newBackup(), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -79,6 +84,9 @@ func (f *fake) runLine(line, pattern string) string {
 	f.changes = nil
 	env := cli.New(nil, nil, &f.output, &f.output)
 	cmd := newCommand(env, func(ctx context.Context, o options) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		f.interrupt = cancel
 		s := newSite(ctx, f, f, o)
 		s.dialAdmin = serveBackup
 		return s.run()
@@ -95,6 +103,14 @@ func (f *fake) runLine(line, pattern string) string {
 	}
 	if f.set.isStopped() && f.set.recordedSize() > 0 && !strings.Contains(out, "--give-up") {
 		f.Errorf("the nodes are left stopped without advice:\n%s", out)
+	}
+	states := regexp.MustCompile(`nothing was stopped|stopped the nodes|(The|If the) nodes are stopped|have been started`)
+	if len(states.FindAllString(out, -1)) > 1 {
+		f.Errorf("the state of the nodes is stated more than once:\n%s", out)
+	}
+	warns := strings.Contains(out, "an autoscaler can remove")
+	if f.killAfter == 0 && strings.Contains(out, "The nodes are stopped") != warns {
+		f.Errorf("the warning of an autoscaler is missing, or wrong:\n%s", out)
 	}
 	return out
 }
@@ -199,16 +215,25 @@ func (f *fake) create(_ context.Context, kind string, meta metadata, spec any) (
 		if f.maxPods > 0 && len(f.pods)-f.set.Status.Replicas >= f.maxPods {
 			return errors.New("Error from server (Forbidden): exceeded quota")
 		}
-		if f.limitRange && p.container().Resources.Requests["cpu"] == "0" {
-			return errors.New("Error from server (Forbidden)")
+		if err := f.admit(p); err != nil {
+			return err
+		}
+		if len(p.Spec.ReadinessGates) == 0 {
+			f.Errorf("%s can become ready", p.Name)
 		}
 		if c := claimNameOf(p); isNode(p) || (c != "" && f.disks[c] == nil && !f.mayBind(c)) {
 			f.Errorf("%s has the nodes' labels, or an unbound claim", p.Name)
 		}
-		f.pods[p.Name] = p
+		f.pods[p.Name] = convert[pod](p)
+		if f.losesAnswer(p) {
+			return errors.New("i/o timeout")
+		}
 		return nil
 	})
-	return meta, err
+	if err != nil {
+		return metadata{}, err
+	}
+	return meta, nil
 }
 
 // mayBind reports whether an unbound claim exists, and is the only way to a volume.
@@ -237,6 +262,13 @@ func (f *fake) deletePod(_ context.Context, meta metadata, force bool) error {
 	})
 }
 
+func (f *fake) deleteLabeled(_ context.Context, key, value string) error {
+	return f.call("delete "+key+"="+value, func() error {
+		maps.DeleteFunc(f.pods, func(_ string, p pod) bool { return p.Labels[key] == value })
+		return nil
+	})
+}
+
 func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string) (out []byte, err error) {
 	change := args[0]
 	if change == "status" || change == "examine-host" {
@@ -255,6 +287,7 @@ func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string)
 			err = recoverycli.ProcessError{Code: exit.Usage}
 		case args[0] == "examine-host":
 			out, err = json.Marshal(f.examine(p))
+		case f.breaksStream:
 		case args[0] == "rebuild-dir":
 			err = f.recover(p, imageDataDir, args[1])
 		default:

@@ -13,8 +13,7 @@ import (
 // idleLifetime ends the pods that a killed command leaves behind.
 const idleLifetime = 2 * time.Hour
 
-// idlePod returns a pod that runs the nodes' image with their security and placement settings, and does nothing. Its
-// label holdfast/ROLE names a node. It has none of the nodes' labels, so that no Service or StatefulSet selects it.
+// idlePod returns a pod that runs the nodes' image with their security and placement settings, and does nothing.
 func (set statefulSet) idlePod(role, id string) pod {
 	template := set.Spec.Template
 	node := template.container()
@@ -22,6 +21,9 @@ func (set statefulSet) idlePod(role, id string) pod {
 	spec := template.Spec
 	spec.Volumes = nil
 	spec.Affinity = affinity{Machines: spec.Affinity.Machines}
+	spec.Spread = nil
+	// Nothing sets this condition, so a Service or a disruption budget that selects the pod does not count it as ready.
+	spec.ReadinessGates = []readinessGate{{"holdfast/never-ready"}}
 	spec.RestartPolicy = "Never"
 	spec.Deadline = int(idleLifetime.Seconds())
 	spec.MountsToken = false
@@ -32,39 +34,87 @@ func (set statefulSet) idlePod(role, id string) pod {
 		Command: []string{program, "status", "--admin-endpoints=127.0.0.1:7422", "--wait=" + idleLifetime.String()},
 	}}
 
-	labels := map[string]string{"app.kubernetes.io/name": "holdfast-recovery", "holdfast/" + role: id}
-	return pod{metadata: metadata{GenerateName: id + "-" + role + "-", Labels: labels, Annotations: template.Annotations}, Spec: spec}
+	// Cluster Autoscaler spares the machine of a pod without a controller, unless the pod is marked as safe to evict.
+	annotations := map[string]string{"karpenter.sh/do-not-disrupt": "true"}
+	meta := metadata{GenerateName: id + "-" + role + "-", Labels: set.idleLabels(role, id), Annotations: merged(template.Annotations, annotations)}
+	delete(meta.Annotations, "cluster-autoscaler.kubernetes.io/safe-to-evict")
+	return pod{metadata: meta, Spec: spec}
+}
+
+// roleLabel returns the label whose value is the node of an idle pod.
+func roleLabel(role string) string { return "holdfast/" + role }
+
+// idleLabels returns the nodes' labels, which a policy may require, with a name and a role of the pod's own. It omits those
+// by which the pod would count as a node: for the StatefulSet and its Services, or for a rule that keeps nodes apart.
+func (set statefulSet) idleLabels(role, id string) map[string]string {
+	template := set.Spec.Template
+	selectors := []labelSelector{set.Spec.Selector}
+	for _, term := range template.Spec.Affinity.Anti.Required {
+		selectors = append(selectors, term.Selector)
+	}
+	for _, constraint := range template.Spec.Spread {
+		if constraint.WhenUnsatisfiable == "DoNotSchedule" {
+			selectors = append(selectors, constraint.Selector)
+		}
+	}
+
+	own := map[string]string{"app.kubernetes.io/name": "holdfast-recovery", roleLabel(role): id}
+	inherited := maps.Clone(template.Labels)
+	for _, selector := range selectors {
+		if !selector.matches(merged(inherited, own)) {
+			continue
+		}
+		for _, key := range selector.requiredKeys() {
+			delete(inherited, key)
+		}
+	}
+	return merged(inherited, own)
+}
+
+// merged returns a new map with the entries of both, of which the second's take precedence.
+func merged(first, second map[string]string) map[string]string {
+	both := map[string]string{}
+	maps.Copy(both, first)
+	maps.Copy(both, second)
+	return both
 }
 
 // idlePods returns the pods with a role for a node, including those of earlier runs.
 func (inv inventory) idlePods(role, id string) (found []pod) {
 	for _, p := range inv.pods {
-		if p.Labels["holdfast/"+role] == id {
+		if p.Labels[roleLabel(role)] == id {
 			found = append(found, p)
 		}
 	}
 	return found
 }
 
-// createIdle creates a pod that requests nothing, so that it fits beside a node. If a quota or a limit range forbids its
-// resources, the pod gets the nodes' own.
+// createIdle tries ever larger requests, because a small pod fits beside a node, but a limit range or a policy may forbid it.
+// The last attempt is as similar to a node as possible. Any error leads to the next attempt, because webhooks word their
+// denials differently. So an attempt that only seemed to fail can leave a second pod.
 func (s *site) createIdle(p pod) (metadata, error) {
-	node := s.set.container()
 	c := &p.Spec.Containers[0]
-	c.Resources.Requests = map[string]string{"cpu": "0", "memory": "0"}
-	created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
-	if !hasReason(err, "Forbidden") {
-		return created, err
+	for _, requests := range []map[string]string{{"cpu": "0", "memory": "0"}, smallResources()} {
+		c.Resources.Requests = requests
+		created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+		if err == nil {
+			return created, nil
+		}
 	}
 
+	node := s.set.container()
 	c.limitLike(node, 1)
 	c.Resources.Requests = node.Resources.Requests
-	created, err = s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+	p.Annotations = s.set.Spec.Template.Annotations
+	created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
 	if err != nil && strings.Contains(err.Error(), "exceeded quota") {
 		err = recovery.Refuse("%v. Raise the quota by one pod for each node, with twice a node's limits, and repeat the command", err)
 	}
 	return created, err
 }
+
+// smallResources meets the usual minimum of a limit range.
+func smallResources() map[string]string { return map[string]string{"cpu": "100m", "memory": "128Mi"} }
 
 // limitLike gives a container a node's limits, with a multiple of its memory.
 func (c *container) limitLike(node container, factor int) {

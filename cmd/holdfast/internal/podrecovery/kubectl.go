@@ -30,6 +30,8 @@ type kubernetes interface {
 	create(ctx context.Context, kind string, meta metadata, spec any) (metadata, error)
 	// deletePod does not wait. It succeeds if the pod is gone, and leaves a successor with another revision alone.
 	deletePod(ctx context.Context, p metadata, force bool) error
+	// deleteLabeled deletes all pods that have a label, by force.
+	deleteLabeled(ctx context.Context, key, value string) error
 
 	// exec runs holdfast in a pod. It returns the standard output even if the command fails.
 	exec(ctx context.Context, pod string, stdin io.Reader, args ...string) ([]byte, error)
@@ -174,9 +176,8 @@ func (k kubectl) deletePod(ctx context.Context, p metadata, force bool) error {
 		"--ignore-not-found", "--wait=false", fmt.Sprint("--force=", force))
 }
 
-// hasReason reports whether the API server has answered with a reason such as NotFound.
-func hasReason(err error, reason string) bool {
-	return err != nil && strings.Contains(err.Error(), "Error from server ("+reason+")")
+func (k kubectl) deleteLabeled(ctx context.Context, key, value string) error {
+	return k.request(ctx, nil, nil, "delete", "pods", "--selector="+key+"="+value, "--ignore-not-found", "--wait=false", "--force")
 }
 
 func (k kubectl) exec(ctx context.Context, pod string, stdin io.Reader, args ...string) ([]byte, error) {

@@ -46,15 +46,17 @@ type pod struct {
 
 // podSpec omits the fields that an idle pod must not inherit from the template, such as init containers.
 type podSpec struct {
-	NodeName      string            `json:"nodeName,omitempty"`
-	Containers    []container       `json:"containers"`
-	Volumes       []volume          `json:"volumes,omitempty"`
-	Affinity      affinity          `json:"affinity,omitzero"`
-	Tolerations   []json.RawMessage `json:"tolerations,omitempty"`
-	RestartPolicy string            `json:"restartPolicy,omitempty"`
-	Deadline      int               `json:"activeDeadlineSeconds,omitempty"`
-	MountsToken   bool              `json:"automountServiceAccountToken"`
-	ServiceLinks  bool              `json:"enableServiceLinks"`
+	NodeName       string             `json:"nodeName,omitempty"`
+	Containers     []container        `json:"containers"`
+	Volumes        []volume           `json:"volumes,omitempty"`
+	Affinity       affinity           `json:"affinity,omitzero"`
+	Spread         []spreadConstraint `json:"topologySpreadConstraints,omitempty"`
+	Tolerations    []toleration       `json:"tolerations,omitempty"`
+	ReadinessGates []readinessGate    `json:"readinessGates,omitempty"`
+	RestartPolicy  string             `json:"restartPolicy,omitempty"`
+	Deadline       int                `json:"activeDeadlineSeconds,omitempty"`
+	MountsToken    bool               `json:"automountServiceAccountToken"`
+	ServiceLinks   bool               `json:"enableServiceLinks"`
 
 	SecurityContext    json.RawMessage `json:"securityContext,omitempty"`
 	HostUsers          json.RawMessage `json:"hostUsers,omitempty"`
@@ -64,6 +66,10 @@ type podSpec struct {
 	PriorityClassName  string          `json:"priorityClassName,omitempty"`
 	RuntimeClassName   string          `json:"runtimeClassName,omitempty"`
 	SchedulerName      string          `json:"schedulerName,omitempty"`
+}
+
+type readinessGate struct {
+	Condition string `json:"conditionType"`
 }
 
 type container struct {
@@ -106,46 +112,6 @@ type volume struct {
 		SecretName string
 		Items      []struct{ Key, Path string }
 	} `json:"secret,omitzero"`
-}
-
-type affinity struct {
-	Machines json.RawMessage `json:"nodeAffinity,omitempty"`
-	Anti     struct {
-		Required []affinityTerm `json:"requiredDuringSchedulingIgnoredDuringExecution"`
-	} `json:"podAntiAffinity,omitzero"`
-}
-
-type affinityTerm struct {
-	TopologyKey string        `json:"topologyKey"`
-	Selector    labelSelector `json:"labelSelector"`
-}
-
-type labelSelector struct {
-	MatchLabels      map[string]string `json:"matchLabels,omitempty"`
-	MatchExpressions []requirement     `json:"matchExpressions,omitempty"`
-}
-
-type requirement struct {
-	Key      string   `json:"key"`
-	Operator string   `json:"operator"`
-	Values   []string `json:"values,omitempty"`
-}
-
-func (s labelSelector) matches(labels map[string]string) bool {
-	for key, value := range s.MatchLabels {
-		if labels[key] != value {
-			return false
-		}
-	}
-	for _, r := range s.MatchExpressions {
-		value, exists := labels[r.Key]
-		isListed := exists && slices.Contains(r.Values, value)
-		holds := map[string]bool{"In": isListed, "NotIn": !isListed, "Exists": exists, "DoesNotExist": !exists}
-		if !holds[r.Operator] {
-			return false
-		}
-	}
-	return true
 }
 
 type podStatus struct {
@@ -231,6 +197,9 @@ func (c claim) volume() string {
 // machine is what Kubernetes calls a Node.
 type machine struct {
 	metadata `json:"metadata"`
-	Spec     struct{ Unschedulable bool }
-	Status   struct{ Conditions conditions }
+	Spec     struct {
+		Unschedulable bool
+		Taints        []taint
+	}
+	Status struct{ Conditions conditions }
 }

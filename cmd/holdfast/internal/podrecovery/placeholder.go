@@ -3,8 +3,6 @@ package podrecovery
 import (
 	"fmt"
 	"slices"
-
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
 const (
@@ -32,17 +30,9 @@ func (s *site) reserveMachine(id string) error {
 	p := s.set.idlePod(placeholderRole, id)
 	p.Spec.NodeName = s.machineOf[id]
 	p.Spec.Affinity.Anti.Required = terms
-	p.Spec.Containers[0].Resources.Limits = map[string]string{"cpu": "100m", "memory": "64Mi"} // a quota may require them
+	p.Spec.Containers[0].Resources.Limits = smallResources() // a quota may require them
 	if _, err := s.createIdle(p); err != nil {
 		return fmt.Errorf("reserve the machine of %s: %w", id, err)
-	}
-	return nil
-}
-
-// checkNotCordoned refuses if a node's pod could not return to its machine.
-func (s *site) checkNotCordoned(id string) error {
-	if m := s.machines[s.machineOf[id]]; m.Spec.Unschedulable {
-		return recovery.Refuse(`the machine of %s is cordoned, so a new pod could not start there: run "%s uncordon %s"`, id, s.kubectlLine(), m.Name)
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
@@ -52,9 +51,7 @@ func (s *site) chooseSpare(id string) error {
 	}
 
 	template := s.set.claimTemplate()
-	meta := metadata{Name: s.set.claimName(id), Labels: map[string]string{}, Annotations: template.Annotations}
-	maps.Copy(meta.Labels, template.Labels)
-	maps.Copy(meta.Labels, s.set.Spec.Selector.MatchLabels)
+	meta := metadata{Name: s.set.claimName(id), Labels: merged(template.Labels, s.set.Spec.Selector.MatchLabels), Annotations: template.Annotations}
 	s.Say("creating the claim %s", meta.Name)
 	_, err := s.k.create(s.ctx, "PersistentVolumeClaim", meta, template.Spec)
 	return err
@@ -91,11 +88,10 @@ func (s *site) tryImage(image string) (report recovery.Host, err error) {
 	p := s.set.idlePod(workerRole, s.name)
 	p.Spec.Containers[0].Image = image
 	p.Spec.Containers[0].limitLike(s.set.container(), 1)
-	created, err := s.createIdle(p)
-	if err != nil {
+	if err := s.createWorker(s.name, p); err != nil {
 		return report, err
 	}
-	s.workers[s.name] = created
+	name := s.workers[s.name]
 
 	err = s.await(mountTimeout, func() (string, error) {
 		switch w := s.worker(s.name); {
@@ -104,13 +100,13 @@ func (s *site) tryImage(image string) (report recovery.Host, err error) {
 		case w.hasEnded() || w.cannotStart():
 			return "", errors.New(s.describe(w))
 		default:
-			return fmt.Sprintf("the pod %s (%s)", created.Name, s.describe(w)), nil
+			return fmt.Sprintf("the pod %s (%s)", name, s.describe(w)), nil
 		}
 	})
 	if err != nil {
 		return report, err
 	}
-	return s.report(created.Name, s.name, imageDataDir)
+	return s.report(name, s.name, imageDataDir)
 }
 
 func (s *site) Rebuild(id string, archive []byte, newDir string) error {

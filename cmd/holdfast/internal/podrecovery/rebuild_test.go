@@ -2,6 +2,7 @@ package podrecovery
 
 import (
 	"os"
+	"regexp"
 	"testing"
 	"time"
 )
@@ -74,4 +75,53 @@ func TestOldRevertDoesNotProlongThePause(t *testing.T) {
 		noVolume(unchanged)(f)
 		f.run(fromZero, "longest lease +5m0s.*"+recovered)
 	})
+}
+
+func TestRepeatedRebuildWhileTheFounderReboots(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		noVolume(unchanged)(f)
+		f.run(fromZero, recovered)
+		f.setMachine("m0", "Unknown")
+		f.setMachine("m1", "True")
+		f.setAside("h-1", "h-2")
+		f.settle()
+
+		refusal := `disks of h-0, which.*--lost-dir (\S+)\nexit 78$`
+		dir := regexp.MustCompile(refusal).FindStringSubmatch(f.run(fromBackup, refusal))[1]
+		checkNothingChanged(f)
+		f.run(fromBackup+" --lost-dir "+dir, "voters: h-2\n")
+
+		f.setMachine("m1", "Unknown")
+		f.setMachine("m2", "True")
+		f.run(fromBackup+" --lost-dir "+dir, "disks of h-0 h-2, which.*exit 78$")
+		checkNothingChanged(f)
+	})
+}
+
+// Without a bound claim, a pod has no disk that could hold the last drill's locks.
+func TestDrillsReuseOneBackup(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		noVolume(unchanged)(f)
+		f.run(fromZero, recovered)
+		noVolume(unchanged)(f)
+		f.claims["data-h-1"] = claim{metadata: metadata{Name: "data-h-1"}}
+		f.run(fromZero, "not mounted looks the same.*"+recovered)
+	})
+}
+
+func TestOnlyVolumesWithOldDataAreToBeSetAside(t *testing.T) {
+	const none = `"Replace a lost node" in the manual.\n`
+	runVariants(t, map[string]variant{
+		"new claims": {fromZero, "voters: h-0 h-1 h-2\n.*" + none + "3. Take", noVolume((*fake).bootMachines)},
+		"empty volumes": {fromBackup, "voters: h-0 h-1 h-2\n.*" + none + "3. Take", func(f *fake) {
+			f.bootMachines()
+			for _, d := range f.disks {
+				clear(d.data)
+			}
+		}},
+		"reverted": {lost + " --reverted h-0 --from-backup b.tar", none + " +h-0 has started on the volume [^\n]*\n3. Take", func(f *fake) {
+			f.setAside("h-1", "h-2")
+			f.bootMachines()
+		}},
+	}, checkRecovered)
 }

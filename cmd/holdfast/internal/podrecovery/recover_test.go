@@ -97,6 +97,7 @@ func TestUsage(t *testing.T) {
 		f.runLine("h --context c", "not NAMESPACE/STATEFULSET.*exit 64$")
 		f.runLine("ns/typo --context c", "get statefulsets -A.*exit 78$")
 		f.run("--image new", "needs --from-backup.*exit 64$")
+		f.run("--lost-dir /x", "needs --from-backup.*exit 64$")
 		f.run("--lost h-1 h-2", "with commas.*exit 64$")
 	})
 }
@@ -122,22 +123,23 @@ func TestRefusalsBeforeAnyChange(t *testing.T) {
 			f.bootMachines()
 			f.crashing = []string{"h-1", "h-2"}
 		}},
-		"partition":       {lost, "partition to 0", func(f *fake) { f.set.Spec.UpdateStrategy.RollingUpdate.Partition = 1 }},
-		"claims deleted":  {lost, "whenScaled to Retain", func(f *fake) { f.set.Spec.Retention.WhenScaled = "Delete" }},
-		"ordinals":        {lost, "remove spec.ordinals", func(f *fake) { f.set.Spec.Ordinals.Start = 1 }},
-		"ordered":         {lost, "Parallel", func(f *fake) { f.set.Spec.PodManagementPolicy = "OrderedReady" }},
-		"no claims":       {lost, "volumeClaimTemplates", func(f *fake) { f.set.Spec.VolumeClaimTemplates = nil }},
-		"another program": {lost, "no container named", func(f *fake) { f.node().Name = "postgres" }},
-		"rights":          {lost, "denies: delete pods\\.", func(f *fake) { f.denied = "delete pods" }},
-		"old image":       {lost, "older than release 0.10.*exit 78$", func(f *fake) { f.node().Image = "0.9" }},
-		"missing image":   {lost, "ErrImagePull", func(f *fake) { f.node().Image = "typo" }},
-		"args":            {lost, "args could set join-only", func(f *fake) { f.node().Args = []string{"serve", "--join_only=false"} }},
-		"wrapper":         {lost, "command could set", func(f *fake) { f.node().Command = []string{"sh", "-c", "start"} }},
-		"envFrom":         {lost, "envFrom could set data-dir", func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{}} }},
-		"reference":       {lost, "reference in HOLDFAST_DATA_DIR", func(f *fake) { f.node().Env = f.node().Env.with(dataDirSetting, "/$(DIR)") }},
-		"bad setting":     {lost, "HOLDFAST_MAX_LEASE", func(f *fake) { f.node().Env = f.node().Env.with("max-lease", "long") }},
-		"other directory": {lost, "h-0 runs from", func(f *fake) { f.node().Env = f.node().Env.with(dataDirSetting, imageDataDir+"/x") }},
-		"cordoned":        {lost, "uncordon m0", func(f *fake) { f.cordon("m0") }},
+		"partition":         {lost, "partition to 0", func(f *fake) { f.set.Spec.UpdateStrategy.RollingUpdate.Partition = 1 }},
+		"claims deleted":    {lost, "whenScaled to Retain", func(f *fake) { f.set.Spec.Retention.WhenScaled = "Delete" }},
+		"ordinals":          {lost, "remove spec.ordinals", func(f *fake) { f.set.Spec.Ordinals.Start = 1 }},
+		"ordered":           {lost, "Parallel", func(f *fake) { f.set.Spec.PodManagementPolicy = "OrderedReady" }},
+		"no claims":         {lost, "volumeClaimTemplates", func(f *fake) { f.set.Spec.VolumeClaimTemplates = nil }},
+		"another program":   {lost, "no container named", func(f *fake) { f.node().Name = "postgres" }},
+		"rights":            {lost, "denies: delete pods\\. .*ask an administrator\n", func(f *fake) { f.denied = "delete pods" }},
+		"no right to Nodes": {lost, "denies: list nodes.*Recover a directory by hand", func(f *fake) { f.denied = "list nodes --all-namespaces" }},
+		"old image":         {lost, "older than release 0.10.*exit 78$", func(f *fake) { f.node().Image = "0.9" }},
+		"missing image":     {lost, "ErrImagePull", func(f *fake) { f.node().Image = "typo" }},
+		"args":              {lost, "args could set join-only", func(f *fake) { f.node().Args = []string{"serve", "--join_only=false"} }},
+		"wrapper":           {lost, "command could set", func(f *fake) { f.node().Command = []string{"sh", "-c", "start"} }},
+		"envFrom":           {lost, "envFrom could set data-dir", func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{}} }},
+		"reference":         {lost, "reference in HOLDFAST_DATA_DIR", func(f *fake) { f.node().Env = f.node().Env.with(dataDirSetting, "/$(DIR)") }},
+		"bad setting":       {lost, "HOLDFAST_MAX_LEASE", func(f *fake) { f.node().Env = f.node().Env.with("max-lease", "long") }},
+		"other directory":   {lost, "h-0 runs from", func(f *fake) { f.node().Env = f.node().Env.with(dataDirSetting, imageDataDir+"/x") }},
+		"cordoned":          {lost, "uncordon m0", func(f *fake) { f.cordon("m0") }},
 		"drained": {lost, "uncordon m0", func(f *fake) {
 			f.cordon("m0")
 			delete(f.pods, "h-0")
@@ -164,7 +166,7 @@ func TestRefusalsBeforeAnyChange(t *testing.T) {
 func TestRecoveries(t *testing.T) {
 	runVariants(t, map[string]variant{
 		"lost machines": {lost, `saved rescue-h-1/.*m1 \(h-1\), m2 \(h-2\). NotReady does not mean off.*suspended.*` +
-			"locks --prefix.*JOIN_ONLY.*after HOLDFAST_DATA_DIR.*patch pv pv-data-h-1.*patch pv pv-data-h-2.*exit 0$", unchanged},
+			"exec h-0 -c holdfast -- /holdfast locks --prefix.*JOIN_ONLY.*after HOLDFAST_DATA_DIR.*patch pv pv-data-h-1.*patch pv pv-data-h-2.*exit 0$", unchanged},
 		"deleted machines": {lost, recovered, func(f *fake) { delete(f.machines, "m1") }},
 		"replaced claims":  {lost, recovered, func(f *fake) { f.setAside("h-1", "h-2") }},
 		"empty volumes": {lost, "voters: h-0 h-1 h-2\n", func(f *fake) {
@@ -182,7 +184,6 @@ func TestRecoveries(t *testing.T) {
 		"stopped by hand":   {lost + " --replicas 3", recovered, func(f *fake) { f.scale(0) }},
 		"without a rescue":  {lost, "Go on without a backup.*" + recovered, func(f *fake) { f.cannotForward = true }},
 		"quota":             {lost, recovered, func(f *fake) { f.maxPods = 3 }},
-		"limit range":       {lost, recovered, func(f *fake) { f.limitRange = true }},
 		"harmless args":     {lost, recovered, func(f *fake) { f.node().Args = []string{"serve", "--log-level=$(LEVEL)"} }},
 		"harmless envFrom":  {lost, recovered, func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{"OTEL_"}} }},
 		"cordoned and lost": {lost, recovered, func(f *fake) { f.cordon("m1") }},
@@ -212,7 +213,7 @@ func TestRefusalsAfterTheStop(t *testing.T) {
 		"majority returns": {lost, "Plan:.*a quorum still has its data.*--give-up", func(f *fake) { f.at("Recover?", f.bootMachines) }},
 	}, func(f *fake) {
 		f.bootMachines()
-		f.run("--give-up", "scaled h to 3.*exit 0$")
+		f.run("--give-up", "scaled h to 3.*anti-affinity, and delete the Pending pods.*exit 0$")
 		f.settle()
 		if len(f.formed) > 0 || !f.hasLeader(f.pods["h-1"]) {
 			f.Errorf("the old cluster has no leader, or %q have formed", f.formed)

@@ -37,6 +37,33 @@ func (s *site) Check(now recovery.Situation) error {
 	return nil
 }
 
+// checkNotCordoned refuses if a node's pod could not return to its machine.
+func (s *site) checkNotCordoned(id string) error {
+	if m := s.machines[s.machineOf[id]]; m.Spec.Unschedulable {
+		return recovery.Refuse(`the machine of %s is cordoned, so a new pod could not start there: run "%s uncordon %s"`, id, s.kubectlLine(), m.Name)
+	}
+	return nil
+}
+
+// CheckRestart leaves stopped nodes alone: a refusal would not bring them back, and their pods start once the taint is gone.
+func (s *site) CheckRestart(now recovery.Situation) error {
+	if s.set.isStopped() {
+		return nil
+	}
+
+	id := now.Founder().ID
+	m := s.machines[s.machineOf[id]]
+	// The pod also shows the tolerations that admission adds to the template's.
+	tolerations := slices.Concat(s.set.Spec.Template.Spec.Tolerations, s.pods[id].Spec.Tolerations)
+	for _, t := range m.Spec.Taints {
+		if t.keepsOff(tolerations) {
+			return recovery.Refuse("the machine %s has the taint %s, so a new pod of %s could not start there: remove the taint, or add a toleration "+
+				"to the StatefulSet. If the volume can move to another machine, %s, and repeat the command", m.Name, t, id, s.stopAdvice())
+		}
+	}
+	return nil
+}
+
 // isWithin reports whether next has the data directory of old, or that of a later recovery.
 func isWithin(next, old nodeSettings) bool {
 	return next.dirOf("") == old.dirOf("") && next.lineage().Includes(old.lineage())
@@ -49,9 +76,9 @@ func (s *site) Advice(now recovery.Situation) recovery.Advice {
 		}
 		return `see "Fix a broken pod" in the manual`
 	}
-	return recovery.Advice{
+	advice := recovery.Advice{
 		Precautions: s.precautions(now.Nodes()),
-		Stopped:     "stopped",
+		Stopped:     "changed no data", // withNextStep says whether the nodes are stopped
 		ByHand:      "Recovery steps on Kubernetes",
 		Stop:        s.stopAdvice(),
 		Start:       start,
@@ -60,6 +87,23 @@ func (s *site) Advice(now recovery.Situation) recovery.Advice {
 		Upgrade:     "add --image with such an image, which only a temporary pod runs",
 		Unmark:      func(string) string { return s.unmarkAdvice() },
 	}
+	if unexamined := now.Unexamined(); len(unexamined) > 0 && !s.hasLeader() { // beside a leader, no volume is examined
+		advice.Unexamined = s.describeUnexamined(unexamined)
+		advice.SeeReach = seeVolumes
+	}
+	return advice
+}
+
+const seeVolumes = `see "Volumes that may still exist" in the manual`
+
+func (s *site) describeUnexamined(nodes recovery.Nodes) []string {
+	lines := []string{"warning: these volumes could not be examined, so they may be intact:"}
+	for _, n := range nodes {
+		lines = append(lines, fmt.Sprintf("  %s: %s", n.ID, s.claimOf(n.ID).volume()))
+	}
+	return append(lines,
+		"A network volume moves off a dead machine without loss, if you turn the machine off and give it the taint",
+		"node.kubernetes.io/out-of-service. For that and other causes, "+seeVolumes+".")
 }
 
 func (s *site) precautions(nodes recovery.Nodes) []string {

@@ -153,3 +153,47 @@ func TestRepeatReturnsTheSurvivorsMachine(t *testing.T) {
 		f.run("", "already.*voters: h-0\n.*patch pv pv-data-h-2.*exit 0$")
 	})
 }
+
+func TestBrokenStreamStartsNoNode(t *testing.T) {
+	for flags, prepare := range map[string]func(*fake){lost: unchanged, fromZero: noVolume(unchanged)} {
+		withLostMachines(t, func(f *fake) {
+			prepare(f)
+			f.breaksStream = true
+			f.run(flags, "was not written.*The nodes are stopped.*exit 70$")
+			f.checkNoIdlePods()
+			f.breaksStream = false
+			f.run(flags, recovered)
+			checkRecovered(f)
+		})
+	}
+}
+
+func TestInterruptionAfterTheStart(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.at("Recover?", func() { f.crashing = []string{"h-0"} })
+		f.beforeChange = func(what string) {
+			if what == "patch" && f.set.isStopped() {
+				f.interrupt()
+			}
+		}
+		f.run("--reverted h-1,h-2", "have been started: a repeat, without any --reverted, prints the final steps")
+
+		f.crashing = nil
+		f.bootMachines()
+		f.settle()
+		f.run("", "already.*h-1 has started on the volume pv-data-h-1.*exit 0$")
+	})
+}
+
+// The fake requires that no output states it twice.
+func TestExitStatesWhetherTheNodesAreStopped(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.run("", "nothing was stopped")
+		f.declinePlan(lost)
+		f.run("", "autoscaler can remove.*holdfast: found no usable data.*The nodes are stopped: repeat")
+	})
+	withLostMachines(t, func(f *fake) {
+		f.at("Is all", func() { f.scale(0) })
+		f.run(lost, "holdfast: something else has changed.*The nodes are stopped")
+	})
+}

@@ -43,7 +43,7 @@ func (s *site) showResult() error {
 	for _, line := range missing {
 		s.Say("  still missing is %s", line)
 	}
-	inPod := fmt.Sprintf("%s exec %s -- %s", s.kubectlLine(), voters[0], program)
+	inPod := fmt.Sprintf("%s exec %s -c %s -- %s", s.kubectlLine(), voters[0], containerName, program)
 	if slices.ContainsFunc(s.nodes, func(n recovery.Node) bool { return !n.PausedUntil.IsZero() }) {
 		s.Say("New grants resume by themselves at %s.", recovery.FormatTime(s.set.settings().noGrantsUntil))
 		recovery.ShowJobCheck(s, inPod)
@@ -142,12 +142,15 @@ func (s *site) showVolumes(inPod string) {
 	s.Say(`2. Set the lost and reverted volumes aside, because "kubectl rollout undo" would start the old cluster on them.`)
 	s.Say(`   For a pod that has started on such a volume, wait for three voters, and see "Replace a lost node" in the manual.`)
 	kubectl := s.kubectlLine()
+	reverted, _ := s.set.revertedDirs() // Look reports an invalid record
 	for _, id := range s.ids {
 		c := s.claimOf(id)
 		p := s.pods[id]
-		waitsForVolume := p.Status.Phase == "Pending" && c.volume() != "" && (p.isUnschedulable() || s.isNamed(id))
-		if s.runs(p) && s.isNamed(id) {
-			s.Say("   %s has started on the volume %s.", id, c.volume())
+		isGivenUp := s.isNamed(id) && !s.wasEmpty[id]
+		wasReverted := reverted[id] != "" && !s.wasEmpty[id] // a repeat has no --reverted
+		waitsForVolume := p.Status.Phase == "Pending" && c.volume() != "" && (p.isUnschedulable() || isGivenUp)
+		if s.runs(p) && (isGivenUp || wasReverted) {
+			s.Say("   %s has started on the volume %s, which may have old data.", id, c.volume())
 		}
 		if !waitsForVolume {
 			continue

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
 )
@@ -34,12 +33,14 @@ type site struct {
 	request   recovery.Request
 	ids       []string // the pods' names, by ordinal
 
-	workers     map[string]metadata // by node
-	machineOf   map[string]string   // where each node's volume was last seen mounted
-	unmountable map[string]bool     // nodes whose worker has not started in time, and is not waited for again
-	nodes       recovery.Nodes      // from the last look
-	clockLead   time.Duration       // of the latest machine's clock over this one's
-	hasStopped  bool                // StopAll has succeeded in this run
+	workers     map[string]string // the name of each node's worker; empty if its creation has failed
+	machineOf   map[string]string // where each node's volume was last seen mounted
+	unmountable map[string]bool   // nodes whose worker has not started in time, and is not waited for again
+	nodes       recovery.Nodes    // from the last look
+	clockLead   time.Duration     // of the latest machine's clock over this one's
+	hasStopped  bool              // StopAll has succeeded in this run
+	started     recovery.Lineage  // with which this run has tried to start the nodes
+	wasEmpty    map[string]bool   // nodes that had no cluster's data then
 
 	// Only for a rebuild.
 	imageReport *recovery.Host // from the workers' image, without a volume
@@ -49,7 +50,7 @@ type site struct {
 func newSite(ctx context.Context, operator recovery.Operator, k kubernetes, o options) *site {
 	return &site{
 		Operator: operator, options: o, ctx: ctx, k: k,
-		workers: map[string]metadata{}, machineOf: map[string]string{}, unmountable: map[string]bool{},
+		workers: map[string]string{}, machineOf: map[string]string{}, unmountable: map[string]bool{}, wasEmpty: map[string]bool{},
 	}
 }
 
@@ -85,27 +86,6 @@ func (s *site) recover() error {
 	return err
 }
 
-// withNextStep adds how to go on, if the nodes may be stopped. It reads the StatefulSet again, because a patch can take
-// effect although kubectl fails.
-func (s *site) withNextStep(ctx context.Context, err error) error {
-	failure := exit.Of(err)
-	failure.Text = cmp.Or(failure.Text, "interrupted")
-	const choice = "repeat the command to go on, or add --give-up to start them with their old data"
-	set, errRead := s.k.statefulSet(ctx, s.name)
-	switch {
-	case errRead != nil:
-		failure.Text += ". If the nodes are stopped, " + choice
-	case set.isStopped() && strings.Contains(failure.Text, "--give-up"):
-		failure.Text += ". The nodes are stopped"
-	case set.isStopped():
-		failure.Text += ". The nodes are stopped: " + choice
-	case set.usesRevertedDir():
-		failure.Text += fmt.Sprintf(". The StatefulSet is scaled up with nodes that are recorded as reverted, and those can grant held keys: "+
-			"%s, and repeat the command", s.stopAdvice())
-	}
-	return &failure
-}
-
 // load reads the StatefulSet, and makes the checks that need no node.
 func (s *site) load() (err error) {
 	s.set, err = s.k.statefulSet(s.ctx, s.name)
@@ -132,8 +112,9 @@ func (s *site) load() (err error) {
 
 // checkRights omits those for the rescue backup, which the operator can go without.
 func (s *site) checkRights() error {
+	const listNodes = "list nodes --all-namespaces"
 	actions := []string{
-		"list nodes --all-namespaces", "list persistentvolumeclaims", "list pods", "get pods", "create pods", "delete pods",
+		listNodes, "list persistentvolumeclaims", "list pods", "get pods", "create pods", "delete pods",
 		"create pods --subresource=exec", "patch statefulsets.apps/" + s.name,
 	}
 	if s.shared.Rebuilds() {
@@ -154,7 +135,11 @@ func (s *site) checkRights() error {
 	if err := cmp.Or(failures...); err != nil || len(denied) == 0 {
 		return err
 	}
-	return recovery.Refuse(`"kubectl auth can-i" denies: %s. Use a context with these rights, or ask an administrator`, strings.Join(denied, ", "))
+	remedy := "Use a context with these rights, or ask an administrator"
+	if slices.Contains(denied, listNodes) {
+		remedy += `. A namespace's administrator can also take the steps of "Recover a directory by hand" in the manual`
+	}
+	return recovery.Refuse(`"kubectl auth can-i" denies: %s. %s`, strings.Join(denied, ", "), remedy)
 }
 
 func inParallel[T any](items []T, do func(int, T)) {

@@ -27,10 +27,14 @@ func (s *site) StartAll(now recovery.Situation, settings recovery.Settings) erro
 	if err := s.deleteIdle(placeholderRole, s.ids...); err != nil { // an earlier plan may have had another survivor
 		return err
 	}
-	if err := s.reserveMachine(survivor); err != nil {
-		return err
+	if err := s.reserveMachine(survivor); err != nil { // otherwise the nodes would stay stopped at every repeat
+		s.Say(`warning: %v. If another pod takes that machine, %s stays Pending: see "While pods lack machines" in the manual`, err, survivor)
 	}
 
+	s.started = settings.Lineage
+	for _, n := range now.Nodes() {
+		s.wasEmpty[n.ID] = n.IsEmpty()
+	}
 	s.Say("scaling %s to %d, with data-dir, join-only and the pause", s.name, len(s.ids))
 	if err := s.apply(s.set.running(len(s.ids), settings)); err != nil {
 		return err

@@ -12,6 +12,9 @@ import (
 const stopTimeout = 2 * time.Minute
 
 func (s *site) StopAll(now recovery.Situation) error {
+	if err := s.CheckRestart(now); err != nil { // a taint may have come during the question
+		return err
+	}
 	reverted, err := s.set.revertedDirs()
 	if err != nil {
 		return err

@@ -3,7 +3,6 @@ package podrecovery
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -19,7 +18,7 @@ import (
 const (
 	workerRole = "worker"
 
-	// mountTimeout allows for a network volume that moves to another machine.
+	// mountTimeout allows for a network volume that moves to another machine, and for an autoscaler that adds one.
 	mountTimeout = 2 * time.Minute
 	// lostMountTimeout applies to a node that the operator has given up, once another volume is mounted. The holders'
 	// leases run down meanwhile.
@@ -29,8 +28,8 @@ const (
 	// and two copies, where a node holds two tables.
 	workerMemoryFactor = 2
 
-	cordonToleration = `{"key":"node.kubernetes.io/unschedulable","operator":"Exists"}`
-	cordonLabel      = "holdfast/tolerates-cordon" // marks a worker that has the toleration
+	cordonTaint = "node.kubernetes.io/unschedulable"
+	cordonLabel = "holdfast/tolerates-cordon" // marks a worker that tolerates that taint
 )
 
 // mountVolumes starts a worker for each node whose volume may be mountable, and waits until they run or cannot.
@@ -87,7 +86,7 @@ func (s *site) obstacle(id string) string {
 	return ""
 }
 
-func (s *site) worker(id string) pod { return s.pods[s.workers[id].Name] }
+func (s *site) worker(id string) pod { return s.pods[s.workers[id]] }
 
 func (s *site) hasRunningWorker() bool {
 	return slices.ContainsFunc(s.ids, func(id string) bool { return s.runs(s.worker(id)) })
@@ -105,6 +104,8 @@ func (s *site) advanceWorker(id string) (isSettled bool, err error) {
 	case w.isUnschedulable() && s.hasCordonedMachine() && !toleratesCordon:
 		// The volume may be on that machine, and must not pass for lost.
 		return false, s.replaceWorker(id, true)
+	case w.isUnschedulable() && s.set.isStopped() && !s.hasRunningWorker() && !s.isNamed(id):
+		return false, nil // without the nodes' pods, only this one can make an autoscaler add a machine
 	case state.Terminated != nil && state.Terminated.ExitCode == exit.Usage:
 		return true, errOldImage
 	case (w.hasEnded() || w.cannotStart()) && !s.isNamed(id):
@@ -122,7 +123,7 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 	p := s.set.idlePod(workerRole, id)
 	p.Spec.NodeName = s.pods[id].Spec.NodeName // a volume is attached to one machine at a time
 	if toleratesCordon {
-		p.Spec.Tolerations = append(slices.Clone(p.Spec.Tolerations), json.RawMessage(cordonToleration))
+		p.Spec.Tolerations = append(slices.Clone(p.Spec.Tolerations), toleration{Key: cordonTaint, Operator: "Exists"})
 		p.Labels[cordonLabel] = "true"
 	}
 	data := volume{Name: s.set.dataMount().Name}
@@ -133,23 +134,26 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 	c.Image = cmp.Or(s.image, c.Image)
 	c.VolumeMounts = []mount{s.set.dataMount()}
 	c.limitLike(s.set.container(), workerMemoryFactor)
+	return s.createWorker(id, p)
+}
 
+// createWorker records even a failure, which may have left a pod for deleteWorkers.
+func (s *site) createWorker(id string, p pod) error {
 	created, err := s.createIdle(p)
-	if err == nil {
-		s.workers[id] = created
-	}
+	s.workers[id] = created.Name
 	return err
 }
 
-// deleteWorkers only warns of a failure, because a worker ends by itself.
+// deleteWorkers selects them by label, because createIdle can leave pods whose names it does not know. It only warns of a
+// failure, because a worker ends by itself.
 func (s *site) deleteWorkers(ctx context.Context) {
-	workers := slices.Collect(maps.Values(s.workers))
+	ids := slices.Sorted(maps.Keys(s.workers))
 	clear(s.workers)
-	failures := make([]error, len(workers))
-	inParallel(workers, func(i int, w metadata) { failures[i] = s.k.deletePod(ctx, w, true) })
+	failures := make([]error, len(ids))
+	inParallel(ids, func(i int, id string) { failures[i] = s.k.deleteLabeled(ctx, roleLabel(workerRole), id) })
 	for i, err := range failures {
 		if err != nil {
-			s.Say(`warning: %v; run "%s delete pod %s"`, err, s.kubectlLine(), workers[i].Name)
+			s.Say(`warning: %v; run "%s delete pod -l %s=%s"`, err, s.kubectlLine(), roleLabel(workerRole), ids[i])
 		}
 	}
 }
@@ -161,12 +165,20 @@ func (s *site) Recover(id, oldDir, newDir string) error {
 // createDirectory runs holdfast in a node's worker, unless the last look has found the directory.
 func (s *site) createDirectory(doing, id, dir string, stdin io.Reader, args ...string) error {
 	_, l := recovery.SplitDir(dir)
-	if _, exists := s.nodes[slices.Index(s.ids, id)].Host.Data[l]; exists {
-		return nil
+	if _, exists := s.nodes[slices.Index(s.ids, id)].Host.Data[l]; !exists {
+		s.Say("%s %s", doing, id)
+		if _, err := s.k.exec(s.ctx, s.workers[id], stdin, args...); err != nil {
+			return fmt.Errorf("%s %s: %w", doing, id, err)
+		}
 	}
-	s.Say("%s %s", doing, id)
-	if _, err := s.k.exec(s.ctx, s.workers[id].Name, stdin, args...); err != nil {
-		return fmt.Errorf("%s %s: %w", doing, id, err)
+
+	// "kubectl exec" also exits with 0 if its stream breaks. Nodes that start without the directory create an empty one.
+	report, err := s.report(s.workers[id], id, dir)
+	if err != nil {
+		return fmt.Errorf("examine %s on %s: %w", dir, id, err)
+	}
+	if d := report.Data[l]; !d.IsUnstarted() {
+		return fmt.Errorf("examine %s on %s: %s", dir, id, cmp.Or(d.Problem, "it was not written, as after a broken connection to the pod"))
 	}
 	return nil
 }

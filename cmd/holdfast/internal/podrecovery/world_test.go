@@ -13,7 +13,10 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
-const lease = 5 * time.Minute
+const (
+	lease           = 5 * time.Minute
+	autoscalerDelay = 90 * time.Second
+)
 
 // disk is a volume.
 type disk struct {
@@ -35,12 +38,18 @@ type world struct {
 
 	crashing     []string // pods
 	ignoresPause bool
+	isFull       bool // a machine has room for one pod that requests as much as a node
+
+	// An autoscaler adds this machine once a pod has been unschedulable for autoscalerDelay.
+	nextMachine        string
+	unschedulableSince map[string]time.Time
 }
 
 const setJSON = `{
 	"metadata": {"name": "h", "uid": "1", "generation": 1},
 	"spec": {
 		"podManagementPolicy": "Parallel",
+		"selector": {"matchLabels": {"app": "h"}},
 		"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {}}],
 		"template": {"metadata": {"labels": {"app": "h"}}, "spec": {
 			"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
@@ -65,7 +74,7 @@ func convert[T any](from any) (to T) {
 
 // newWorld returns a healthy cluster, in which h-0 has the newest log.
 func newWorld(size int) *world {
-	w := &world{disks: map[string]*disk{}, stopsAt: map[string]time.Time{}}
+	w := &world{disks: map[string]*disk{}, stopsAt: map[string]time.Time{}, unschedulableSince: map[string]time.Time{}}
 	w.inventory = inventory{convert[statefulSet](json.RawMessage(setJSON)), map[string]pod{}, map[string]claim{}, map[string]machine{}}
 	w.set.Spec.Replicas = size
 
@@ -100,6 +109,12 @@ func (w *world) setMachine(name, ready string) {
 func (w *world) cordon(name string) {
 	m := w.machines[name]
 	m.Spec.Unschedulable = true
+	w.machines[name] = m
+}
+
+func (w *world) taint(name, effect string) {
+	m := w.machines[name]
+	m.Spec.Taints = []taint{{"gpu", "yes", effect}}
 	w.machines[name] = m
 }
 
@@ -150,6 +165,7 @@ func (w *world) step() {
 		return p.isTerminating() && !w.isOnLostMachine(p) && !time.Now().Before(w.stopsAt[name])
 	})
 	w.control()
+	w.autoscale()
 
 	// The highest ordinal comes first, so that an empty pod takes the survivor's machine if it can.
 	names := slices.Sorted(maps.Keys(w.pods))
@@ -198,13 +214,36 @@ func (w *world) control() {
 	}
 }
 
+func (w *world) autoscale() {
+	for name, p := range w.pods {
+		since, isKnown := w.unschedulableSince[name]
+		switch {
+		case w.nextMachine == "" || !p.isUnschedulable():
+		case !isKnown:
+			w.unschedulableSince[name] = time.Now()
+		case time.Since(since) >= autoscalerDelay:
+			w.setMachine(w.nextMachine, "True")
+		}
+	}
+}
+
+// repels treats a strict spread constraint as anti-affinity, which it is while other machines are empty.
 func repels(a, b pod) bool {
-	return slices.ContainsFunc(a.Spec.Affinity.Anti.Required, func(t affinityTerm) bool { return t.Selector.matches(b.Labels) })
+	spreads := func(c spreadConstraint) bool {
+		return c.WhenUnsatisfiable == "DoNotSchedule" && c.Selector.matches(b.Labels)
+	}
+	return slices.ContainsFunc(a.Spec.Spread, spreads) ||
+		slices.ContainsFunc(a.Spec.Affinity.Anti.Required, func(t affinityTerm) bool { return t.Selector.matches(b.Labels) })
 }
 
 func (w *world) fits(p pod, m machine) bool {
 	for _, other := range w.pods {
 		if other.Spec.NodeName == m.Name && (repels(p, other) || repels(other, p)) {
+			return false
+		}
+	}
+	for _, t := range m.Spec.Taints {
+		if t.Effect == "NoSchedule" && len(p.Spec.Tolerations) == 0 {
 			return false
 		}
 	}
@@ -234,6 +273,8 @@ func (w *world) start(p pod) pod {
 	case w.isOnLostMachine(p): // its status is stale
 	case p.Spec.NodeName == "":
 		p.Status = podStatus{Phase: "Pending", Conditions: conditions{{Type: "PodScheduled", Reason: "Unschedulable"}}}
+	case w.isFull && !isNode(p) && p.container().Resources.Requests["cpu"] == w.node().Resources.Requests["cpu"]:
+		p.Status = podStatus{Phase: "Failed", Message: "OutOfcpu"}
 	case d != nil && d.isBroken:
 		p.Status = waiting("ContainerCreating")
 	case p.container().Image == "typo":

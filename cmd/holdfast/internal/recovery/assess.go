@@ -49,7 +49,7 @@ func assess(site Site, nodes Nodes, r Request) (Situation, error) {
 	}
 
 	// The order matters: the remedies of later checks may restart a node.
-	err := cmp.Or(s.checkFiles(), s.checkLeaders(), site.Check(s), s.checkOneCluster(), s.checkEarlierPlans())
+	err := cmp.Or(s.checkFiles(), s.checkLeaders(), site.Check(s), s.checkOneCluster(), s.checkUnexamined(), s.checkEarlierPlans())
 	if err != nil || s.isCommitted() {
 		return s, err
 	}
@@ -81,6 +81,11 @@ func (s Situation) Nodes() Nodes { return s.nodes }
 
 // Survivors returns the nodes that have usable data, and were not reverted.
 func (s Situation) Survivors() Nodes { return s.survivors }
+
+// Unexamined returns the nodes that may have a disk of which nothing is known, and were not reverted.
+func (s Situation) Unexamined() Nodes {
+	return s.nodes.where(func(n Node) bool { return n.isUnexamined() && !s.isReverted(n) })
+}
 
 // Founder returns the node that starts the new cluster.
 func (s Situation) Founder() Node {
@@ -198,6 +203,16 @@ func (s Situation) checkOneCluster() error {
 	return nil
 }
 
+// checkUnexamined precedes the refusals that propose --lost and --from-backup, which would lead the operator step by step
+// to a rebuild although every disk may be intact.
+func (s Situation) checkUnexamined() error {
+	seeReach := s.advice().SeeReach
+	if len(s.survivors) > 0 || s.FromBackup != nil || seeReach == "" {
+		return nil
+	}
+	return Refuse("found no survivor, but the data of %s could not be examined, and may be intact: %s", s.Unexamined(), seeReach)
+}
+
 // earlierPlans returns the recoveries that some settings name, but that no host shows to have served.
 func (s Situation) earlierPlans() (plans []Lineage) {
 	for _, n := range s.nodes {
@@ -213,7 +228,7 @@ func (s Situation) checkEarlierPlans() error {
 	}
 	for _, l := range s.earlierPlans() {
 		n := s.nodes.get(l.survivor())
-		if !n.data(l).isUnstarted() || s.isReverted(n) {
+		if !n.data(l).IsUnstarted() || s.isReverted(n) {
 			return Refuse(`the cluster was recovered from %s before, and the hosts that answer have only older data, or none: `+
 				`bring back a node that has %s. If all are lost for good, see %q in the manual `+
 				`for the older data, with a pause of --max-lease. If a backup is newer, %s`,

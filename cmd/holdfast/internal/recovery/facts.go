@@ -99,8 +99,8 @@ type Data struct {
 func (d Data) hasServed() bool { return d.ClusterID != "" }
 func (d Data) isUsable() bool  { return d.hasServed() && d.Problem == "" }
 
-// isUnstarted reports whether the directory is as a recovery has left it.
-func (d Data) isUnstarted() bool { return !d.hasServed() && d.Problem == "" && len(d.Voters) == 1 }
+// IsUnstarted reports whether the directory is as a recovery has left it.
+func (d Data) IsUnstarted() bool { return !d.hasServed() && d.Problem == "" && len(d.Voters) == 1 }
 
 // compare orders logs as a Raft election does.
 func (d Data) compare(other Data) int {
@@ -136,6 +136,12 @@ func (n Node) runsFrom(l Lineage) bool {
 
 // isUnexamined reports whether the node may have a disk of which nothing is known.
 func (n Node) isUnexamined() bool { return n.Absent && !n.NoDisk }
+
+// IsEmpty reports whether the node is known to have no data of any cluster.
+func (n Node) IsEmpty() bool {
+	_, hasData := n.find(func(l Lineage) bool { return n.data(l).hasServed() })
+	return n.NoDisk || (n.Host != nil && !hasData)
+}
 
 func (n Node) isRunning() bool {
 	return n.Status != nil || n.Refuses || (n.Host != nil && n.Host.Running)

@@ -36,8 +36,9 @@ func OnHosts(h Hosts) Site { return hostSite{h} }
 
 type hostSite struct{ Hosts }
 
-func (h hostSite) Look() ([]Node, error)    { return h.Hosts.Look(), nil }
-func (h hostSite) Resume(s Situation) error { return resume(h.Hosts, s) }
+func (h hostSite) Look() ([]Node, error)        { return h.Hosts.Look(), nil }
+func (h hostSite) CheckRestart(Situation) error { return nil }
+func (h hostSite) Resume(s Situation) error     { return resume(h.Hosts, s) }
 
 func (h hostSite) StopAll(s Situation) error {
 	for _, n := range s.nodes.reached() {
@@ -88,7 +89,7 @@ func startNodes(site Hosts, s Situation, settings Settings, nodes Nodes) error {
 
 // checkInstalled is the last check before the start. An installation keeps the edits that were made on its host.
 func checkInstalled(now, pushed Nodes, want Settings) error {
-	isUnstarted := now.get(want.Lineage.survivor()).data(want.Lineage).isUnstarted()
+	isUnstarted := now.get(want.Lineage.survivor()).data(want.Lineage).IsUnstarted()
 	for _, n := range now {
 		isPushed := pushed.has(n.ID)
 		isOldNode := n.isRunning() && !n.runsFrom(want.Lineage)

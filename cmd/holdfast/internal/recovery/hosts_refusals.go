@@ -70,7 +70,7 @@ func (hostSite) Advice(s Situation) Advice {
 
 	return Advice{
 		Precautions: precautions,
-		Stopped:     "stopped and disabled",
+		Stopped:     "stopped and disabled the nodes, but changed no data",
 		ByHand:      "Recover without the script",
 		Stop:        "stop all nodes yourself",
 		Undo:        s.undoAdvice(),

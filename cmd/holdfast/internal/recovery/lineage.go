@@ -50,7 +50,7 @@ func (l Lineage) survivor() string {
 
 // WithoutPlans returns l without its latest recoveries, as far as their survivors prove that those have never served.
 func (l Lineage) WithoutPlans(nodes Nodes) Lineage {
-	for l != "" && nodes.get(l.survivor()).data(l).isUnstarted() {
+	for l != "" && nodes.get(l.survivor()).data(l).IsUnstarted() {
 		l = l.parent()
 	}
 	return l

@@ -1,10 +1,14 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
 )
+
+// NothingStopped begins the text of a failure that comes before StopAll.
+const NothingStopped = "nothing was stopped: "
 
 // Run recovers the cluster, or completes an earlier recovery.
 func Run(site Site, r Request) error {
@@ -29,7 +33,7 @@ func Run(site Site, r Request) error {
 		err = site.Confirm("If that node's files are damaged, its memory is the last copy of the locks. Go on without a backup?")
 	}
 	if err := errors.Join(err, verdict); err != nil {
-		return fmt.Errorf("nothing was stopped: %w", err)
+		return fmt.Errorf("%s%w", NothingStopped, err)
 	}
 	warnOfOtherRules(site, s)
 
@@ -91,12 +95,15 @@ func Restart(s Situation) error {
 }
 
 func (s Situation) leftStopped(err error) error {
-	return fmt.Errorf("%s the nodes, but changed no data: %w", s.advice().Stopped, err)
+	return fmt.Errorf("%s: %w", s.advice().Stopped, err)
 }
 
 func showNodes(site Site, s Situation) {
 	for _, n := range s.nodes {
 		site.Say("  %s: %s", n.ID, s.describe(n))
+	}
+	for _, line := range s.advice().Unexamined {
+		site.Say("%s", line)
 	}
 }
 
@@ -117,12 +124,12 @@ func warnOfOtherRules(site Site, s Situation) {
 
 // askAndStop returns the situation once the nodes are off, or once someone else has recovered the cluster.
 func askAndStop(site Site, s Situation) (Situation, error) {
-	err := s.checkUntil()
+	err := cmp.Or(s.checkUntil(), site.CheckRestart(s))
 	if err == nil && !s.Confirmed {
 		s, err = askToStop(site, s)
 	}
 	if err != nil {
-		return s, fmt.Errorf("nothing was stopped: %w", err)
+		return s, fmt.Errorf("%s%w", NothingStopped, err)
 	}
 	if s.isCommitted() {
 		return s, nil

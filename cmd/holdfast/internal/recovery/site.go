@@ -35,6 +35,8 @@ type Site interface {
 	Check(Situation) error
 	Advice(Situation) Advice
 
+	// CheckRestart refuses if the founder could not start again after a stop.
+	CheckRestart(Situation) error
 	// StopAll stops the nodes, and keeps them from starting.
 	StopAll(Situation) error
 	// StartAll gives the stopped nodes the settings, starts them, and reports the result.
@@ -46,8 +48,12 @@ type Site interface {
 // Advice holds the parts of messages that depend on the site.
 type Advice struct {
 	Precautions []string // what the operator confirms before the stop
-	Stopped     string   // what StopAll does to the nodes, as a verb in the past tense
+	Stopped     string   // what a failure after StopAll says first
 	ByHand      string   // the title of the manual's steps without this command
+
+	// These are set only if there are unexamined disks, and the site has ways to reach them.
+	Unexamined []string // the lines below the list of nodes
+	SeeReach   string   // where the manual describes those ways
 
 	Stop        string                  // how to stop all nodes by hand
 	Undo        string                  // how to drop an abandoned plan; a next step follows it, unless it is empty

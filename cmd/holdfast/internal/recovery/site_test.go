@@ -109,7 +109,7 @@ func (s *fakeSite) boot(ids ...string) {
 		h.Running = true
 		s.edit(id, h.from, func(d *Data) {
 			d.Incarnation = id + string(h.from)
-			if d.isUnstarted() {
+			if d.IsUnstarted() {
 				d.ClusterID = d.Incarnation
 				s.formed[d.ClusterID] = h.from
 			}
