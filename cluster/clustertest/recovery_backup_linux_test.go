@@ -2,7 +2,10 @@
 
 package clustertest
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // TestRebuildFromBackup rebuilds on one new disk, under two jobs of which the backup lacks one. The old majority
 // returns afterward.
@@ -35,6 +38,13 @@ func TestRebuildFromBackup(t *testing.T) {
 	r.expect(0, `(?s)written to n1.*locks +2\n.*lease +7h0m0s.*voters: n1\n`, "yes | "+command)
 	r.fails("holdfast acquire missing --wait 0", 73, "")
 	r.expect(0, "from n1 already", command)
+
+	// The same line while n1 reboots, and n2 is back with its old data. That data is given up, so only n1's can be in the way.
+	r.run("touch 10.0.0.1/off; rm 10.0.0.2/off")
+	r.on("10.0.0.1", 0, "", crash)
+	r.fails(strings.TrimSpace(command)+" --reverted n2 --yes", 78, `nothing was stopped: .*disks of n1 n3.*--lost-dir /var/lib/holdfast/recovered-from-n1-\w+\n`)
+	r.on("10.0.0.1", 0, "", "systemctl start holdfast")
+	r.run("rm 10.0.0.1/off; touch 10.0.0.2/off")
 
 	r.on("10.0.0.2", 0, "", "systemctl start holdfast")
 	r.on("10.0.0.3", 0, "", "systemctl start holdfast")

@@ -44,6 +44,14 @@ var recoveryMutants = []mutant{
 	{"a pod without the pause keeps running", "cmd/holdfast/internal/podrecovery/start.go",
 		"s.apply(s.set.stopped(len(s.ids)))", "error(nil)",
 		"./cmd/holdfast/internal/podrecovery", "TestNodeWithoutThePauseIsStopped"},
+	// The nodes start on an empty directory, and no repeat helps.
+	{"the exit code of kubectl exec is trusted", "cmd/holdfast/internal/podrecovery/workers.go",
+		"!d.IsUnstarted()", "d.Diverged",
+		"./cmd/holdfast/internal/podrecovery", "TestBrokenStreamStartsNoNode"},
+	// The advice leads to a rebuild although the volumes are intact.
+	{"an unexamined volume passes for lost", "cmd/holdfast/internal/recovery/assess.go",
+		"s.checkUnexamined()", "error(nil)",
+		"./cmd/holdfast/internal/podrecovery", "TestUnexaminedIsNotLost"},
 	// A reverted majority grants held keys.
 	{"giving up starts reverted nodes", "cmd/holdfast/internal/podrecovery/giveup.go",
 		"s.checkNoneReverted(dir)", "error(nil)",
