@@ -165,7 +165,11 @@ func rebuildFromBackup(r *liveRelease) {
 	r.fails(command, "the quorum is not lost")
 	stopAndSetAside(r, "0 1 2")
 
-	applyPrinted(r, timeRecovery(r, command+" --replicas 3"))
+	out := timeRecovery(r, command+" --replicas 3")
+	if strings.Contains(out, "has started on the volume") {
+		r.t.Fatal("a new volume is listed as one to set aside")
+	}
+	applyPrinted(r, out)
 	r.checkCluster()
 	r.fails(acquire, "exit code 73")
 	r.run(command) // without a question

@@ -28,12 +28,12 @@ type recovery struct {
 	losesLocks bool
 }
 
-// block returns the commands of step n, with edits. Each step has one block, apart from the check of the pause.
-func (p *recovery) block(n int, edits ...string) string {
+// block returns the commands of step n. Each step after the first has one block, apart from the check of the pause.
+func (p *recovery) block(n int) string {
 	p.t.Helper()
 	check := p.pauseCheck()
 	steps := slices.DeleteFunc(p.scripts(recoveryPage, rebuildHeading), func(block string) bool { return block == check })
-	return p.edit(steps[n-1], edits...)
+	return steps[n-2]
 }
 
 func (p *recovery) pauseCheck() string {
@@ -46,16 +46,6 @@ func (p *recovery) checkPause() {
 	out := p.run("tries=0\n" + p.edit(p.pauseCheck(), "sleep 2", "sleep 2; [ $((tries += 1)) -lt 100 ] || exit 1"))
 	if time.Now().Before(p.until) && !strings.Contains(out, "grants no new locks") {
 		p.t.Fatal("the status does not warn of the pause")
-	}
-}
-
-// stop takes the first step, which must keep every volume.
-func (p *recovery) stop(edits ...string) {
-	volumes := p.run("kubectl -n $ns get pvc -o jsonpath='{..volumeName}'")
-	p.run(p.block(1, edits...))
-	p.await("kubectl get pv --no-headers "+volumes, `^(.*(Bound|Retain +Released).*\n?)+$`)
-	if p.run("kubectl -n $ns get pods,jobs -l $nodes -o name; kubectl -n $ns get cronjobs -o name") != "" {
-		p.t.Fatal("the recovery goes on while a node or a backup can still run")
 	}
 }
 
@@ -149,10 +139,19 @@ func takeBackup(r *liveRelease) string {
 	return regexp.MustCompile(`[^/\s]+\.tar`).FindString(r.run(r.commands(kubernetesPage, "## Backups")))
 }
 
-// stopAndSetAside stops all nodes, and sets aside the volumes of those with the given ordinals.
+func stopNodes(r *liveRelease) {
+	r.run(r.commands(recoveryFile, stopHeading))
+	if r.run("kubectl -n $ns get pods,jobs -l $nodes -o name; kubectl -n $ns get cronjobs -o name") != "" {
+		r.t.Fatal("the recovery goes on while a node or a backup can still run")
+	}
+}
+
+// stopAndSetAside stops all nodes, and sets aside the volumes of those with the given ordinals. That must keep every volume.
 func stopAndSetAside(r *liveRelease, ordinals string) {
-	p := &recovery{liveRelease: r}
-	p.stop("0 1 2 3 4", ordinals)
+	volumes := r.run("kubectl -n $ns get pvc -o jsonpath='{..volumeName}'")
+	stopNodes(r)
+	r.run(r.commands(recoveryFile, setAsideHeading, "NUMBERS", ordinals))
+	r.await("kubectl get pv --no-headers "+volumes, `^(.*(Bound|Retain +Released).*\n?)+$`)
 }
 
 // recoverByHand skips and repeats steps, and sets the survivor's volume aside.
@@ -161,13 +160,15 @@ func recoverByHand(r *liveRelease) {
 	p.run(p.commands(recoveryFile, "## Before you begin") + `grep antiAffinity "$saved" && rm "$saved"`)
 	survivor := volumeOf(r, "2")
 	step2 := p.commands(recoveryFile, survivorHeading, "survivor=0", "survivor=2")
-	p.fails("unset ns name nodes\n"+p.block(1), "")
+	p.fails("unset ns name nodes\n"+p.commands(recoveryFile, stopHeading), "")
+	p.fails(p.commands(recoveryFile, setAsideHeading, "NUMBERS", "0"), "Expected replicas to be 0")
 	p.fails(step2, "in use")
 
 	stopAndSetAside(r, "0 2 2")
 	p.fails(step2, "NotFound")
 	survivor.bringBack(r)
-	stopAndSetAside(r, "")
+	stopNodes(r)
+	p.fails(p.commands(recoveryFile, setAsideHeading), "edit the list")
 
 	inspect := documented(r.t, recoveryPage, survivorHeading, "`(args=[^`]*)")[0]
 	p.run(regexp.MustCompile(`args=".*"`).ReplaceAllString(step2, inspect))
@@ -185,7 +186,7 @@ func rebuildWithSlips(r *liveRelease) {
 	p.run("kubectl -n billing scale deployment/scheduler --replicas=0")
 	finishForming := p.block(3)
 	p.fails(p.block(2), "rejected")
-	p.stop()
+	stopAndSetAside(r, "0 1 2")
 	p.fails(finishForming, "")
 	p.run(p.block(2))
 	p.fails(p.block(2), "rejected")
@@ -203,11 +204,10 @@ func rebuildWithSlips(r *liveRelease) {
 
 // loseAllDisks requires that nodes with the settings of a finished recovery form no empty cluster.
 func loseAllDisks(r *liveRelease) {
-	p := &recovery{liveRelease: r}
-	p.stop()
-	p.run("kubectl -n $ns scale statefulset/$name --replicas=3")
-	p.await("kubectl -n $ns get pods -l $nodes", "(?s)(Running.*){3}")
-	p.fails("kubectl -n $ns exec $name-0 -- /holdfast status --wait 45s", "exit code 69") // longer than DNS caches
+	stopAndSetAside(r, "0 1 2")
+	r.run("kubectl -n $ns scale statefulset/$name --replicas=3")
+	r.await("kubectl -n $ns get pods -l $nodes", "(?s)(Running.*){3}")
+	r.fails("kubectl -n $ns exec $name-0 -- /holdfast status --wait 45s", "exit code 69") // longer than DNS caches
 }
 
 // volume has what "Bring a volume back" needs.

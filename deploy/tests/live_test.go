@@ -64,6 +64,15 @@ func TestLive(t *testing.T) {
 		r.whileHeld("recover from two survivors", recoverFiveNodes)
 		r.whileHeld("rebuild for nodes of the last release", rebuildForLastRelease)
 	})
+	t.Run("recovery under policies", func(t *testing.T) {
+		t.Parallel()
+		r := newLiveRelease(t, c)
+		r.set(managedValues)
+		r.step("install", installRelease)
+		r.step("start a job with a long lease", startLongJob)
+		r.whileHeld("enforce the policies", enforcePolicies)
+		r.whileHeld("recover from one survivor", recoverUnderPolicies)
+	})
 	t.Run("replicas differ", func(t *testing.T) {
 		t.Parallel()
 		r := newLiveRelease(t, c)

@@ -114,6 +114,8 @@ const (
 	recoveryPage    = "manual-kubernetes-recovery.md"
 	survivorHeading = "## Recover a directory by hand"
 	rebuildHeading  = "## Rebuild by hand"
+	stopHeading     = "## Stop the nodes"
+	setAsideHeading = "## Set volumes aside"
 )
 
 // recoveryValues returns the chart's values for a recovery whose pause ends at the given time.

@@ -74,7 +74,7 @@ func TestNoAdviceErasesAVolume(t *testing.T) {
 		}
 		for _, script := range scripts.FindAllStringSubmatch(text, -1) {
 			if volumeDeletion.MatchString(script[1]) {
-				checkVolumeIsKept(t, script[1])
+				checkVolumeIsKept(t, strings.ReplaceAll(script[1], "NUMBERS", "0"))
 			}
 		}
 	}
@@ -97,18 +97,35 @@ func checkVolumeIsKept(t *testing.T, script string) {
 }
 
 // A running node outlives the forced deletion of its pod, and keeps the new nodes from forming a cluster.
-func TestRebuildForcesOnlyPodsOfLostMachines(t *testing.T) {
+func TestStopForcesOnlyPodsOfLostMachines(t *testing.T) {
 	t.Parallel()
-	calls := kubectlCalls(t, documented(t, recoveryPage, rebuildHeading, "```sh\n([^`]*)")[0], 0)
-	got := regexp.MustCompile(`.*(--force|--for=delete|pvc data-holdfast-0).*`).FindAllString(calls, -1)
+	calls := kubectlCalls(t, documented(t, recoveryPage, stopHeading, "```sh\n([^`]*)")[0], 0)
+	got := regexp.MustCompile(`.*(--force|--for=delete|pvc).*`).FindAllString(calls, -1)
 	want := []string{
 		"-n locks delete pod -l app=holdfast --field-selector=spec.nodeName=lost --force",
 		"-n locks delete pod -l app=holdfast --field-selector=spec.nodeName=lost-and-cordoned --force",
 		"-n locks wait --timeout=2m --for=delete pod -l app=holdfast",
-		"-n locks delete pvc data-holdfast-0 --ignore-not-found",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestOnlyListedVolumesAreSetAside(t *testing.T) {
+	t.Parallel()
+	script := documented(t, recoveryPage, setAsideHeading, "```sh\n([^`]*)")[0]
+	for list, want := range map[string][]string{
+		"NUMBERS":    nil,
+		"":           nil,
+		"1,2":        nil,
+		"holdfast-1": nil,
+		"1 2":        {"data-holdfast-1", "volume-of-data-holdfast-1", "data-holdfast-2", "volume-of-data-holdfast-2"},
+	} {
+		calls := kubectlCalls(t, strings.ReplaceAll(script, "NUMBERS", list), 0)
+		got := regexp.MustCompile(`\S*data-\S*`).FindAllString(calls, -1)
+		if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
+			t.Errorf("with the list %q, the script changes %q, want %q", list, got, want)
+		}
 	}
 }
 
