@@ -22,6 +22,14 @@ var superviseMutants = []mutant{
 	{"launcher's Ctrl-C is missed", "cmd/holdfast/supervise/shutdown.go",
 		"if typed {", "if false {",
 		"./cmd/holdfast/supervise", "TestLockOutlastsALauncherAfterCtrlC"},
+	// The same, under timeout(1), which sends two signals.
+	{"repeated signal ends the wait", "cmd/holdfast/supervise/shutdown.go",
+		"stoppedAgain := stops.poll()", "stoppedAgain := PendingStop(stops.signals) != 0",
+		"./cmd/holdfast/supervise", "TestRepeatedSignalDoesNotEndTheWait"},
+	// The same, only on a busy machine.
+	{"signal is dated when it is read", "cmd/holdfast/supervise/shutdown.go",
+		"s.polledAt.After(", "time.Now().After(",
+		"./cmd/holdfast/supervise", "TestSignalsOfOneStop"},
 	// A script does not learn that the child's shutdown ran without the lock.
 	{"loss after a launcher's exit is hidden", "cmd/holdfast/supervise/shutdown.go",
 		"return lost", "return false",

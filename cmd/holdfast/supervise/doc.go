@@ -22,9 +22,10 @@
 //
 // A launcher such as yarn 1 exits with a code as soon as it gets a termination signal, while its child
 // still shuts down. [Run] then waits for the command's groups until half of Command.KillAfter after
-// the last signal, or after the exit if Ctrl-C was typed. A further termination signal, Command.AtMost
-// or the loss of the lock ends the wait. Neither the supervisor nor the watchdog signals those processes,
-// because the command's signal handler may have started one as a service.
+// the last signal, or after the exit if Ctrl-C was typed. Command.AtMost or the loss of the lock ends the
+// wait. So does a further termination signal, except in the wait's first 500 ms: timeout(1) sends two for
+// one stop. Neither the supervisor nor the watchdog signals those processes, because the command's signal
+// handler may have started one as a service.
 //
 // # Retried commands
 //

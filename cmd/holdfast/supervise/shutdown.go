@@ -3,10 +3,15 @@
 package supervise
 
 import (
+	"os"
 	"slices"
 	"syscall"
 	"time"
 )
+
+// sameStopWindow is how long after a stop a further termination signal counts as a part of that stop. timeout(1) signals
+// the supervisor and then the supervisor's group, and a busy machine can delay the second signal.
+const sameStopWindow = 500 * time.Millisecond
 
 // awaitShutdown delays the end of a run whose command has exited with a code after a termination signal, until the
 // command's other processes have exited too. See "Launchers" in the package documentation. typed is Result.Typed.
@@ -38,10 +43,11 @@ func (r *run) awaitShutdown(typed bool) (lost bool) {
 
 	// The sender may follow up with SIGKILL, as "docker stop" does after 10 s, and the release must come before that.
 	deadline := r.stopSignalAt.Add(r.cmd.KillAfter / 2)
+	stops := newLaterStops(r.cmd.Signals, r.stopSignalAt)
 	for !r.allGone() {
 		lost = r.isLost() || r.lock.Remaining() <= 0
 		timeIsUp := time.Now().After(deadline) || r.maxHoldIsOver()
-		stoppedAgain := PendingStop(r.cmd.Signals) != 0
+		stoppedAgain := stops.poll()
 		if lost || timeIsUp || stoppedAgain {
 			r.logf("the command has exited, but some of its processes go on without the lock%s", r.nameLeftovers())
 			return lost
@@ -51,4 +57,28 @@ func (r *run) awaitShutdown(typed bool) (lost bool) {
 		r.forgetExited()
 	}
 	return false
+}
+
+// laterStops tells a new request to stop from a repeated signal of the previous one.
+type laterStops struct {
+	signals   <-chan os.Signal
+	windowEnd time.Time // see sameStopWindow
+	polledAt  time.Time // the earliest time at which a pending signal can have arrived
+}
+
+func newLaterStops(signals <-chan os.Signal, stoppedAt time.Time) *laterStops {
+	return &laterStops{signals: signals, windowEnd: stoppedAt.Add(sameStopWindow), polledAt: stoppedAt}
+}
+
+// poll consumes the pending signals, and reports whether a termination signal has arrived after sameStopWindow.
+// It dates a signal by the previous poll, because a supervisor that gets no CPU time reads an early signal late.
+func (s *laterStops) poll() bool {
+	afterWindow := s.polledAt.After(s.windowEnd)
+	s.polledAt = time.Now()
+
+	signaled := false
+	for PendingStop(s.signals) != 0 {
+		signaled = true
+	}
+	return signaled && afterWindow
 }

@@ -30,11 +30,15 @@ const slowChild = `nohup sh -c '` + endlessStep + `'`
 // polledLock counts the supervisor's lease checks, by which a test sees that the supervisor is still waiting.
 type polledLock struct {
 	*fakeLock
-	polls atomic.Int64
+	polls  atomic.Int64
+	onPoll atomic.Pointer[func()] // runs on the supervisor's goroutine
 }
 
 func (l *polledLock) Remaining() time.Duration {
 	l.polls.Add(1)
+	if onPoll := l.onPoll.Load(); onPoll != nil {
+		(*onPoll)()
+	}
 	return l.fakeLock.Remaining()
 }
 
@@ -85,6 +89,14 @@ func (l *launch) mustWait() {
 	}
 }
 
+// stopAgain sends a signal that is too late to be a part of the first stop.
+func (l *launch) stopAgain() {
+	l.t.Helper()
+	time.Sleep(sameStopWindow)
+	l.mustWait()
+	l.signals <- syscall.SIGTERM
+}
+
 // mustEnd checks the result of the run, and returns its warning, if any.
 func (l *launch) mustEnd(lost bool) (warning string) {
 	l.t.Helper()
@@ -121,6 +133,36 @@ func TestLockOutlastsAStoppedLauncher(t *testing.T) {
 	}
 }
 
+// The second signal of timeout(1) arrives when the wait for the launcher's child has begun.
+func TestRepeatedSignalDoesNotEndTheWait(t *testing.T) {
+	l := startLauncher(t, Command{KillAfter: time.Hour}, slowChild)
+	watchdog, err := syscall.Getpgid(l.pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// The watchdog is gone before the wait begins. The wait's first lease check sends the signal, which is therefore
+	// early enough on any machine.
+	var repeated atomic.Bool
+	l.lock.onPoll.Store(new(func() {
+		waiting := syscall.Kill(watchdog, 0) != nil
+		if waiting && !repeated.Swap(true) {
+			l.signals <- syscall.SIGTERM
+		}
+	}))
+	l.signals <- syscall.SIGTERM
+	awaitExit(t, watchdog)
+	l.mustWait()
+	if !repeated.Load() {
+		t.Fatal("the second signal was not sent")
+	}
+
+	l.killChild()
+	if warning := l.mustEnd(false); warning != "" {
+		t.Error(warning)
+	}
+}
+
 func TestWaitForAShutdownEnds(t *testing.T) {
 	for name, c := range map[string]struct {
 		cmd   Command
@@ -129,7 +171,7 @@ func TestWaitForAShutdownEnds(t *testing.T) {
 	}{
 		"time limit":     {cmd: Command{KillAfter: time.Second}},
 		"maximum hold":   {cmd: Command{KillAfter: time.Hour, AtMost: 5 * time.Second}},
-		"another signal": {cmd: Command{KillAfter: time.Hour}, event: func(l *launch) { l.signals <- syscall.SIGTERM }},
+		"another signal": {cmd: Command{KillAfter: time.Hour}, event: (*launch).stopAgain},
 		"break":          {cmd: Command{KillAfter: time.Hour}, event: func(l *launch) { close(l.lock.lost) }, lost: true},
 		"end of lease":   {cmd: Command{KillAfter: time.Hour}, event: func(l *launch) { l.lock.renew(0) }, lost: true},
 	} {
