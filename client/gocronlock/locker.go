@@ -15,11 +15,13 @@ import (
 )
 
 const (
-	// Half of MinHold is the time limit of an acquire, which includes a commit.
+	// Half of MinHold is the time limit of all attempts for a tick, which includes a commit.
 	shortestHold = 100 * time.Millisecond
 	// Below client.MaxLease, a hold is within every cluster's --max-lease, and does not lengthen the wait after
 	// a lost quorum.
 	longestHold = 4 * time.Minute
+	// orphanWait is the longest wait for the client to release the grant of an indeterminate attempt.
+	orphanWait = time.Second
 )
 
 // LockerConfig configures a [Locker].
@@ -29,8 +31,9 @@ type LockerConfig struct {
 
 	// MinHold keeps the key taken after a short run, so that a scheduler whose clock is behind does not repeat
 	// the tick. It is required, from 100 ms to 4 minutes. Use 30 s, however rarely a job runs, or half the shortest
-	// period if that is less. The clocks must agree within half of MinHold. Outages and stalls of the cluster
-	// prolong the hold, so one that is close to the period can skip a tick.
+	// period if that is less. The clocks must agree within half of MinHold, and a failover at a tick must end within
+	// the other half. Outages and stalls of the cluster prolong the hold, so one that is close to the period can skip
+	// a tick.
 	MinHold time.Duration
 
 	// Log reports skipped ticks, which gocron does not. The default is [slog.Default].
@@ -60,7 +63,8 @@ func NewLocker(cl *client.Client, config LockerConfig) (*Locker, error) {
 	return &Locker{client: cl, config: config}, nil
 }
 
-// Lock tries once to acquire the job's key. gocron skips the tick if it fails.
+// Lock acquires the job's key unless it is taken. gocron skips the tick if Lock fails. If a failover interrupts the
+// attempt, Lock tries again at the next leader, within half of MinHold.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	log := l.config.Log.With("job", job)
 	lock, err := l.acquire(ctx, l.config.Prefix+job)
@@ -75,12 +79,34 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	return jobLock{lock, log}, nil
 }
 
+// acquire makes one attempt, and up to two more if a failover has left the first indeterminate. Without those, no
+// scheduler might run the tick: the others' attempts are indeterminate too, or find the key taken by an unseen grant.
 func (l *Locker) acquire(ctx context.Context, key string) (*client.Lock, error) {
-	// A grant that a reconnect has delayed could come after another scheduler's MinHold, and repeat its tick.
+	// A grant that a failover has delayed could come after another scheduler's MinHold, and repeat its tick.
 	ctx, cancel := context.WithTimeout(ctx, l.config.MinHold/2)
 	defer cancel()
+
+	lock, err := l.attempt(ctx, key, 0)
+	if !errors.Is(err, client.ErrIndeterminate) || ctx.Err() != nil {
+		return lock, err
+	}
+
+	// A wait of 0 allows 5 s for the election, whereas a short wait would end during it.
+	lock, err = l.attempt(ctx, key, 0)
+	if !errors.Is(err, client.ErrTimeout) {
+		return lock, err
+	}
+
+	// The holder may be the first attempt, whose grant the client is releasing.
+	return l.attempt(ctx, key, min(orphanWait, l.config.MinHold/4))
+}
+
+func (l *Locker) attempt(ctx context.Context, key string, wait time.Duration) (*client.Lock, error) {
+	// With a shorter lease, MinHold would depend on a renewal, which a scheduler that is cut off cannot make.
+	lease := max(client.DefaultLease, l.config.MinHold)
 	// A locker cannot stop a job, so the key must stay taken through an outage that outlasts the lease.
-	return l.client.TryAcquire(ctx, key, client.WithAtLeast(l.config.MinHold), client.WithRenewalUntilRelease())
+	return l.client.Acquire(ctx, key, client.WithWait(wait), client.WithLease(lease),
+		client.WithAtLeast(l.config.MinHold), client.WithRenewalUntilRelease())
 }
 
 type jobLock struct {

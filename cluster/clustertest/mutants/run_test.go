@@ -27,8 +27,8 @@ func (m mutant) noticed(t *testing.T) {
 	t.Parallel()
 	// Nearly all the time goes into compiling the package under test, so do not optimize it.
 	cmd := exec.Command("go", "test", "-tags", tags, "-gcflags=-N -l -dwarf=false", "-count=1", "-vet=off",
-		"-timeout", "2m", "-failfast", "-overlay", m.overlay(t), "-run", "^"+m.test+"$", m.pkg)
-	cmd.Dir = root
+		"-timeout", "2m", "-failfast", "-overlay", m.overlay(t), "-run", "^"+m.test+"$")
+	cmd.Dir = filepath.Join(root, m.pkg) // the package may be in a module of its own
 	out, err := cmd.CombinedOutput()
 	if err == nil {
 		t.Fatalf("%s passes with the mutant", m.test)
