@@ -3,6 +3,7 @@ package io.github.holdfastlock.shedlock;
 import io.github.holdfastlock.HeldLock;
 import io.github.holdfastlock.HoldfastClient;
 import io.github.holdfastlock.HoldfastException;
+import io.github.holdfastlock.IndeterminateException;
 import io.github.holdfastlock.LockLostException;
 import io.github.holdfastlock.LockOptions;
 import java.time.Duration;
@@ -21,6 +22,8 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
     private static final Duration SHORTEST_LEASE = Duration.ofSeconds(1);
     /** Recovery from a lost quorum waits for the longest lease ever granted, and always for longer than this. */
     private static final Duration LONGEST_RENEWED_LEASE = Duration.ofMinutes(4);
+    /** The longest wait for the client to release the grant of an indeterminate attempt. */
+    private static final Duration ORPHAN_WAIT = Duration.ofSeconds(1);
 
     private final HoldfastClient client;
     private final String prefix;
@@ -48,17 +51,66 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
         return new HoldfastLockProvider(client, prefix, false);
     }
 
-    /** Returns empty only if the key is taken, because ShedLock then skips the job silently. */
+    /**
+     * Returns empty only if the key is taken, because ShedLock then skips the job silently. If a failover interrupts
+     * the attempt, it tries again at the next leader, within half of lockAtLeastFor.
+     */
     @Override
     public Optional<SimpleLock> lock(LockConfiguration job) {
-        LockOptions attempt = LockOptions.noWait();
-        LockOptions options = renews ? attempt.withRenewalUntilRelease() : attempt.withoutRenewal();
         try {
-            return client.tryLock(prefix + job.getName(), options.withLease(lease(job)))
-                    .map(held -> new JobLock(held, job));
+            return acquire(job).map(held -> new JobLock(held, job));
         } catch (HoldfastException | IllegalArgumentException | InterruptedException e) {
             throw failure(job, e);
         }
+    }
+
+    /**
+     * Makes one attempt, and retries if it is indeterminate. Otherwise no worker might run the tick: the others'
+     * attempts are indeterminate too, or find the key taken by an unseen grant.
+     */
+    private Optional<HeldLock> acquire(LockConfiguration job) throws InterruptedException {
+        long began = System.nanoTime();
+        try {
+            return attempt(job, Duration.ZERO);
+        } catch (IndeterminateException interrupted) {
+            if (tooLateToRetry(job, began)) {
+                throw interrupted;
+            }
+
+            Optional<HeldLock> held = retry(job);
+            if (held.isPresent() && tooLateToRetry(job, began)) {
+                held.get().releaseQuietly(Duration.ZERO);
+                throw new LockException("lock job " + job.getName() + ": skipped the tick, because a failover has "
+                        + "outlasted half of lockAtLeastFor; raise that", interrupted);
+            }
+            return held;
+        }
+    }
+
+    private Optional<HeldLock> retry(LockConfiguration job) throws InterruptedException {
+        // A wait of 0 allows 5 s for the election, whereas a short wait would end during it.
+        Optional<HeldLock> held = attempt(job, Duration.ZERO);
+        if (held.isPresent()) {
+            return held;
+        }
+
+        // The holder may be the first attempt, whose grant the client is releasing.
+        return attempt(job, Collections.min(List.of(ORPHAN_WAIT, job.getLockAtLeastFor().dividedBy(4))));
+    }
+
+    /**
+     * Reports whether another worker may have run the tick, and its minimum hold may be over. The other half of
+     * lockAtLeastFor allows for a clock that is behind. Without lockAtLeastFor, it is always too late.
+     */
+    private static boolean tooLateToRetry(LockConfiguration job, long began) {
+        Duration elapsed = Duration.ofNanos(System.nanoTime() - began);
+        return elapsed.compareTo(job.getLockAtLeastFor().dividedBy(2)) >= 0;
+    }
+
+    private Optional<HeldLock> attempt(LockConfiguration job, Duration wait) throws InterruptedException {
+        LockOptions options = LockOptions.waiting(wait).withLease(lease(job));
+        return client.tryLock(prefix + job.getName(),
+                renews ? options.withRenewalUntilRelease() : options.withoutRenewal());
     }
 
     private Duration lease(LockConfiguration job) {
