@@ -53,6 +53,32 @@ func TestRoutesAreDescribed(t *testing.T) {
 	}
 }
 
+// A reference or a union becomes a type of its own in a generated client. openapi-generator assigns it the bare
+// default, which does not compile in Go or Java. "make test-generated-clients" runs the generator itself.
+func TestOnlyPlainFieldsHaveDefaults(t *testing.T) {
+	var check func(path string, value any)
+	check = func(path string, value any) {
+		switch value := value.(type) {
+		case []any:
+			for i, element := range value {
+				check(fmt.Sprint(path, "/", i), element)
+			}
+		case map[string]any:
+			for _, keyword := range []string{"$ref", "oneOf", "anyOf", "allOf"} {
+				if value[keyword] != nil && value["default"] != nil {
+					t.Errorf("%s has a default beside %s: state the default in its description", path, keyword)
+				}
+			}
+			for name, member := range value {
+				check(path+"/"+name, member)
+			}
+		}
+	}
+	var doc any
+	must(t, json.Unmarshal(openAPI, &doc))
+	check("#", doc)
+}
+
 func TestErrorsAreDescribed(t *testing.T) {
 	manual := readFile(t, "../../docs/reference/http-api.md")
 	all := []failure{notLeader, badRequest, unauthenticated, forbidden, notFound, badMethod, tooSlow, timeout, notHeld,
