@@ -53,7 +53,7 @@ test-race: ## the concurrent ones among those, with the race detector
 		wait $$first && [ -z "$$failed" ]
 test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
 NIGHTLY = test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
-	test-recipes test-redis-libraries test-bun-deno
+	test-recipes test-redis-libraries test-generated-clients test-bun-deno
 test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
 test-all: test test-race test-integration test-nightly ## all four tiers
 
@@ -113,6 +113,8 @@ test-bun-deno: build ## the TypeScript client on Bun and Deno
 	$(NPM) run test:bun-deno
 test-redis-libraries: build ## Redis libraries for Java and Node.js, against the gateway
 	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
+test-generated-clients: build ## HTTP clients from openapi-generator, against a cluster
+	cd deploy && $(INTEGRATION) -tags $(TAGS),integration,nightly -run TestGeneratedClients ./tests
 test-releases: build ## the programs of all releases, with this version
 	$(INTEGRATION) $$(.ci/integration-tests $$(grep -l forEachRelease cluster/clustertest/*_test.go)) -all-releases
 test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
@@ -160,7 +162,7 @@ api: ## compare the Go API with the releases and its listing; UPDATE=1 rewrites 
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
-lint test-deploy test-redis-libraries test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+lint test-deploy test-redis-libraries test-generated-clients test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
 ##@ Measure
 bench: ## microbenchmarks in benchstat's format, COUNT times each

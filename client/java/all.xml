@@ -27,6 +27,7 @@
           <sourceDirectories>
             <directory>${project.basedir}</directory>
             <directory>${project.basedir}/../../cmd/holdfast/internal/redisgateway/libraries</directory>
+            <directory>${project.basedir}/../../deploy/tests/testdata/generated</directory>
           </sourceDirectories>
           <excludes>**/target/**</excludes>
         </configuration>
