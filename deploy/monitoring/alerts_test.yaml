@@ -168,6 +168,69 @@ tests:
               summary: Prometheus has no holdfast targets
               description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
+          - exp_labels: {severity: critical, job: holdfast}
+            exp_annotations:
+              summary: Prometheus has no holdfast targets in job holdfast
+              description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
+
+  - name: one of two clusters loses its targets
+    interval: 1m
+    input_series:
+      - {series: 'up{job="holdfast", instance="n1"}', values: '1x5'}
+      - {series: 'up{job="holdfast-gone", instance="n1"}', values: '1 1 stale'}
+      - {series: 'up{job="holdfast-gone", instance="n2"}', values: '1 1 stale'}
+      - {series: 'up{job="holdfast-down-then-gone", instance="n1"}', values: '0 0 stale'}
+      - {series: 'up{job="holdfast-back", instance="n1"}', values: '1 1 stale _ 1'}
+      - {series: 'up{job="other", instance="n1"}', values: '1 1 stale'}
+    alert_rule_test:
+      - eval_time: 2m55s
+        alertname: HoldfastNotWatched
+      - eval_time: 3m
+        alertname: HoldfastNotWatched
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast-gone}
+            exp_annotations:
+              summary: Prometheus has no holdfast targets in job holdfast-gone
+              description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
+          - exp_labels: {severity: critical, job: holdfast-down-then-gone}
+            exp_annotations:
+              summary: Prometheus has no holdfast targets in job holdfast-down-then-gone
+              description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
+          - exp_labels: {severity: critical, job: holdfast-back}
+            exp_annotations:
+              summary: Prometheus has no holdfast targets in job holdfast-back
+              description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
+      - eval_time: 4m
+        alertname: HoldfastNotWatched
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast-gone}
+            exp_annotations:
+              summary: Prometheus has no holdfast targets in job holdfast-gone
+              description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
+          - exp_labels: {severity: critical, job: holdfast-down-then-gone}
+            exp_annotations:
+              summary: Prometheus has no holdfast targets in job holdfast-down-then-gone
+              description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
+
+  - name: clusters that are still watched
+    interval: 5s
+    input_series:
+      - {series: 'up{job="holdfast-down", instance="n1"}', values: '1x11 0x48'}
+      - {series: 'up{job="holdfast-gap", instance="n1"}', values: '1x11 stale _x5 1x42'}
+      - {series: 'up{job="holdfast-replaced", instance="old"}', values: '1x11 stale'}
+      - {series: 'up{job="holdfast-replaced", instance="new"}', values: '_x18 1x42'}
+      - {series: 'up{job="holdfast-shrunk", instance="n1"}', values: '1x60'}
+      - {series: 'up{job="holdfast-shrunk", instance="n2"}', values: '1x11 stale'}
+      # While Prometheus restarts, it writes neither samples nor stale markers.
+      - {series: 'up{job="holdfast-restart", instance="n1"}', values: '1x11 _x24 1x24'}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'max_over_time(ALERTS{alertname="HoldfastNotWatched", alertstate="firing"}[5m])', exp_samples: []}
 
   - name: one pod of five has no address
     interval: 5s

@@ -1,5 +1,6 @@
 # Example scrape configuration. One job is one cluster, named holdfast or
 # holdfast-SOMETHING: the alerts and the dashboard select on that name.
+# Give each cluster its own job: a shared one hides a lost quorum.
 scrape_configs:
   - job_name: holdfast
     scrape_interval: 5s

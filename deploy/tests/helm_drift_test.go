@@ -2,6 +2,7 @@ package tests
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -150,6 +151,12 @@ func TestChartAlertsCoverOneRelease(t *testing.T) {
 			}
 		}
 	}
+	promtool(t, "check", "rules", writeRules(t, spec))
+}
+
+// writeRules writes the chart's rules to a file for promtool, and returns its path.
+func writeRules(t *testing.T, spec monitoringv1.PrometheusRuleSpec) string {
+	t.Helper()
 	text, err := yaml.Marshal(spec)
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +165,46 @@ func TestChartAlertsCoverOneRelease(t *testing.T) {
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, "check", "rules", file)
+	return file
+}
+
+// The plain rules know a job only for an hour after its last target. The chart knows its job, so its alert lasts, and
+// fires too if there never was a target. alerts_test.yaml evaluates every 5 s, which is too slow for an hour.
+func TestHowLongNotWatchedLasts(t *testing.T) {
+	t.Parallel()
+	const test = `
+rule_files: [%q]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="holdfast-a.prod", instance="n1"}', values: '_x3 1 1 stale'}
+      - {series: 'up{job="holdfast-b.prod", instance="n1"}', values: '1x65'}
+    promql_expr_test:
+      - eval_time: 63m
+        expr: &alerts count by (job, alertstate) (ALERTS{alertname="HoldfastNotWatched"})
+        exp_samples: &firing [{labels: '{job="holdfast-a.prod", alertstate="firing"}', value: 1}]
+      - {eval_time: 4m, expr: *alerts, exp_samples: []}
+      - {eval_time: 6m, expr: *alerts, exp_samples: *firing}
+      - {eval_time: 2m, expr: *alerts, exp_samples: %[2]s}
+      - {eval_time: 65m, expr: *alerts, exp_samples: %[2]s}
+`
+	check := func(rules, outsideTheHour string) {
+		t.Helper()
+		file := filepath.Join(t.TempDir(), "test.yaml")
+		if err := os.WriteFile(file, fmt.Appendf(nil, test, rules, outsideTheHour), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		promtool(t, "test", "rules", file)
+	}
+
+	plain, err := filepath.Abs("monitoring/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	check(plain, "[]")
+
+	out := helmRelease{name: "a", namespace: "prod", values: secureValues}.render(t)
+	check(writeRules(t, oneOf[*monitoringv1.PrometheusRule](t, out.objects).Spec), "*firing")
 }
 
 // A release with a longer backup interval does not alert after the manifests' three hours.

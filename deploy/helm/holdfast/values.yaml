@@ -162,7 +162,8 @@ dashboard:
     grafana_dashboard: "1"
   annotations: {}
 # The job label of this release's metrics, which the alerts and the dashboard select. The default is
-# holdfast-RELEASE.NAMESPACE. Set it if Prometheus scrapes the nodes without the ServiceMonitor.
+# holdfast-RELEASE.NAMESPACE. Set it if Prometheus scrapes the nodes without the ServiceMonitor. Each
+# release needs its own job: a shared one hides a lost quorum.
 metricsJob: ""
 
 # Flags of "holdfast serve", such as {max-sessions: 50000}. They override the chart's own.

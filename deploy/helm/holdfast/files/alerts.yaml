@@ -32,11 +32,14 @@ groups:
 
       - alert: HoldfastNotWatched
         # A pod without an IP address is not in DNS and so is not a target: no other alert would fire.
-        expr: absent(up{job=~"holdfast.*"})
+        # absent() is silent while any cluster has a target, so the second part names each job that has lost all of its own.
+        expr: |
+          absent(up{job=~"holdfast.*"})
+            or (max by (job) (max_over_time(up{job=~"holdfast.*"}[1h])) unless on (job) up{job=~"holdfast.*"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus has no holdfast targets
+          summary: Prometheus has no holdfast targets{{ with $labels.job }} in job {{ . }}{{ end }}
           description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
 
