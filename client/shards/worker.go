@@ -22,9 +22,12 @@ type Worker struct {
 	Client *client.Client // give it a logger, which reports outages
 	Group  string         // starts the group's keys
 	Name   string         // unique in the group; a worker that returns under its name gets the same shards
-	Shards int            // the same for all workers
+	Shards int            // the same for all workers; if items map to shards by this count, stop all before it changes
 
 	// Serve works on a shard until ctx is done. The shard moves only after it has returned.
+	//
+	// It must retry the errors of the shard itself. An early return ends the worker, and the shard then moves on to
+	// end the next one.
 	Serve func(ctx context.Context, shard int, token uint64) error
 }
 

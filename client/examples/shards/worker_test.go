@@ -7,6 +7,7 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -159,4 +160,50 @@ func TestFailedWorkerLeaves(t *testing.T) {
 			g.wantSpread(a)
 		}
 	})
+}
+
+// A shard that fails wherever it runs ends every worker, unless Serve retries as the example does.
+func TestFailingShard(t *testing.T) {
+	const workers = 3
+	for name, c := range map[string]struct {
+		wrap      func(serveFunc) serveFunc
+		wantEnded int
+	}{
+		"returned": {func(work serveFunc) serveFunc { return work }, workers},
+		"retried":  {retrying, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withGroup(t, 0, func(g *group) {
+				repair := time.Now().Add(3 * retryDelay)
+				var resumed atomic.Bool
+				serve := c.wrap(func(ctx context.Context, shard int, _ uint64) error {
+					if shard == 0 {
+						if time.Now().Before(repair) {
+							return errors.New("corrupt item")
+						}
+						resumed.Store(true)
+					}
+					<-ctx.Done()
+					return ctx.Err()
+				})
+
+				ctx, stop := context.WithCancel(g.Context())
+				results := make(chan error, workers)
+				for i := range workers {
+					w := &shards.Worker{Client: g.cluster.Client(), Group: "g", Name: fmt.Sprint(i), Shards: shardCount, Serve: serve}
+					go func() { results <- w.Run(ctx) }()
+				}
+				time.Sleep(5 * retryDelay)
+				ended := len(results)
+				if ended != c.wantEnded || resumed.Load() != (ended == 0) {
+					g.Errorf("%d workers have ended, want %d; the shard has resumed: %t", ended, c.wantEnded, resumed.Load())
+				}
+
+				stop()
+				for range workers {
+					<-results
+				}
+			})
+		})
+	}
 }
