@@ -79,9 +79,12 @@ func WithValue(v string) AcquireOption {
 }
 
 // WithAtLeast keeps the key taken for at least d after the grant, from 0 to 24 h, however soon the lock is
-// released. A short job that is started on several machines with a wait of 0 then runs only once. The release
-// is delayed for what remains of d; see [Lock.ReleaseAfter]. Outages and stalls of the cluster prolong the hold,
-// so keep d well below a scheduled job's interval, or its next run may be skipped.
+// released. The release is delayed for what remains of d; see [Lock.ReleaseAfter]. Outages and stalls of the cluster
+// prolong the hold, so keep d well below a scheduled job's interval, or its next run may be skipped.
+//
+// A job that several machines start with [Client.Do] and a wait of 10 s then runs only once, also through a failover.
+// Keep that wait below the lease and at most a third of d, which must exceed the wait plus the difference between
+// the machines' start times.
 //
 // The minimum also holds if the holder dies: if d is longer than the lease, the client extends the lease to d before
 // it returns the lock, even with [WithoutRenewal]. The key of a dead holder may then stay taken for up to d from

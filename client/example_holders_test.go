@@ -41,20 +41,22 @@ func ExampleWithAtLeast() {
 	}
 	defer cl.Close()
 
-	for _, machine := range []string{"web1", "web2"} { // each starts the job at about the same time
-		err := cl.Do(ctx, "send-invoices", func(context.Context) error {
-			fmt.Println(machine, "sends the invoices")
-			return nil
-		}, client.WithWait(0), client.WithAtLeast(5*time.Minute))
-		if errors.Is(err, client.ErrTimeout) {
-			fmt.Println(machine, "skips the job")
-		} else if err != nil {
-			log.Fatal(err)
-		}
+	// Several machines start this job at about the same time. The wait outlasts a failover.
+	err = cl.Do(ctx, "send-invoices", func(context.Context) error {
+		fmt.Println("sending the invoices")
+		return nil
+	}, client.WithWait(10*time.Second), client.WithAtLeast(5*time.Minute))
+	if errors.Is(err, client.ErrTimeout) {
+		fmt.Println("another machine has the job")
+	} else if err != nil {
+		log.Fatal(err)
 	}
+
+	_, err = cl.TryAcquire(ctx, "send-invoices")
+	fmt.Println("the key is still taken:", errors.Is(err, client.ErrTimeout))
 	// Output:
-	// web1 sends the invoices
-	// web2 skips the job
+	// sending the invoices
+	// the key is still taken: true
 }
 
 func ExampleClient_Watch() {

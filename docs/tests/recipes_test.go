@@ -207,8 +207,23 @@ var recipes = map[string]func(r recipe){
 		}
 	},
 	"Never repeat a run": func(r recipe) {
-		if first, second := r.start(r.blocks[0]).finish(), r.start(r.blocks[0]).finish(); first != "./digest.sh\n" || second != "" {
-			r.Errorf("the first machine printed %q, the second %q", first, second)
+		waiters := map[string]script{} // all wait at the same time
+		for ending, job := range map[string]string{"success": "exit 0", "failure": "exit 3", "crash": "kill -KILL $PPID"} {
+			key := "billing/" + ending
+			command := strings.Replace(strings.TrimSpace(r.blocks[0]), "billing/digest", key, 1)
+			first := r.start(strings.Replace(command, "./digest.sh", "sh -c 'echo started; read -r _; "+job+"'", 1) + " || true")
+			first.prints("started")
+			waiters[key] = r.start(command)
+			first.finish()
+		}
+
+		for key, waiter := range waiters {
+			if out := waiter.finish(); out != "" {
+				r.Errorf("%s: the second machine printed %q", key, out)
+			}
+			if left := r.await(key, 1, 0)[0].Remaining; left < 5*time.Minute {
+				r.Errorf("%s stays taken for only %v", key, left)
+			}
 		}
 	},
 	"Keep different jobs apart": func(r recipe) {

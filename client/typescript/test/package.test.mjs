@@ -95,6 +95,12 @@ describe("the package", { concurrency: true }, () => {
 const CLIENT = 'import { Client } from "holdfast";\nexport const client = Client.fromEnv();\n';
 
 describe("the manual's recipe", () => {
+  it("to skip a job skips it on a later machine", async () => {
+    const job = recipe("skips it").replaceAll("hourly-job", "twice");
+    assert.equal(await node("first.mjs", CLIENT + job), "this machine runs the job\n");
+    assert.equal(await node("later.mjs", CLIENT + job.replace("waitMs: 10_000", "waitMs: 0")), "this machine skips it\n");
+  });
+
   it("to skip a job reports the timeout of an inner lock", async () => {
     const job = recipe("skips it").replaceAll("hourly-job", "outer")
       .replace(/console.log\(.* runs the job.*/, 'await client.acquire("inner"); await client.acquire("inner", { waitMs: 0 });');

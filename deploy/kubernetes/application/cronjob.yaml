@@ -5,12 +5,12 @@ metadata:
   name: invoices
 spec:
   schedule: "0 * * * *"
-  startingDeadlineSeconds: 300 # with the retries, below --at-least: a later start would repeat the run
+  startingDeadlineSeconds: 300 # with the retries and their --wait, below --at-least: a later start would repeat the run
   jobTemplate:
     spec:
       # Retry only if holdfast was unreachable. After a failed run the key is still taken, so a retry would
       # skip the work and report success. For --once, start from docs/scheduled-jobs.md#kubernetes instead:
-      # this podFailurePolicy and --wait 0s would keep a new pod from taking over a failed or deleted one.
+      # this podFailurePolicy and the short --wait would keep a new pod from taking over a failed or deleted one.
       backoffLimit: 3
       podFailurePolicy:
         rules:
@@ -24,7 +24,7 @@ spec:
           containers:
             - name: invoices
               image: billing
-              command: [holdfast, lock, billing/invoices, --wait, 0s, --lease, 5m, --at-least, 10m, --conflict-exit-code, "0", --]
+              command: [holdfast, lock, billing/invoices, --wait, 10s, --lease, 5m, --at-least, 10m, --conflict-exit-code, "0", --]
               args: [/app/invoices]
               envFrom:
                 - configMapRef: {name: holdfast-client}

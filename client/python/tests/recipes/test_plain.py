@@ -5,7 +5,7 @@ import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing
 
 import anyio
 import pytest
@@ -47,8 +47,8 @@ def test_a_job_is_skipped_only_if_its_own_key_is_taken(client, key, capsys):
         names = dict(holdfast=holdfast, client=client, key=key + "/outer")
         exec(recipe.replace('print("backing up")', f'client.acquire("{key}/inner", wait=0)'), names)
 
-    for _ in range(2):
-        exec(recipe, dict(holdfast=holdfast, client=client, key=key))
+    for code in recipe, recipe.replace("wait=10", "wait=0"):
+        exec(code, dict(holdfast=holdfast, client=client, key=key))
     output = capsys.readouterr().out
     assert re.findall("backing up|skipped", output) == ["backing up", "skipped"]
 
@@ -61,8 +61,9 @@ def back_up(client, key):
     return output[0]
 
 
+@pytest.mark.nightly
 def test_one_of_many_callers_runs_the_job(client, key):
-    with ThreadPoolExecutor(20) as callers:
+    with ThreadPoolExecutor(60) as callers:
         outputs = list(callers.map(back_up, [client] * 60, [key] * 60))
     assert outputs.count("backing up") == 1
 
@@ -88,12 +89,8 @@ def test_no_job_is_skipped_in_a_pause_of_grants_or_an_outage(tmp_path, key):
 
 @pytest.mark.nightly
 def test_no_job_is_skipped_while_the_leader_is_frozen(tmp_path, key):
-    def outcome():
-        with suppress(holdfast.Indeterminate, holdfast.Unavailable):
-            return back_up(client, f"{key}/{time.monotonic_ns()}")  # an indeterminate call may hold an earlier key
-
     with start_cluster(tmp_path) as cluster, holdfast.Client(cluster.endpoints) as client, frozen_leader(cluster):
-        assert until(outcome, 120) == "backing up"
+        assert back_up(client, key) == "backing up"
 
 
 def test_a_leader_on_a_daemon_thread_exits_quietly(tmp_path, cluster, client):

@@ -59,10 +59,13 @@ enough for three earlier attempts of --at-most if that is longer, up to 24h.
 --once takes one exclusive key, and cannot be combined with --at-least or
 --conflict-exit-code 0.
 
-If a failed job must not be repeated, --wait 0s makes the others skip it (exit
-code 75) while it is running, and --at-least also for a while after a short run.
-Add --conflict-exit-code 0 to skip it silently, as suits cron; every other
-failure is still reported.
+If a failed job must not be repeated, use --at-least with --wait 10s. The others
+then skip the job (exit code 75), and a failover does not make all of them miss
+it. Keep the wait below --lease, and at most a third of --at-least, which must
+exceed the wait plus the difference between the machines' start times. Without
+--at-least, use --wait 0s, or a waiting machine repeats the job. Add
+--conflict-exit-code 0 to skip it silently, as suits cron; every other failure
+is still reported.
 
 --at-least keeps the key taken until that long after the grant, however the
 command ends. holdfast does not wait for that time. If the command could not be
@@ -76,7 +79,8 @@ and SIGKILL after --kill-after. The lock is renewed meanwhile, and the exit code
 is 74. A process that SIGKILL cannot end, such as a step of another user, does
 not keep the key: the lease expires, and the next holder runs beside it. Protect
 the resource against such a step by fencing with HOLDFAST_TOKEN. Prefer
---at-most to timeout(1), which hides Ctrl-C from --once.
+--at-most to a timeout(1) in the command, which hides Ctrl-C from --once, and
+can have the key released while a launcher's child still shuts down.
 
 With --limit N, up to N commands hold the key together. With --shared, as many
 do as the nodes allow (16,384 by default), but not together with a command that
@@ -140,8 +144,8 @@ Child processes:
     as yarn 1 does before its child, the lock is held until its other processes
     have exited. Without --once, they get no further signal, and the wait ends
     half of --kill-after after the signal, or after the exit if you typed
-    Ctrl-C. Another such signal, --at-most or a lost lock (exit code 74) ends
-    it sooner. holdfast warns of the processes that remain.
+    Ctrl-C. Another such signal after the first 500 ms, --at-most or a lost lock
+    (exit code 74) ends it sooner. holdfast warns of the processes that remain.
   - Signals cannot reach a daemon, which has a session of its own and has left
     its parent. They do reach a helper that it has left behind, such as the
     ProxyJump of an ssh ControlPersist connection. Open a connection that other
@@ -176,7 +180,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		Long:  lockHelp,
 		Example: `  holdfast lock nightly-report -- ./report.sh
   holdfast lock digest --once 10m --at-most 15m -- ./digest.sh
-  holdfast lock backup --wait 0s --at-least 5m -E 0 -- ./backup.sh
+  holdfast lock backup --wait 10s --at-least 5m -E 0 -- ./backup.sh
   holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
   holdfast lock db/primary --value 10.0.0.5:5432 -- ./primary.sh
   holdfast lock accounts/7 accounts/9 -- ./transfer.sh

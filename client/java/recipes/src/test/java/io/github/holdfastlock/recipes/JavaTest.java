@@ -34,7 +34,9 @@ class JavaTest {
             new Example("account/1", options[1], "\"debiting with token \"", "work.run()"),
             new Example("primary", Manual.CLIENT.block("client.watch"), "\"the primary is at \"", "work.run()"),
             new Example("inventory", Manual.CLIENT.block("client.asLock"), "\"counting\"", "work.run()")));
-    private final Example hourly = new Example("backup", options[2], "\"backing up\"", "work.run()");
+    /** With its full wait, the callers that skip the job would occupy their threads for over a minute. */
+    private final Example hourly = new Example("backup", Manual.replace("ofSeconds(10)", "ofMillis(100)", options[2]),
+            "\"backing up\"", "work.run()");
 
     /** Code that locks the key, and the expression in it that the work replaces. */
     private record Example(String key, String code, String expression, String work) {
@@ -92,7 +94,7 @@ class JavaTest {
     }
 
     @Test
-    void waitersRunAfterAPauseOfGrantsAndASingleAttemptFailsVisibly() throws Exception {
+    void waitersRunAfterAPauseOfGrantsAndAShortWaitFailsVisibly() throws Exception {
         compile();
         try (var cluster = Cluster.brieflyPaused(dir); var callers = start(cluster, "Examples", "stay")) {
             for (Example example : waiting) {
