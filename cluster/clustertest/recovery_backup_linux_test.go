@@ -42,7 +42,7 @@ func TestRebuildFromBackup(t *testing.T) {
 	// The same line while n1 reboots, and n2 is back with its old data. That data is given up, so only n1's can be in the way.
 	r.run("touch 10.0.0.1/off; rm 10.0.0.2/off")
 	r.on("10.0.0.1", 0, "", crash)
-	r.fails(strings.TrimSpace(command)+" --reverted n2 --yes", 78, `nothing was stopped: .*disks of n1 n3.*--lost-dir /var/lib/holdfast/recovered-from-n1-\w+\n`)
+	r.fails(strings.TrimSpace(command)+" --reverted n2 --yes", 78, `nothing was stopped: .*disks of n1 n3.*--lost-dir /var/lib/holdfast/recovered-from-n1-\w+ only`)
 	r.on("10.0.0.1", 0, "", "systemctl start holdfast")
 	r.run("rm 10.0.0.1/off; touch 10.0.0.2/off")
 

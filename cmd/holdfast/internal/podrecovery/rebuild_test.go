@@ -86,7 +86,7 @@ func TestRepeatedRebuildWhileTheFounderReboots(t *testing.T) {
 		f.setAside("h-1", "h-2")
 		f.settle()
 
-		refusal := `disks of h-0, which.*--lost-dir (\S+)\nexit 78$`
+		refusal := `disks of h-0, which.*--lost-dir (\S+) only.*\nexit 78$`
 		dir := regexp.MustCompile(refusal).FindStringSubmatch(f.run(fromBackup, refusal))[1]
 		checkNothingChanged(f)
 		f.run(fromBackup+" --lost-dir "+dir, "voters: h-2\n")

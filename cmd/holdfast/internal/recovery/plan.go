@@ -35,11 +35,14 @@ func (s Situation) plan(rescued []Backup) (plan, error) {
 	}
 
 	best := s.source()
-	p := plan{recordedLease: max(s.longestLease(), best.LongestLease)}
+	p := plan{lease: max(s.longestLease(), best.LongestLease)}
 	for _, b := range s.comparedBackups(rescued) {
+		p.lease = max(p.lease, b.LongestLease())
+	}
+	p.recordedLease = p.lease
+	for _, b := range rescued { // a backup that --reverted gives up still proves its lease
 		p.recordedLease = max(p.recordedLease, b.LongestLease())
 	}
-	p.lease = p.recordedLease
 	// A revert or a divergence can erase the record on every node.
 	if slices.ContainsFunc(s.nodes, s.isReverted) || s.hasDiverged() {
 		p.lease = max(p.lease, s.maxLease())

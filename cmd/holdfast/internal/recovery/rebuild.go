@@ -73,9 +73,15 @@ func (s Situation) checkEarlierRebuild() error {
 	if slices.ContainsFunc(s.nodes, isNamed) { // on hosts, the nodes can differ in their base directory
 		return nil
 	}
+
+	// No punctuation follows the directory, because it would be copied along.
+	override := "Add --lost-dir " + s.nodes[0].dir(rebuilt)
+	if s.LostDir != "" {
+		override = "Your --lost-dir names another directory. Replace it with --lost-dir " + s.nodes[0].dir(rebuilt)
+	}
 	return Refuse("the cluster has been rebuilt from %s before, and its newer locks may be on the disks of %s, which could not be examined: "+
-		"bring those back, and repeat the command. If they are gone for good, or have never had that cluster's data, add --lost-dir %s",
-		s.FromBackup.File, unexamined, s.nodes[0].dir(rebuilt))
+		"bring those back, and repeat the command. %s only if they are gone for good, or have never had that cluster's data",
+		s.FromBackup.File, unexamined, override)
 }
 
 // earlierRebuild returns the latest lineage that descends from a rebuild from this backup and may have served, or "".

@@ -162,10 +162,10 @@ func TestRepeatedRebuildWhileTheFounderReboots(t *testing.T) {
 func TestLostDirNamesOneLoss(t *testing.T) {
 	s, r := rebuiltOnN1(t, Request{Lost: allThree})
 	s.turnOff("n1")
-	dir := regexp.MustCompile(`--lost-dir (.*)$`).FindStringSubmatch(s.run(r, mayBeOnN1).Error())[1]
+	dir := regexp.MustCompile(`Add --lost-dir (\S+)`).FindStringSubmatch(s.run(r, mayBeOnN1).Error())[1]
 	for _, wrong := range []string{base, ".", strings.TrimPrefix(dir, base+"/"), "/other" + dir, dir + "/x", dir[:len(dir)-1]} {
 		r.LostDir = wrong
-		checkNothingStopped(s, s.run(r, mayBeOnN1))
+		checkNothingStopped(s, s.run(r, mayBeOnN1+".*names another directory"))
 	}
 
 	s.now = s.now.Add(2 * time.Hour)
@@ -175,7 +175,7 @@ func TestLostDirNamesOneLoss(t *testing.T) {
 	s.turnOff("n2", "n3")
 	s.host("n1").noSSH = false
 	s.wipe("n1")
-	checkNothingStopped(s, s.run(r, "disks of n2 n3, which.*--lost-dir "+dir+`/recovered-from-n2-\w+$`))
+	checkNothingStopped(s, s.run(r, "disks of n2 n3, which.*--lost-dir "+dir+`/recovered-from-n2-\w+ only`))
 }
 
 func TestRepeatedRebuildAfterALaterRecovery(t *testing.T) {
@@ -187,7 +187,7 @@ func TestRepeatedRebuildAfterALaterRecovery(t *testing.T) {
 
 	s.wipe("n2", "n3")
 	s.turnOff("n1")
-	checkNothingStopped(s, s.run(r, mayBeOnN1+".*--lost-dir "+s.saved.Lineage.In(base)+"$"))
+	checkNothingStopped(s, s.run(r, mayBeOnN1+".*--lost-dir "+s.saved.Lineage.In(base)+" only"))
 }
 
 // Only the hosts' settings name the rebuild, and cluster.yaml names a plan that a colleague has abandoned.
@@ -239,4 +239,14 @@ func TestRescuedBackupOfARevertedNode(t *testing.T) {
 			name + " in a rebuild":  {c.want, rebuilding(revert)},
 		}, func(*fakeSite, error) {})
 	}
+}
+
+// Without names, "cluster.sh start" starts all nodes.
+func TestNoAdviceStartsRevertedNodes(t *testing.T) {
+	revertAll := rebuilding(func(s *fakeSite, r *Request) {
+		r.Lost = nil
+		r.Reverted = []string{"n1", "n2", "n3", "n4", "n5"}
+		during(2, decline)(s, r)
+	})
+	runVariants(t, map[string]variant{"declined plan": {"changed no data: declined$", revertAll}}, func(*fakeSite, error) {})
 }

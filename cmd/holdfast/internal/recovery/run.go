@@ -169,6 +169,9 @@ func agreeOnPlan(site Site, s Situation, rescued []Backup) (plan, error) {
 	}
 	if err := site.Confirm("Recover? For another pause, answer no, and add --no-grants-until or --no-pause."); err != nil {
 		startable := s.nodes.reached().where(func(n Node) bool { return !s.isReverted(n) })
+		if len(startable) == 0 { // "cluster.sh start" without names would start the reverted nodes
+			return p, err
+		}
 		return p, fmt.Errorf("%w. To start the nodes with their old data instead, %s", err, s.advice().Start(startable))
 	}
 
@@ -195,9 +198,9 @@ func showPlan(site Site, s Situation, p plan) {
 	site.Say("  locks          %d", d.Locks)
 	site.Say("  data-dir       %s", n.dir(p.Lineage))
 	site.Say("  longest lease  %v; choose a longer pause if clients have just begun to use a longer one", p.lease)
-	if p.recordedLease < p.lease && !s.hasDiverged() {
-		site.Say("                 That is --max-lease, because a revert can erase the record of a longer lease. If no disk")
-		site.Say("                 was really reverted, a pause for the recorded longest lease of %v suffices.", p.recordedLease)
+	if p.recordedLease < p.lease && !s.hasDiverged() && s.earlierPause().IsZero() {
+		site.Say("                 That is --max-lease, because a revert can erase the record of a longer lease. If no node's data")
+		site.Say("                 was really reverted or damaged, a pause for the recorded longest lease of %v suffices.", p.recordedLease)
 	}
 	if p.NoGrantsUntil.IsZero() {
 		site.Say("  grants resume  at once")

@@ -146,9 +146,16 @@ func TestPlans(t *testing.T) {
 			r.Reverted = []string{"n1"}
 			s.edit("n2", "", func(d *Data) { d.Diverged = true })
 		}},
-		"reverted": {"survivor +n2.*lease +24h.*recorded longest lease of 5m0s.*02T00:01:00Z", func(s *fakeSite, r *Request) {
+		"reverted": {"survivor +n2.*lease +24h.*recorded longest lease of 5m0s.*02T00:01:00Z", func(_ *fakeSite, r *Request) {
+			r.Reverted = []string{"n1"}
+		}},
+		"reverted with a rescued backup": {"survivor +n2.*lease +24h.*recorded longest lease of 1h0m0s", func(s *fakeSite, r *Request) {
 			r.Reverted = []string{"n1"}
 			s.rescued = backups("n1", "old", 100, s.now)
+		}},
+		"reverted in a pause": {"longer one\n +grants resume +2030-01-02T00:01:00Z", func(s *fakeSite, r *Request) {
+			r.Reverted = []string{"n1"}
+			s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour)
 		}},
 		"replaced voter": {"survivor +n1", func(s *fakeSite, r *Request) {
 			r.Lost = r.Lost[:2]
