@@ -16,12 +16,11 @@ func (s *site) withNextStep(ctx context.Context, err error) error {
 	failure := exit.Of(err)
 	failure.Text = cmp.Or(failure.Text, "interrupted")
 	// An earlier run or the operator may have stopped the nodes, although this run has not.
-	cause, stoppedNothing := strings.CutPrefix(failure.Text, recovery.NothingStopped)
+	cause := strings.TrimPrefix(failure.Text, recovery.NothingStopped)
 
 	const choice = "repeat the command to go on, or add --give-up to start them with their old data"
 	set, errRead := s.k.statefulSet(ctx, s.name)
 	switch {
-	case errRead != nil && stoppedNothing && !s.set.isStopped():
 	case errRead != nil:
 		failure.Text = cause + ". If the nodes are stopped, " + choice
 	case set.isStopped():
@@ -33,7 +32,7 @@ func (s *site) withNextStep(ctx context.Context, err error) error {
 	case set.usesRevertedDir():
 		failure.Text += fmt.Sprintf(". The StatefulSet is scaled up with nodes that are recorded as reverted, and those can grant held keys: "+
 			"%s, and repeat the command", s.stopAdvice())
-	case s.started != "" && set.settings().lineage() == s.started:
+	case s.ctx.Err() != nil && s.started != "" && set.settings().lineage() == s.started:
 		failure.Text += ". The nodes have been started: a repeat, without any --reverted, prints the final steps"
 	}
 	return &failure

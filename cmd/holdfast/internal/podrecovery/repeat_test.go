@@ -2,6 +2,7 @@ package podrecovery
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -182,6 +183,31 @@ func TestInterruptionAfterTheStart(t *testing.T) {
 		f.bootMachines()
 		f.settle()
 		f.run("", "already.*h-1 has started on the volume pv-data-h-1.*exit 0$")
+	})
+}
+
+// Without a leader, a repeat makes a new plan.
+func TestFailedStartPromisesNoFinalSteps(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.at("Recover?", func() { f.crashing = []string{"h-0"} })
+		if out := f.run(lost, "scaling h to 3.*exit 70$"); strings.Contains(out, "final steps") {
+			f.Error(out)
+		}
+	})
+}
+
+func TestRevertOfAnEarlierRecoveryIsNotListed(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.run("--reverted h-1,h-2", recovered)
+		f.setAside("h-1", "h-2")
+		f.bootMachines()
+		f.settle()
+		for _, id := range []string{"h-0", "h-2"} {
+			f.setMachine(f.pods[id].Spec.NodeName, "Unknown")
+		}
+		if out := f.run("--lost h-0,h-2", "ready voters: h-1\n"); strings.Contains(out, "h-1 has started on the volume") {
+			f.Error(out)
+		}
 	})
 }
 

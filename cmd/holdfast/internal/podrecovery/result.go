@@ -2,6 +2,7 @@ package podrecovery
 
 import (
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -147,10 +148,11 @@ func (s *site) showVolumes(inPod string) {
 		c := s.claimOf(id)
 		p := s.pods[id]
 		isGivenUp := s.isNamed(id) && !s.wasEmpty[id]
-		wasReverted := reverted[id] != "" && !s.wasEmpty[id] // a repeat has no --reverted
+		// A repeat has no --reverted. The record outlives its recovery, so it counts only if it names the directory before this one.
+		wasReverted := path.Clean(reverted[id]) == path.Dir(s.set.settings().dataDir) && !s.wasEmpty[id]
 		waitsForVolume := p.Status.Phase == "Pending" && c.volume() != "" && (p.isUnschedulable() || isGivenUp)
 		if s.runs(p) && (isGivenUp || wasReverted) {
-			s.Say("   %s has started on the volume %s, which may have old data.", id, c.volume())
+			s.Say("   %s has started on the volume %s, which may have old data, unless it is newer than the loss.", id, c.volume())
 		}
 		if !waitsForVolume {
 			continue
