@@ -64,7 +64,7 @@ func NewLocker(cl *client.Client, config LockerConfig) (*Locker, error) {
 }
 
 // Lock acquires the job's key unless it is taken. gocron skips the tick if Lock fails. If a failover interrupts the
-// attempt, Lock tries again at the next leader, within half of MinHold.
+// attempt, Lock waits up to 5 s for the next leader and tries again, within half of MinHold.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	log := l.config.Log.With("job", job)
 	lock, err := l.acquire(ctx, l.config.Prefix+job)
