@@ -83,8 +83,8 @@ func WithValue(v string) AcquireOption {
 // prolong the hold, so keep d well below a scheduled job's interval, or its next run may be skipped.
 //
 // A job that several machines start with [Client.Do] and a wait of 10 s then runs only once, also through a failover.
-// Keep that wait below the lease and at most a third of d, which must exceed the wait plus the difference between
-// the machines' start times.
+// Keep that wait at most a third of d. Both d and the lease must exceed the wait plus the difference between the
+// machines' start times: a machine that is cut off just after its grant keeps the key only for its lease.
 //
 // The minimum also holds if the holder dies: if d is longer than the lease, the client extends the lease to d before
 // it returns the lock, even with [WithoutRenewal]. The key of a dead holder may then stay taken for up to d from

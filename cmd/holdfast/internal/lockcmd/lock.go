@@ -61,9 +61,10 @@ enough for three earlier attempts of --at-most if that is longer, up to 24h.
 
 If a failed job must not be repeated, use --at-least with --wait 10s. The others
 then skip the job (exit code 75), and a failover does not make all of them miss
-it. Keep the wait below --lease, and at most a third of --at-least, which must
-exceed the wait plus the difference between the machines' start times. Without
---at-least, use --wait 0s, or a waiting machine repeats the job. Add
+it. Keep the wait at most a third of --at-least. Both --at-least and --lease
+must exceed the wait plus the difference between the machines' start times: a
+machine that is cut off just after its grant keeps the key only for its lease.
+Without --at-least, use --wait 0s, or a waiting machine repeats the job. Add
 --conflict-exit-code 0 to skip it silently, as suits cron; every other failure
 is still reported.
 
