@@ -107,10 +107,14 @@ func (s *site) createIdle(p pod) (metadata, error) {
 	c.Resources.Requests = node.Resources.Requests
 	p.Annotations = s.set.Spec.Template.Annotations
 	created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
-	if err != nil && strings.Contains(err.Error(), "exceeded quota") {
+	if exceedsQuota(err) {
 		err = recovery.Refuse("%v. Raise the quota by one pod for each node, with twice a node's limits, and repeat the command", err)
 	}
 	return created, err
+}
+
+func exceedsQuota(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "exceeded quota")
 }
 
 // smallResources meets the usual minimum of a limit range.

@@ -61,6 +61,21 @@ func TestPolicies(t *testing.T) {
 			f.isFull = true
 			oneEmptyPod(f)
 		}},
+		"limit range and a quota for three more nodes": {lost, recovered, func(f *fake) {
+			f.admit = func(p pod) error {
+				gibibytes := map[string]int{"1Gi": 1, "2Gi": 2}
+				used := gibibytes[p.container().Resources.Limits["memory"]]
+				for _, other := range f.pods {
+					if !isNode(other) {
+						used += gibibytes[other.container().Resources.Limits["memory"]]
+					}
+				}
+				if requestsCPU("0")(p) || used > 3 {
+					return errors.New("exceeded quota")
+				}
+				return nil
+			}
+		}},
 		"only a node's requests": {lost, recovered, denying(func(p pod) bool { return !requestsCPU("1")(p) })},
 		"forbidden annotation":   {lost, recovered, denying(func(p pod) bool { return p.Annotations[doNotDisrupt] != "" })},
 		"lost answers":           {lost, recovered, func(f *fake) { f.losesAnswer = requestsCPU("0") }},

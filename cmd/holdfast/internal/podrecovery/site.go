@@ -42,6 +42,8 @@ type site struct {
 	started     recovery.Lineage  // with which this run has tried to start the nodes
 	wasEmpty    map[string]bool   // nodes that had no cluster's data then
 
+	memoryFactor int // workerMemoryFactor, or 1 once a quota has denied a worker
+
 	// Only for a rebuild.
 	imageReport *recovery.Host // from the workers' image, without a volume
 	spare       string         // the node whose unbound claim a worker may mount
@@ -49,7 +51,7 @@ type site struct {
 
 func newSite(ctx context.Context, operator recovery.Operator, k kubernetes, o options) *site {
 	return &site{
-		Operator: operator, options: o, ctx: ctx, k: k,
+		Operator: operator, options: o, ctx: ctx, k: k, memoryFactor: workerMemoryFactor,
 		workers: map[string]string{}, machineOf: map[string]string{}, unmountable: map[string]bool{}, wasEmpty: map[string]bool{},
 	}
 }

@@ -47,6 +47,12 @@ func (s *site) mountVolumes() error {
 				continue
 			}
 			isSettled, err := s.advanceWorker(id)
+			if exceedsQuota(err) && s.memoryFactor > 1 {
+				// The first workers may have taken the room that would suffice for all at a node's size.
+				s.memoryFactor = 1
+				s.deleteWorkers(s.ctx)
+				return "room in the quota", nil
+			}
 			if err != nil {
 				return "", fmt.Errorf("start a pod for the volume of %s: %w", id, err)
 			}
@@ -133,7 +139,7 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 	c := &p.Spec.Containers[0]
 	c.Image = cmp.Or(s.image, c.Image)
 	c.VolumeMounts = []mount{s.set.dataMount()}
-	c.limitLike(s.set.container(), workerMemoryFactor)
+	c.limitLike(s.set.container(), s.memoryFactor)
 	return s.createWorker(id, p)
 }
 
