@@ -111,6 +111,16 @@ func TestStopForcesOnlyPodsOfLostMachines(t *testing.T) {
 	}
 }
 
+// Only its pod keeps the volume of a deleted claim from being erased.
+func TestStopRetainsTheVolumesOfDeletedClaims(t *testing.T) {
+	t.Parallel()
+	script := documented(t, recoveryPage, stopHeading, "```sh\n([^`]*)")[0]
+	const retain = `patch pv -p {"spec": {"persistentVolumeReclaimPolicy": "Retain"}} terminating-1 terminating-2` + "\n"
+	if calls := kubectlCalls(t, script, 1); calls != retain {
+		t.Errorf("if its first change fails, the script runs:\n%swant only:\n%s", calls, retain)
+	}
+}
+
 func TestOnlyListedVolumesAreSetAside(t *testing.T) {
 	t.Parallel()
 	script := documented(t, recoveryPage, setAsideHeading, "```sh\n([^`]*)")[0]
@@ -140,6 +150,7 @@ func kubectlCalls(t *testing.T, script string, failing int) string {
 			case $* in
 			'get nodes') printf '%s %s\n' NAME STATUS healthy Ready cordoned Ready,SchedulingDisabled \
 				lost NotReady lost-and-cordoned NotReady,SchedulingDisabled ;;
+			*deletionTimestamp*) echo terminating-1 terminating-2 ;;
 			'-n locks get '*) echo "volume-of-$5" ;;
 			*) echo "$*" >>"$calls"; awk "END { exit NR == $failing }" "$calls" ;;
 			esac

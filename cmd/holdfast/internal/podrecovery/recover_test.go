@@ -144,10 +144,18 @@ func TestRefusalsBeforeAnyChange(t *testing.T) {
 			f.cordon("m0")
 			delete(f.pods, "h-0")
 		}},
-		"survivor's claim is terminating": {lost, "saved rescue.*could erase its volume.*Retain", func(f *fake) {
+		"survivor's claim is terminating": {lost, "saved rescue.*could erase their volumes.*Retain", func(f *fake) {
 			c := f.claims["data-h-0"]
 			c.DeletionTimestamp = "now"
 			f.claims[c.Name] = c
+		}},
+		"all claims are terminating": {"", "patch pv pv-data-h-0 pv-data-h-1 pv-data-h-2 .*Retain", func(f *fake) {
+			f.bootMachines()
+			f.hung = []string{"h-0", "h-1", "h-2"}
+			for name, c := range f.claims {
+				c.DeletionTimestamp = "now"
+				f.claims[name] = c
+			}
 		}},
 		"hung": {lost, "status is unknown.*--replicas=0", func(f *fake) { f.hung = []string{"h-0"} }},
 		"locked": {lost, "h-1: a process is using its data", func(f *fake) {

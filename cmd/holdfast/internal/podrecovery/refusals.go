@@ -9,15 +9,13 @@ import (
 )
 
 func (s *site) Check(now recovery.Situation) error {
+	if err := s.checkNoDeletedClaims(); err != nil {
+		return err
+	}
+
 	config := s.set.settings()
 	for _, n := range now.Nodes() {
-		c := s.claimOf(n.ID)
-		isKeptByPod := c.isTerminating() && c.volume() != "" && s.pods[n.ID].exists() && !s.isStuck(s.pods[n.ID])
-		switch {
-		case isKeptByPod:
-			return recovery.Refuse(`the claim %s is being deleted, so stopping %s could erase its volume: run %s, and see "Bring a volume back" in the manual`,
-				c.Name, n.ID, s.retainLine(c.volume()))
-		case isUnknown(n) || (n.Absent && n.Status != nil):
+		if isUnknown(n) || (n.Absent && n.Status != nil) {
 			return recovery.Refuse("%s: %s. If the node hangs, and the cluster has no leader, %s, and repeat the command", n.ID, n.HostError, s.stopAdvice())
 		}
 	}
@@ -35,6 +33,23 @@ func (s *site) Check(now recovery.Situation) error {
 		}
 	}
 	return nil
+}
+
+// checkNoDeletedClaims refuses if only its pod keeps a volume from being released. It names all such volumes.
+func (s *site) checkNoDeletedClaims() error {
+	var ids, volumes []string
+	for _, id := range s.ids {
+		c := s.claimOf(id)
+		if c.isTerminating() && c.volume() != "" && s.pods[id].exists() && !s.isStuck(s.pods[id]) {
+			ids = append(ids, id)
+			volumes = append(volumes, c.volume())
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return recovery.Refuse(`the claims of %s are being deleted, so a stop could erase their volumes: run %s, and see "Bring a volume back" in the manual`,
+		strings.Join(ids, " "), s.retainLine(strings.Join(volumes, " ")))
 }
 
 // checkNotCordoned refuses if a node's pod could not return to its machine.
