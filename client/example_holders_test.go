@@ -45,7 +45,7 @@ func ExampleWithAtLeast() {
 	err = cl.Do(ctx, "send-invoices", func(context.Context) error {
 		fmt.Println("sending the invoices")
 		return nil
-	}, client.WithWait(10*time.Second), client.WithAtLeast(5*time.Minute))
+	}, client.WithWait(10*time.Second), client.WithLease(time.Minute), client.WithAtLeast(5*time.Minute))
 	if errors.Is(err, client.ErrTimeout) {
 		fmt.Println("another machine has the job")
 	} else if err != nil {

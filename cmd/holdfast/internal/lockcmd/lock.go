@@ -181,7 +181,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		Long:  lockHelp,
 		Example: `  holdfast lock nightly-report -- ./report.sh
   holdfast lock digest --once 10m --at-most 15m -- ./digest.sh
-  holdfast lock backup --wait 10s --at-least 5m -E 0 -- ./backup.sh
+  holdfast lock backup --wait 10s --lease 1m --at-least 5m -E 0 -- ./backup.sh
   holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
   holdfast lock db/primary --value 10.0.0.5:5432 -- ./primary.sh
   holdfast lock accounts/7 accounts/9 -- ./transfer.sh
