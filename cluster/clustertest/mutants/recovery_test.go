@@ -66,7 +66,7 @@ var recoveryMutants = []mutant{
 		"./cmd/holdfast/internal/podrecovery", "TestNewPauseReachesEveryPod"},
 	// The last volume is erased.
 	{"a pod with a terminating claim is stopped", "cmd/holdfast/internal/podrecovery/refusals.go",
-		"case isKeptByPod:", "case isKeptByPod && false:",
+		"s.checkNoDeletedClaims()", "error(nil)",
 		"./cmd/holdfast/internal/podrecovery", "TestRefusalsBeforeAnyChange"},
 	// A repeat reports two clusters where there is one.
 	{"a look keeps the status of a pod that has ended", "cmd/holdfast/internal/podrecovery/look.go",
