@@ -87,26 +87,26 @@ cp -r prod/clients/reports leaked; cp -r prod colleague; grep -x 'reports 10.0.0
 ssh app@10.0.0.9 '. /etc/holdfast/clients/reports/holdfast.env
 	holdfast lock reports/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & revoked_job=$!
 until holdfast locks | grep reports/job; do sleep 0.1; done`},
-	{"security.md", "Revoke a client's credentials", `
+	{"certificates.md", "Revoke a client's credentials", `
 rm -r old; holdfast setup colleague --clients late; mkdir laptop; mv colleague laptop/prod
 laptop/prod/cluster.sh push 2>&1 | grep 'nothing was installed'
 for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file leaked/secret"; do
 	until [ $(holdfast status $old | grep -c refused) = 3 ]; do sleep 0.2; done
 done`},
 	{"setup.md", "Change the nodes' settings", "grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml"},
-	{"security.md", "Rotate certificates", `
+	{"certificates.md", "Rotate certificates", `
 holdfast leader transfer n3
 console 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
-	{"operations.md", "Move a node", `
+	{"nodes.md", "Move a node", `
 holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
 console 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
-	{"operations.md", "Replace a lost node", `
+	{"nodes.md", "Replace a lost node", `
 . prod/clients/ops/holdfast.env; holdfast status | grep 10.0.0.8:7423
 grep 64MiB 10.0.0.8/etc/holdfast/holdfast.yaml; grep 999 10.0.0.1/etc/holdfast/holdfast.yaml`},
-	{"security.md", "Replace the CA", `
+	{"certificates.md", "Replace the CA", `
 until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 holdfast status --wait 1m --expect-voters 3`},
-	{"operations.md", "Add nodes", `
+	{"nodes.md", "Add nodes", `
 touch 10.0.0.9/home/finish; wait $job; wait $revoked_job; holdfast history billing/job`},
 	{"setup.md", "Add a shard", `
 prod2/cluster.sh check # in the environment of prod
@@ -213,13 +213,13 @@ func addSecuredShard(t *testing.T, h *hosts) {
 	h.expect(0, "", "for i in 1 2 3; do console 10.0.0.1$i 'kill -9 $(cat service.pid)'; done")
 }
 
-// checkCredentials runs the checks of the security page before and after a renewal and a revocation reach the nodes.
+// checkCredentials runs the manual's checks before and after a renewal and a revocation reach the nodes.
 func checkCredentials(t *testing.T, h *hosts) {
 	const ops = ". prod/clients/ops/holdfast.env; "
 	const revoke = "Revoke a client's credentials"
-	command := func(heading, part string) string { return ops + inlineCommand(t, "security.md", heading, part) }
-	h.expect(77, "authentication required", command("Turn on TLS", "status --tls-cert="))
-	h.expect(77, "certificate required", command("Turn on TLS", "ping --tls-cert="))
+	h.expect(77, "authentication required", ops+inlineCommand(t, "security.md", "Turn on TLS", "status --tls-cert="))
+	h.expect(77, "certificate required", ops+inlineCommand(t, "security.md", "Turn on TLS", "ping --tls-cert="))
+	command := func(heading, part string) string { return ops + inlineCommand(t, "certificates.md", heading, part) }
 	h.expect(77, "rejected the TLS handshake", "cp -r outdated old; "+command("Replace the CA", "old/cert.pem"))
 
 	h.expect(0, "", `cp prod/clients/billing/* old; holdfast setup prod --revoke billing --reissue n1
@@ -322,10 +322,10 @@ https://10.0.0.$i:7422/v1/settings; done | grep -o '"[a-z]*-tls-ca": *"digest [0
 	h.expect(0, "", "cat outdated/ca.pem >>10.0.0.1/etc/holdfast/ca.pem")
 	Eventually(t, func() error { return h.try(0, "^6\n$", digests) })
 
-	h.on(n1, 0, "", voters("operations.md", "Add nodes"))
-	h.on(n1, 69, "4 instead of 3", voters("operations.md", "Remove a node")+noWait)
+	h.on(n1, 0, "", voters("nodes.md", "Add nodes"))
+	h.on(n1, 69, "4 instead of 3", voters("nodes.md", "Remove a node")+noWait)
 	h.on(n1, 0, "removed member n4", "holdfast member remove n4")
-	h.on(n1, 0, "", voters("operations.md", "Remove a node"))
+	h.on(n1, 0, "", voters("nodes.md", "Remove a node"))
 	h.on(n2, 0, "", shellBlocks(t, "operations.md", "Inspect a cluster")[0])
 	h.on(n2, 0, "restored", "mkdir backups\n"+shellBlocks(t, "backups.md", "Backup and restore")[0])
 	h.expect(0, "reloads", "holdfast setup prod --reissue all; scp -r prod/nodes/n2 10.0.0.2:; ssh 10.0.0.2 holdfast install n2")

@@ -29,7 +29,7 @@ func TestUnitMatchesBinary(t *testing.T) {
 	}
 	for _, line := range []string{"Type=notify", "WatchdogSec=30s", "Restart=on-failure"} {
 		if !strings.Contains(string(unit), "\n"+line+"\n") {
-			t.Errorf("without %s, systemd would not restart a stuck node as docs/operations.md says", line)
+			t.Errorf("without %s, systemd would not restart a stuck node as docs/reference/node.md says", line)
 		}
 	}
 	checkUnit(t, unit)

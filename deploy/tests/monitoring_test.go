@@ -144,7 +144,7 @@ scrape_configs: [{job_name: holdfast, scrape_interval: 500ms, static_configs: [{
 // The manual's check passes only while Prometheus has the rules and scrapes every node.
 func TestMonitoringCheck(t *testing.T) {
 	t.Parallel()
-	check := documented(t, "operations.md", "## Monitoring", "```sh\nprometheus=.*\n([^`]*)")[0]
+	check := documented(t, "monitoring.md", "## Set up Prometheus", "```sh\nprometheus=.*\n([^`]*)")[0]
 	expect := func(addr string, wantPass bool, pattern string) {
 		t.Helper()
 		eventually(t, func() error {

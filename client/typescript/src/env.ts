@@ -1,4 +1,4 @@
-// A client's settings from the variables that the holdfast command reads (docs/guide.md).
+// A client's settings from the variables that the holdfast command reads (docs/clients.md).
 
 import { parseEndpoints } from "./address";
 import type { ClientOptions, Environment } from "./api";

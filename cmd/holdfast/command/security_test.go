@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// exampleAccess loads the access file in docs/security.md that has the given text. Its secret is "s".
-func exampleAccess(t *testing.T, text string) *secure.Access {
+// exampleAccess loads the access file in a page of the manual that has the given text. Its secret is "s".
+func exampleAccess(t *testing.T, page, text string) *secure.Access {
 	t.Helper()
-	raw, err := os.ReadFile("../../../docs/security.md")
+	raw, err := os.ReadFile("../../../docs/" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func exampleAccess(t *testing.T, text string) *secure.Access {
 
 // The example access file in docs/security.md grants the permissions that it describes.
 func TestSecurityDocument(t *testing.T) {
-	access := exampleAccess(t, "auditor:")
+	access := exampleAccess(t, "security.md", "auditor:")
 	key := []byte("billing/1")
 	if access.Who(secure.ProofOf([]byte("s"))) != "billing" || !access.May("billing", secure.Acquire, key) || access.May("billing", secure.Break, key) ||
 		access.May("auditor", secure.Acquire, key) || !access.May("auditor", secure.Query, key) || !access.May("ops", secure.Break, key) || !access.Administers("ops") {
@@ -47,7 +47,7 @@ func TestSecurityDocument(t *testing.T) {
 }
 
 func TestExampleQuotaOverridesTheDefault(t *testing.T) {
-	access := exampleAccess(t, "default-quota:")
+	access := exampleAccess(t, "security.md", "default-quota:")
 	want := secure.Quota{Grants: 200000, Bytes: 64 << 20, Waiters: 1000, Lease: math.MaxInt64}
 	if got := access.Quota("billing"); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -58,7 +58,7 @@ func TestExampleQuotaOverridesTheDefault(t *testing.T) {
 }
 
 func TestExampleRevocationKeepsTheNewSecret(t *testing.T) {
-	access := exampleAccess(t, "revoked-certificates:")
+	access := exampleAccess(t, "certificates.md", "revoked-certificates:")
 	if got := access.RevokedBefore("reports"); !got.Equal(time.Date(2030, 1, 31, 12, 0, 0, 0, time.UTC)) {
 		t.Errorf("certificates are revoked before %v", got)
 	}

@@ -173,4 +173,4 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 10Gi # a node exits when its disk is full; see "Disk usage" in docs/operations.md
+            storage: 10Gi # a node exits when its disk is full; see "Disk usage" in docs/performance.md
