@@ -45,7 +45,7 @@ is-active)
 kill) kill -s "$3" "$(cat service.pid)"; exit ;;
 esac
 case $1 in stop | disable | restart) kill "$(cat service.pid)" 2>/dev/null && flock service.log true ;; show) exit 1 ;; esac
-case $1 in stop | disable) exit 0 ;; esac
+case $1 in stop | disable) exit 0 ;; esac # any other command, such as reboot, ends with a running service
 install -d -o holdfast -g holdfast -m 0700 /var/lib/holdfast
 exec >>service.log 2>&1 </dev/null
 flock -n 1 || exit 0 # it is running already

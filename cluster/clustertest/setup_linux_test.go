@@ -94,6 +94,7 @@ for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file 
 	until [ $(holdfast status $old | grep -c refused) = 3 ]; do sleep 0.2; done
 done`},
 	{"setup.md", "Change the nodes' settings", "grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml"},
+	{"operations.md", "Reboot the hosts", ""},
 	{"certificates.md", "Rotate certificates", `
 holdfast leader transfer n3
 console 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
@@ -261,6 +262,18 @@ func restartInTurn(t *testing.T, h *hosts, nodes ...string) {
 	h.on(nodes[0], 0, "", check)
 }
 
+// scrapeWithTLS installs the credentials for Prometheus, and reads the metrics with the files that the manual gives it.
+func scrapeWithTLS(t *testing.T, h *hosts) {
+	const page, heading = "monitoring.md", "Set up Prometheus"
+	h.expect(0, "", strings.Replace(shellBlocks(t, page, heading)[0], "--user prometheus", "--user app", 1))
+
+	setting := func(name string) string {
+		return regexp.MustCompile(name + `: \[?([^,\s]+)`).FindStringSubmatch(section(t, page, heading))[1]
+	}
+	h.on("app@10.0.0.9", 0, "holdfast_ready 1", fmt.Sprintf("curl -fsS --cacert %s --cert %s --key %s %s://%s/metrics",
+		setting("ca_file"), setting("cert_file"), setting("key_file"), setting("scheme"), setting("targets")))
+}
+
 // noWait overrides the --wait of a check that is expected to fail.
 const noWait = " --wait 0s"
 
@@ -275,6 +288,7 @@ func TestSecuredSetup(t *testing.T) {
 	h.startSSH()
 	followSetupProcedures(t, h)
 	addSecuredShard(t, h)
+	scrapeWithTLS(t, h)
 	checkCredentials(t, h)
 	voters := func(page, heading string) string { return inlineCommand(t, page, heading, "--expect-voters") }
 	as := func(client, command string) string {
@@ -296,7 +310,7 @@ func TestSecuredSetup(t *testing.T) {
 	h.expect(0, `reports/1`, "holdfast locks --admin-endpoints 10.0.0.1 --tls-ca prod/certs/ca.pem --secret-file prod/clients/ops/secret")
 
 	h.on(n1, 0, `^(640 root holdfast\n){2}$`, "cd /etc/holdfast; stat -c '%a %U %G' key.pem access.yaml")
-	h.on("10.0.0.9", 0, `^(600 app\n){4}$`, "cd /etc/holdfast/clients; stat -c '%a %U' */key.pem */secret")
+	h.on("10.0.0.9", 0, `^(600 app\n){6}$`, "cd /etc/holdfast/clients; stat -c '%a %U' */key.pem */secret")
 
 	// Bare commands on a node.
 	h.on(n1, 0, `^ADMIN.*\n(.* n\d +(leader|follower) .*\n){4}$`, "holdfast status")

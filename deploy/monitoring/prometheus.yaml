@@ -4,7 +4,7 @@
 scrape_configs:
   - job_name: holdfast
     scrape_interval: 5s
-    # With admin TLS: holdfast setup prod --clients prometheus, then holdfast install prometheus --user prometheus.
+    # With TLS on the admin port: see "Set up Prometheus" in docs/monitoring.md.
     # scheme: https
     # tls_config:
     #   ca_file: /etc/holdfast/clients/prometheus/ca.pem

@@ -164,7 +164,8 @@ func TestMonitoringCheck(t *testing.T) {
 	targets := []string{nodes[0].Admin, nodes[1].Admin, nodes[2].Admin}
 	_, complete := startPrometheus(t, rules, targets...)
 	_, withoutRules := startPrometheus(t, "", targets...)
-	expect(complete, true, "HoldfastNoLeader")
+	sample := documented(t, "monitoring.md", "## Set up Prometheus", "```text\n([^`]*)")[0]
+	expect(complete, true, regexp.MustCompile(`\d{10}\\.\d+`).ReplaceAllString(regexp.QuoteMeta(sample), `[0-9.]+`))
 	expect(withoutRules, false, "=> 3")
 	nodes[2].Kill()
 	expect(complete, false, "^$")

@@ -4,6 +4,7 @@ package tests
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,28 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
+
+// The README's quick start leaves a cluster running, and the command off the PATH.
+func TestTutorialShowsWhyItCannotStart(t *testing.T) {
+	t.Parallel()
+	base := testport.Reserve(t, 24)
+	taken, err := net.Listen("tcp", testport.Addr(base))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+
+	block := strings.ReplaceAll(codeBlocks(read(t, tutorial), "sh")[0].code, "--data-dir", fmt.Sprintf("--base-port %d --data-dir", base))
+	for command, want := range map[string]string{clustertest.Binary(t): "in use", "not-installed": "not found"} {
+		for _, shell := range []string{"sh", "bash", "zsh"} {
+			script := `cd "$0"` + "\n" + strings.ReplaceAll(block, "holdfast ", command+" ")
+			p := clustertest.StartProcess(t, []string{"PATH=" + os.Getenv("PATH")}, shell, "-c", script, t.TempDir())
+			if code := p.Wait(clustertest.Patience); code == 0 || !p.Out.Has(want) {
+				t.Errorf("%s exits with %d, want a failure with %q:\n%s%s", shell, code, want, p.Out, p.Err)
+			}
+		}
+	}
+}
 
 // TestTutorial runs the page in one shell, on other ports. Each block must print what the text after it quotes.
 func TestTutorial(t *testing.T) {
