@@ -6,6 +6,8 @@
 //	             -> commit -> replica.Applier -> fsm.Table -> done(Result)
 //	raft's leadership notifications -> leadership -> FrontEnd.Lead and Follow
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // Durability is described in internal/storage and the peer port in internal/transport. Code that depends
 // on raft's internals is listed in docs/internals/raft-workarounds.md, and the rules for mixed versions are in
 // docs/internals/changing-formats.md.

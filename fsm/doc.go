@@ -1,6 +1,8 @@
 // Package fsm is holdfast's replicated state machine: the lock table, the cluster clock and the
 // token counter.
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // The same entries in the same order produce the same [Table] on every node. The package uses no
 // clock, randomness, I/O of its own or map iteration order, and tests check the source for that.
 // Only [Adapter] depends on hashicorp/raft.

@@ -1,5 +1,7 @@
 // Package places forwards to package [tcp], which replaces it.
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // Deprecated: Use github.com/holdfast-lock/holdfast/wire/tcp.
 package places
 

@@ -2,6 +2,8 @@
 // lock queries, metrics, backups and operator changes. docs/reference/http.md specifies the routes
 // and docs/reference/metrics.md the metrics; tests compare both pages with the server.
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // # Data flow
 //
 //	read   -> routes -> Node, Clients, Locks.Freeze -> JSON or the page template

@@ -2,6 +2,8 @@
 // of a manifest (manifest.json), the lock table at one log index (table.snapshot, in the snapshot
 // format of package fsm), and their checksums (SHA256SUMS), so it can be inspected and verified with
 // tar and sha256sum.
+//
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
 package backup
 
 import (

@@ -2,6 +2,8 @@
 // applied entries into replies. It implements the server side of wire/PROTOCOL.md and reads the lock
 // table (package fsm), but sees Raft only through the [Log] interface.
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // # Data flow
 //
 //	socket -> session reader -> inbox  -> sequencer -> Log.Propose -> Raft, lock table

@@ -6,6 +6,8 @@
 //	request    -> origin, route, credentials -> fields -> wire.Request -> frontend.Conn.Call
 //	wire.Reply -> status code and JSON -> flushed to the socket
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // # Invariants
 //
 //   - Each request runs on a session of its own, which ends when the caller disconnects. The front end

@@ -4,6 +4,8 @@
 // and tests ([CA]). It depends on neither Raft nor the client protocol. The threat model is in
 // docs/security.md.
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // # Reloading
 //
 // [Keeper] reads all certificate and rules files once a second and compares their hashes. This detects

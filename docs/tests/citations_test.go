@@ -1,6 +1,8 @@
 package tests
 
 import (
+	"go/parser"
+	"go/token"
 	"path"
 	"regexp"
 	"slices"
@@ -100,6 +102,47 @@ func TestReferencesToPages(t *testing.T) {
 					t.Errorf("%s: %s does not exist", name, m[0])
 				}
 			}
+		}
+	}
+}
+
+// TestUnsupportedPackagesSaySo checks that a package's comment has the warning of compatibility.md if, and only if,
+// that page counts the package among "all others".
+func TestUnsupportedPackagesSaySo(t *testing.T) {
+	const warning = "This package is not designed for other programs: do not build on it (see docs/compatibility.md)."
+	_, table, _ := strings.Cut(read(t, "docs/compatibility.md"), "\n## Go packages\n")
+	rows, _, found := strings.Cut(table, "\n| all others")
+	if !found {
+		t.Fatal(`docs/compatibility.md has no row for "all others" under "Go packages"`)
+	}
+	supported := matches(inlineCode.String(), rows)
+
+	comments := map[string]string{} // by directory
+	hasCode := map[string]bool{}
+	for _, name := range files(t, ".go") {
+		dir := path.Dir(name)
+		hidden := slices.ContainsFunc(strings.Split(dir, "/"), func(s string) bool { return s == "internal" || s == "testdata" })
+		if hidden || strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, read(t, name), parser.ParseComments|parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		comments[dir] += file.Doc.Text()
+		if file.Name.Name != "main" && len(file.Decls) > 0 {
+			hasCode[dir] = true
+		}
+	}
+
+	for dir := range hasCode {
+		warns := strings.Contains(comments[dir], warning)
+		listed := slices.Contains(supported, dir)
+		switch {
+		case listed && warns:
+			t.Errorf("%s: docs/compatibility.md offers the package to other programs, but its comment warns against that", dir)
+		case !listed && !warns:
+			t.Errorf("%s: list the package in docs/compatibility.md, or add this line to its comment: %s", dir, warning)
 		}
 	}
 }

@@ -2,6 +2,8 @@
 // its hash. A client that could predict the hash could choose keys that all land in one shard, where
 // lookups take linear time. Each table therefore uses its own secret random seed. The seed is
 // generated here because package fsm must not use randomness.
+//
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
 package seeded
 
 import (

@@ -1,5 +1,7 @@
 // Package check has moved to package verify. It remains for compatibility.
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // Deprecated: Use [github.com/holdfast-lock/holdfast/cluster/verify].
 package check
 

@@ -1,5 +1,7 @@
 // Package workload has moved to package verify. It remains for compatibility.
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // Deprecated: Use [verify.RunWorkload].
 package workload
 

@@ -3,6 +3,8 @@
 // Package supervise runs a command while a lock is held, and terminates it before the lock can be
 // granted to another client. It implements "holdfast lock".
 //
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
+//
 // # Deadlines
 //
 // The command gets SIGTERM when the lock is lost or shortly before the client-side lease deadline,
