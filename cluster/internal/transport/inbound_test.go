@@ -3,11 +3,16 @@ package transport
 import (
 	"bytes"
 	"errors"
+	"io"
+	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
 // inbound is a transport whose network and main loop are played by the test. It needs a synctest bubble.
@@ -142,6 +147,53 @@ func TestOnlyHeartbeatsOfTheCurrentTermBypassTheMainLoop(t *testing.T) {
 	})
 }
 
+// loopback is a raft.StreamLayer on the network of the test's bubble, without a Stream's handshake.
+type loopback struct {
+	net.Listener
+	t *testing.T
+}
+
+func (l loopback) Dial(addr raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	return bubble.Network(l.t).Host(bubble.Loopback).Dial(l.t.Context(), "tcp", string(addr))
+}
+
+// Raft's handler would change the term and the role outside the main loop. The heartbeats come over a connection,
+// because raft's NetworkTransport is what calls the handler.
+func TestRaftsHeartbeatHandlerIsNeverCalled(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		network := raft.NewNetworkTransport(loopback{bubble.Listen(t), t}, 0, time.Minute, io.Discard)
+		defer network.Close()
+		in := &inbound{Transport: (&fakeNode{term: 7}).transport(network, t.Context().Done())}
+		in.SetHeartbeatHandler(func(rpc raft.RPC) {
+			t.Errorf("raft's handler got a heartbeat of term %d", rpc.Command.(*raft.AppendEntriesRequest).Term)
+			rpc.Respond(&raft.AppendEntriesResponse{}, nil)
+		})
+		in.Consumer()
+
+		for _, term := range []uint64{6, 7, 8} {
+			heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("leader")}, Term: term}
+			answered := make(chan error, 1)
+			go func() {
+				answered <- network.AppendEntries("n1", network.LocalAddr(), heartbeat, new(raft.AppendEntriesResponse))
+			}()
+			time.Sleep(time.Second) // the heartbeat arrives while the main loop is busy
+
+			if early := len(answered) > 0; early != (term == 7) {
+				t.Errorf("a heartbeat of term %d was answered without the main loop: %v", term, early)
+			}
+			rpc, ok := in.next()
+			if !ok {
+				t.Fatalf("the main loop got no heartbeat of term %d", term)
+			}
+			rpc.Respond(&raft.AppendEntriesResponse{}, nil)
+			if err := <-answered; err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
 func TestStaleRequestsDoNotReachRaft(t *testing.T) {
 	t.Parallel()
 	timeoutNow := func(from string) any { return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ID: []byte(from)}} }
@@ -221,6 +273,40 @@ func TestCandidateGetsNoEntries(t *testing.T) {
 			}
 			if !stepsDown && !errors.Is((<-resp).Error, errCandidate) {
 				t.Error("the leader got no error")
+			}
+		})
+	}
+}
+
+// checkedLog counts the calls of CheckConfiguration.
+type checkedLog struct {
+	*fakeNode
+	checks int
+}
+
+func (l *checkedLog) CheckConfiguration() { l.checks++ }
+
+// Both RPCs can change a follower's configuration, so each is followed by the check for a diverged one.
+func TestConfigurationIsCheckedAfterEntriesAndSnapshots(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ req, resp any }{
+		{appendRequest(1, 1, 1), &raft.AppendEntriesResponse{Success: true}},
+		{&raft.InstallSnapshotRequest{Term: 7, LastLogIndex: 50}, &raft.InstallSnapshotResponse{Success: true}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			in := newInbound(t)
+			log := &checkedLog{fakeNode: in.node}
+			in.log = log
+			in.receive(c.req)
+			rpc, _ := in.next()
+			if log.checks != 0 {
+				t.Errorf("%T: the configuration was checked before raft answered", c.req)
+			}
+
+			rpc.Respond(c.resp, nil)
+			synctest.Wait()
+			if log.checks != 1 {
+				t.Errorf("%T: the configuration was checked %d times", c.req, log.checks)
 			}
 		})
 	}

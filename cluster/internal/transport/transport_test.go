@@ -95,6 +95,41 @@ func TestDeposedLeaderSendsNoLog(t *testing.T) {
 	}
 }
 
+// changingLog is the log of a node whose term becomes nextTerm while ExtendBatch reads one more entry.
+type changingLog struct {
+	*fakeNode
+	nextTerm uint64
+}
+
+func (l changingLog) ExtendBatch(batch []*raft.Log, _ int) []*raft.Log {
+	l.term = l.nextTerm
+	return append(batch, &raft.Log{Index: batch[len(batch)-1].Index + 1, Term: l.term})
+}
+
+// A leader that is deposed while it extends a batch may have read its successor's entries. It must not send them.
+func TestTermIsCheckedAfterTheBatchIsExtended(t *testing.T) {
+	t.Parallel()
+	for nextTerm, want := range map[uint64]error{7: nil, 8: errDeposed} {
+		node := &fakeNode{term: 7}
+		p := node.transport(nil, nil)
+		p.log = changingLog{node, nextTerm}
+		sent := false
+		p.appends.network = senderFunc(func(*raft.AppendEntriesResponse) error {
+			sent = true
+			return nil
+		})
+
+		req := appendRequest(0, 1, 0)
+		err := p.AppendEntries("a", "a", req, new(raft.AppendEntriesResponse))
+		if len(req.Entries) != 2 {
+			t.Fatalf("the batch was not extended: it has %d entries", len(req.Entries))
+		}
+		if !errors.Is(err, want) || sent != (want == nil) {
+			t.Errorf("a request of term 7 with an entry of term %d: sent %v, error %v", nextTerm, sent, err)
+		}
+	}
+}
+
 // Batches to a peer on a slow link shrink until they arrive, and then grow again.
 func TestBatchLimitAdaptsToTheLink(t *testing.T) {
 	t.Parallel()
