@@ -21,3 +21,23 @@ func TestCallThatOutlastsTheStoreDoesNotReturnToRaft(t *testing.T) {
 	}()
 	<-ended
 }
+
+// A write that follows a failed fsync can succeed although the earlier data is lost, so none may reach the disk.
+func TestNoStoreOperationFollowsAFault(t *testing.T) {
+	t.Parallel()
+	diskErr := errors.New("input/output error")
+	var fault error
+	guard := &failStop{onFail: func(err error) { fault = err }}
+	_ = guard.run(OpSync, time.Hour, func() error { return diskErr })
+	if !errors.Is(fault, diskErr) {
+		t.Fatalf("the reported fault is %v", fault)
+	}
+
+	err := guard.run(OpAppend, time.Hour, func() error {
+		t.Error("an operation ran after the fault")
+		return nil
+	})
+	if !errors.Is(err, errStoreClosed) {
+		t.Errorf("the operation after the fault returned %v", err)
+	}
+}

@@ -2,6 +2,8 @@ package storage
 
 import (
 	"bytes"
+	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -81,6 +83,86 @@ func TestEveryBitOfSnapshotMetadata(t *testing.T) {
 					t.Fatalf("with checksum %v, this is accepted: %s", hasSum, flipped)
 				}
 			}
+		}
+	}
+}
+
+// writeSnapshot stores an empty snapshot that ends at index, and returns its ID.
+func (d *testDir) writeSnapshot(s *Store, index uint64) string {
+	d.t.Helper()
+	_, trans := raft.NewInmemTransport("")
+	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, index, 1, sampleConfiguration, 1, trans)
+	if err == nil {
+		err = sink.Close()
+	}
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	return sink.ID()
+}
+
+// damageConfiguration changes a member's address in a snapshot's metadata, which remains valid JSON.
+func (d *testDir) damageConfiguration(id string) {
+	d.t.Helper()
+	path := filepath.Join(d.Dir, SnapshotsDir, id, snapshotMetaName)
+	meta, err := os.ReadFile(path)
+	if err == nil {
+		err = os.WriteFile(path, bytes.Replace(meta, []byte("10.0.0.2"), []byte("10.0.0.3"), 1), 0o600)
+	}
+	if err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+// Metadata can be damaged after the check at startup. A leader would send it to a follower, which would store it
+// with a valid checksum.
+func TestOpenVerifiesSnapshotMetadata(t *testing.T) {
+	t.Parallel()
+	d := newDir(t, defaultLogStore())
+	var fault error
+	d.OnFail = func(err error) { fault = err }
+	s := d.open()
+	defer s.Close()
+	id := d.writeSnapshot(s, 10)
+	open := func() error {
+		_, data, err := s.Snapshots.Open(id)
+		if err != nil {
+			return err
+		}
+		return data.Close()
+	}
+
+	if err := open(); err != nil {
+		t.Fatal(err)
+	}
+	d.damageConfiguration(id)
+	if err := open(); !errors.Is(err, errChecksum) || !errors.Is(fault, errChecksum) {
+		t.Errorf("Open returned %v, and the storage fault is %v", err, fault)
+	}
+}
+
+// A node may fall back from a corrupt snapshot to the previous one only if its log has every entry between the two.
+func TestFallbackNeedsTheLogBetweenTheSnapshots(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		first, last uint64 // of the log
+		want        error
+	}{
+		"the log has them all":    {11, 20, nil},
+		"the log begins too late": {12, 20, errChecksum},
+		"the log ends too early":  {11, 19, errChecksum},
+	} {
+		d := newDir(t, defaultLogStore())
+		s := d.open()
+		d.writeSnapshot(s, 10)
+		d.damageConfiguration(d.writeSnapshot(s, 20))
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+
+		err := checkSnapshots(d.Dir, c.first, c.last, slog.New(slog.DiscardHandler))
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}
 }

@@ -1,6 +1,12 @@
 package storage
 
-import "testing"
+import (
+	"errors"
+	"testing"
+
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+)
 
 // A vote's term reaches the disk only together with its candidate. The rule is named in package failover.
 func TestRuleAtomicVote(t *testing.T) {
@@ -22,4 +28,33 @@ func TestRuleAtomicVote(t *testing.T) {
 	expect(s.Stable.Set(keyLastVoteCand, []byte("n2")), 1, "n2")
 	expect(s.Stable.SetUint64(keyLastVoteTerm, 2), 1, "n2")
 	expect(s.Stable.Set(keyLastVoteCand, []byte("n3")), 2, "n3")
+}
+
+// A crash between two transactions would pair the vote's term with the previous candidate.
+func TestVoteIsOneTransaction(t *testing.T) {
+	t.Parallel()
+	s := newDir(t, defaultLogStore()).open()
+	defer s.Close()
+	lastTransaction := func() (id int) {
+		t.Helper()
+		err := s.Stable.(*stableStore).bolt(func(store *raftboltdb.BoltStore) error {
+			return databaseOf(store).View(func(tx *bbolt.Tx) error {
+				id = tx.ID()
+				return nil
+			})
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return id
+	}
+
+	before := lastTransaction()
+	err := errors.Join(s.Stable.SetUint64(keyLastVoteTerm, 1), s.Stable.Set(keyLastVoteCand, []byte("n2")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := lastTransaction() - before; n != 1 {
+		t.Errorf("the vote took %d transactions", n)
+	}
 }
