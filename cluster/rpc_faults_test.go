@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
 var messagesFor = flag.Duration("messages", 3*time.Second, "TestRepeatedAndReorderedMessages: length of the faults, in virtual time")
@@ -78,6 +80,131 @@ func TestStaleSnapshotChangesNothing(t *testing.T) {
 				t.Error(tn.n.replica.Failure())
 			}
 		})
+	}
+}
+
+// A snapshot is stale as soon as the follower's log has its last entry, even if the follower has not applied that entry.
+func TestStaleSnapshotOfUnappliedEntries(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		rpcs := scriptRPCs(c)
+		c.start()
+		lead, tn := c.leader(), c.follower()
+		c.catchUp(tn)
+		applied := tn.n.replica.Applier().Index()
+		rpcs.onAppend(func(call appendCall) error {
+			call.LeaderCommitIndex = min(call.LeaderCommitIndex, applied) // no follower learns of a further commit
+			return call.send()
+		})
+		c.grant("in the snapshot")
+		lead.takeSnapshot()
+		c.grant("after the snapshot")
+		last := lead.n.store.LastIndex()
+		eventually(t, "the follower to store the entries", func() bool { return tn.n.store.LastIndex() >= last })
+
+		if err := lead.sendSnapshot(tn); err != nil {
+			t.Errorf("a stale snapshot was answered %v", err)
+		}
+		if len(snapshotsOf(t, tn)) > 0 {
+			t.Error("the follower installed a snapshot whose entries it had")
+		}
+	})
+}
+
+// A snapshot is stale if the follower has applied its last entry, even if the follower's log no longer has that entry.
+func TestStaleSnapshotOfCompactedEntries(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3).start()
+		lead, tn := c.leader(), c.follower()
+		c.grant("in both snapshots")
+		lead.takeSnapshot()
+		c.grant("in the follower's snapshot")
+		c.catchUp(tn)
+		tn.takeSnapshot()
+		if err := tn.n.store.Log.DeleteRange(1, tn.n.store.LastIndex()); err != nil {
+			t.Fatal(err)
+		}
+
+		if err := lead.sendSnapshot(tn); err != nil {
+			t.Errorf("a stale snapshot was answered %v", err)
+		}
+		if len(snapshotsOf(t, tn)) > 1 {
+			t.Error("the follower installed a snapshot older than its own")
+		}
+	})
+}
+
+// The log learns of an installed snapshot, and so refuses the entries of a late AppendEntries.
+func TestLogRefusesEntriesOfAnInstalledSnapshot(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		rpcs := scriptRPCs(c)
+		c.start()
+		lead, tn := c.leader(), c.follower()
+		c.catchUp(tn)
+		rpcs.withholdLog(tn)
+		c.grant("a")
+		lead.takeSnapshot()
+		if err := lead.sendSnapshot(tn); err != nil {
+			t.Fatal(err)
+		}
+
+		meta := lead.snapshotList()[0]
+		if tn.n.store.Log.StoreLog(&raft.Log{Index: meta.Index, Term: meta.Term, Type: raft.LogNoop}) == nil {
+			t.Errorf("the log stored entry %d, which the snapshot covers", meta.Index)
+		}
+	})
+}
+
+// A follower's own snapshot that finished after the leader's newer one would move its snapshot index backwards.
+func TestInstallationWaitsForOwnSnapshot(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		rpcs := scriptRPCs(c)
+		_, hooks := withFaults(c)
+		c.grant("a")
+		lead, tn := c.leader(), c.follower()
+		c.catchUp(tn)
+		rpcs.withholdLog(tn)
+		c.grant("b")
+		lead.takeSnapshot()
+
+		// Only the follower's own snapshot, which is the first, waits for the disk.
+		var waiting atomic.Bool
+		release := make(chan struct{})
+		hooks[tn].arm(func(op storage.Op, _ uint64, _ bool) error {
+			if op == storage.OpCreateSnapshot && waiting.CompareAndSwap(false, true) {
+				<-release
+			}
+			return nil
+		})
+		own := tn.n.replica.Raft().Snapshot()
+		eventually(t, "the follower's own snapshot to begin", waiting.Load)
+
+		installed := make(chan error, 1)
+		go func() { installed <- lead.sendSnapshot(tn) }()
+		time.Sleep(lead.cfg.PeerTimeout / 2)
+		close(release)
+		if err := errors.Join(own.Error(), <-installed); err != nil {
+			t.Fatal(err)
+		}
+
+		const stat = "last_snapshot_index"
+		if got, want := tn.n.replica.Raft().Stats()[stat], lead.n.replica.Raft().Stats()[stat]; got != want {
+			t.Errorf("the follower's snapshot ends at %s, the one that it installed at %s", got, want)
+		}
+	})
+}
+
+// takeSnapshot makes a node take a snapshot, and waits for it.
+func (tn *testNode) takeSnapshot() {
+	tn.t.Helper()
+	if err := tn.n.replica.Raft().Snapshot().Error(); err != nil {
+		tn.t.Fatal(err)
 	}
 }
 
