@@ -55,7 +55,7 @@ func (c *Client) TryAcquire(ctx context.Context, key string, opts ...AcquireOpti
 // was definitely not granted. [ErrIndeterminate] means that it may have been: the caller must not enter the
 // critical section, and [Error.TakenUntil] says how long the key may stay locked. An indeterminate error
 // never matches one of the definite errors, whatever caused it. A leader that fails while Acquire waits is
-// such a cause; pass [WithRetry] to keep waiting at the next leader.
+// such a cause; pass [WithRetry] to keep waiting at the next leader, and see there what a timeout then means.
 //
 // Acquire returns within the wait (see [WithWait]) plus 5 s for the transport, and within 500 ms after ctx
 // is done.

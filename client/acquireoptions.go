@@ -138,6 +138,9 @@ func WithRenewalUntilRelease() AcquireOption {
 // If no attempt succeeds after one was indeterminate, the result is [ErrTimeout] only if the wait has ended
 // and the leader then confirms that no earlier attempt holds the key. Any other failure, such as an
 // unreachable cluster or a cancelled context, is reported as [ErrIndeterminate].
+//
+// That confirmation misses a grant that still waits for a disk. The caller never holds such a grant, and the client
+// tries to release it. If that fails, as when the client is closed first, the key stays taken for a lease.
 func WithRetry() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.retry = true; return a }}
 }

@@ -30,7 +30,7 @@
 //
 //   - nil: the lock was granted.
 //   - [ErrTimeout], [ErrBusy], [ErrRefused], [ErrUnavailable], [ErrClosed] or the context's error: the lock
-//     was definitely not granted.
+//     was definitely not granted. [WithRetry] describes the one exception, in which the caller does not hold it either.
 //   - [ErrIndeterminate]: the request may have reached the server, and the outcome is unknown. Do not enter
 //     the critical section. If the lock was granted, the client tries to release it in the background;
 //     failing that, the key stays locked until the lease expires ([Error.TakenUntil]).

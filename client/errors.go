@@ -13,6 +13,7 @@ import (
 var (
 	// ErrTimeout means that the wait expired and the lock was definitely not granted. Usually the key was
 	// held throughout; the request may also have been queued in this client behind thousands of others.
+	// After a retry, an earlier attempt may yet take the key; see [WithRetry].
 	ErrTimeout = errors.New("timed out waiting for the lock")
 	// ErrBusy means that the server rejected the acquire because it is at capacity, or because an operator has paused
 	// grants. The lock was definitely not granted.

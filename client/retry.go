@@ -38,7 +38,8 @@ func (k *acquisition) endAttempt(kind, cause error) {
 	case kind == nil || len(k.orphans) == 0: // no earlier attempt can change the result
 		k.endAcquire(kind, cause)
 	case errors.Is(kind, ErrTimeout) && !c.closed:
-		// A timeout promises that no lock is held for the caller, which includes the earlier attempts.
+		// A timeout promises that no lock is held for the caller, which includes the earlier attempts. The queries
+		// miss a grant that is not committed yet, so endAcquire lets the searches go on.
 		k.state = confirming
 		k.cause = cause
 		k.confirmAt = c.now()

@@ -1,6 +1,9 @@
 package io.github.holdfastlock;
 
-/** The key stayed taken for the whole wait. The lock was not granted. */
+/**
+ * The key stayed taken for the whole wait, and the caller does not hold the lock. After a retry, a grant to an earlier
+ * attempt that still waits for a disk can keep the key taken for a lease.
+ */
 public final class LockTimeoutException extends HoldfastException {
     private static final long serialVersionUID = 1;
 
