@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 )
 
 // margin allows for clocks that differ or are corrected. It is within what "serve --check-config" accepts beyond --max-lease.
@@ -26,6 +28,7 @@ type plan struct {
 	lease         time.Duration // the longest that a lost grant may have
 	recordedLease time.Duration // the longest that the data and the backups show
 	safeEnd       time.Time     // of the pause, whatever the operator has chosen
+	givenUp       []Backup      // newer than the plan's source; the newest is first
 }
 
 // plan needs stopped nodes. rescued are the backups that this and earlier runs have saved from them.
@@ -48,6 +51,7 @@ func (s Situation) plan(rescued []Backup) (plan, error) {
 		p.lease = max(p.lease, s.maxLease())
 	}
 
+	p.givenUp = s.givenUpBackups(rescued)
 	p.Lineage = s.parentLineage().next(s.Founder().ID, best)
 	// A pause that is still on protects the grants that an earlier recovery has lost.
 	p.safeEnd = later(PauseEnd(s.Clock(), p.lease), s.earlierPause())
@@ -66,15 +70,29 @@ func (s Situation) checkUntil() error {
 		FormatTime(s.Clock()))
 }
 
-// comparedBackups returns the operator's backups, and the rescued ones of the source's cluster. For a rebuild, those of its
-// descendants count too. A survivor's descendant may be a cluster that the operator has given up.
+// comparedBackups returns the operator's backups, and the related ones among the rescued.
 func (s Situation) comparedBackups(rescued []Backup) []Backup {
-	rescued = slices.DeleteFunc(slices.Clone(rescued), func(b Backup) bool {
-		id := s.source().ClusterID
-		isRelated := b.ClusterID == id || (s.FromBackup != nil && b.descendsFrom(id))
-		return !isRelated || s.isOfRevertedData(b)
-	})
+	rescued = slices.DeleteFunc(slices.Clone(rescued), func(b Backup) bool { return !s.isRelated(b) || s.isOfRevertedData(b) })
 	return slices.Concat(s.Backups, rescued)
+}
+
+// isRelated reports whether a backup is of the source's cluster. For a rebuild, one of its descendants counts too.
+// A survivor's descendant may be a cluster that the operator has given up.
+func (s Situation) isRelated(b Backup) bool {
+	id := s.source().ClusterID
+	return b.ClusterID == id || (s.FromBackup != nil && b.descendsFrom(id))
+}
+
+// givenUpBackups returns the rescued backups that are newer than the source, but whose node is reverted and has no usable data.
+// Nothing shows whether such a backup was saved before or after the revert, so the operator must decide.
+func (s Situation) givenUpBackups(rescued []Backup) (givenUp []Backup) {
+	for _, b := range rescued {
+		isNewer := s.isRelated(b) && b.isNewerThan(s.source())
+		if isNewer && s.isOfRevertedData(b) && !s.data(s.nodes.get(b.Node)).isUsable() {
+			givenUp = append(givenUp, b)
+		}
+	}
+	return newestFirst(givenUp)
 }
 
 // isOfRevertedData reports whether --reverted gives up a rescued backup along with its node's data. If the node has since
@@ -85,13 +103,15 @@ func (s Situation) isOfRevertedData(b Backup) bool {
 	return s.isReverted(n) && !hasOtherCluster
 }
 
-// checkBackups names the newest backup first, which is the one to rebuild from.
-func (s Situation) checkBackups(rescued []Backup) error {
-	backups := s.comparedBackups(rescued)
-	slices.SortStableFunc(backups, func(a, b Backup) int {
+func newestFirst(backups []Backup) []Backup {
+	return slices.SortedStableFunc(slices.Values(backups), func(a, b Backup) int {
 		return cmp.Or(cmp.Compare(len(b.Origin.Ancestors), len(a.Origin.Ancestors)), cmp.Compare(b.Index, a.Index))
 	})
-	for _, b := range backups {
+}
+
+// checkBackups names the newest backup first, which is the one to rebuild from.
+func (s Situation) checkBackups(rescued []Backup) error {
+	for _, b := range newestFirst(s.comparedBackups(rescued)) {
 		if err := s.checkBackup(b); err != nil {
 			return err
 		}
@@ -106,19 +126,21 @@ func (s Situation) checkBackup(b Backup) error {
 		holder = s.FromBackup.File
 	}
 
-	const useIt = `repeat the command with --from-backup %[1]s; see "Rebuild from a backup" in the manual`
 	sameCluster := b.ClusterID == best.ClusterID
 	switch {
 	case sameCluster && b.Index > best.Index:
-		return Refuse("%s is newer than %s, with log index %d against %d: "+useIt,
-			b.File, holder, b.Index, best.Index)
+		return Refuse("%s is newer than %s, with log index %d against %d: %s", b.File, holder, b.Index, best.Index, b.rebuildAdvice())
 	case s.FromBackup != nil && b.descendsFrom(best.ClusterID):
-		return Refuse("%s is newer than %s, from whose cluster it descends: "+useIt, b.File, holder)
+		return Refuse("%s is newer than %s, from whose cluster it descends: %s", b.File, holder, b.rebuildAdvice())
 	case !sameCluster && b.Taken.After(best.LastWrite):
 		return Refuse("%s has cluster ID %s, and was taken after the last write to %s, which has %s: %s",
 			b.File, b.ClusterID, holder, best.ClusterID, seeTwoClusters)
 	}
 	return nil
+}
+
+func (b Backup) rebuildAdvice() string {
+	return "repeat the command with --from-backup " + cli.ShellWord(b.File) + `; see "Rebuild from a backup" in the manual`
 }
 
 // longestLease returns the longest lease that any node's data records.

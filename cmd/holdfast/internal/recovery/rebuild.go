@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/membudget"
 )
@@ -75,9 +76,10 @@ func (s Situation) checkEarlierRebuild() error {
 	}
 
 	// No punctuation follows the directory, because it would be copied along.
-	override := "Add --lost-dir " + s.nodes[0].dir(rebuilt)
+	flag := "--lost-dir " + cli.ShellWord(s.nodes[0].dir(rebuilt))
+	override := "Add " + flag
 	if s.LostDir != "" {
-		override = "Your --lost-dir names another directory. Replace it with --lost-dir " + s.nodes[0].dir(rebuilt)
+		override = "Your --lost-dir names another directory. Replace it with " + flag
 	}
 	return Refuse("the cluster has been rebuilt from %s before, and its newer locks may be on the disks of %s, which could not be examined: "+
 		"bring those back, and repeat the command. %s only if they are gone for good, or have never had that cluster's data",

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -220,24 +221,57 @@ func TestDrillsReuseOneBackup(t *testing.T) {
 
 // n2 is reverted, and an earlier run has saved a backup from it that is newer than all other data.
 func TestRescuedBackupOfARevertedNode(t *testing.T) {
+	const (
+		noWarning = `grants resume[^\n]*\n(warning: (without|the backup has no)[^\n]*\n)*recovered:.*OK$`
+		namesIt   = `Plan:.*warning: my rescue.tar is newer.*n2 counts as reverted.*--from-backup 'my rescue.tar';.*OK$`
+	)
 	for name, c := range map[string]struct {
 		change func(*Data)
 		want   string
 	}{
-		"same cluster":         {func(*Data) {}, "OK$"},
-		"empty cluster":        {func(d *Data) { d.ClusterID = "empty" }, "is newer.*102 against"},
-		"unusable data":        {func(d *Data) { *d = Data{ClusterID: "empty", Problem: "corrupt"} }, "OK$"},
-		"no data, or no proof": {func(d *Data) { *d = Data{} }, "OK$"},
+		"same cluster":         {func(*Data) {}, noWarning},
+		"empty cluster":        {func(d *Data) { d.ClusterID = "empty" }, "is newer.*103 against.*--from-backup 'my rescue.tar';"},
+		"unusable data":        {func(d *Data) { *d = Data{ClusterID: "empty", Problem: "corrupt"} }, namesIt},
+		"no data, or no proof": {func(d *Data) { *d = Data{} }, namesIt},
 	} {
 		revert := func(s *fakeSite, r *Request) {
 			s.edit("n2", "", c.change)
 			r.Reverted = []string{"n2"}
-			s.rescued = backups("n2", "old", 102, s.now)
+			s.rescued = append(backups("n2", "old", 102, s.now), backups("n2", "old", 103, s.now)...)
+			s.rescued[1].File = "my rescue.tar"
 		}
 		runVariants(t, map[string]variant{
 			name + " in a recovery": {c.want, revert},
 			name + " in a rebuild":  {c.want, rebuilding(revert)},
 		}, func(*fakeSite, error) {})
+	}
+
+	withoutData := func(clusterID string, index uint64) func(*fakeSite, *Request) {
+		return rebuilding(func(s *fakeSite, r *Request) {
+			s.wipe("n2")
+			r.Reverted = []string{"n2"}
+			s.rescued = backups("n2", clusterID, index, s.now)
+		})
+	}
+	runVariants(t, map[string]variant{
+		"no newer":  {noWarning, withoutData("old", 101)},
+		"unrelated": {noWarning, withoutData("other", 102)},
+	}, checkOneFormed)
+}
+
+func TestPrintedLostDirIsOneWord(t *testing.T) {
+	s, r := rebuiltOnN1(t, Request{Lost: allThree})
+	s.turnOff("n1")
+	nodes := s.Look()
+	for i := range nodes {
+		nodes[i].DataDir = s.saved.Lineage.In("/my data")
+	}
+	for _, r.LostDir = range []string{"", "/other"} {
+		now, _ := assess(OnHosts(s), nodes, r)
+		got := fmt.Sprint(now.checkEarlierRebuild())
+		if want := "--lost-dir '" + nodes[0].DataDir + "' only"; !strings.Contains(got, want) {
+			t.Errorf("want %q in: %s", want, got)
+		}
 	}
 }
 

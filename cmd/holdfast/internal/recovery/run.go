@@ -212,6 +212,12 @@ func showPlan(site Site, s Situation, p plan) {
 	if p.NoGrantsUntil.Before(p.safeEnd) {
 		site.Say("warning: until %s, a key may be granted while a job still holds it under a lost grant", FormatTime(p.safeEnd))
 	}
+	if len(p.givenUp) > 0 {
+		b := p.givenUp[0]
+		site.Say("warning: %s is newer than this plan's data, but is not used, because %s counts as reverted. That node has no usable data, "+
+			"so the file may be the last copy of its locks. If it was saved before the data was reverted or damaged, decline this plan, and %s",
+			b.File, b.Node, b.rebuildAdvice())
+	}
 	for _, b := range s.Backups {
 		if b.ClusterID != d.ClusterID {
 			site.Say("warning: %s has cluster ID %s, but the survivor has %s. Unless the backup predates an earlier recovery, "+
