@@ -18,7 +18,8 @@
 // operations. It batches operations into entries of at most MaxBatchOps operations and about 128 KiB,
 // and as much again in grants.
 // While MaxEntriesInflight entries are in flight it only collects input. Afterwards it may delay the
-// next entry by up to 4 ms for the clients that it has just answered (group commit, see linger).
+// next entry by up to 4 ms for the clients that it has just answered (group commit, see linger), but
+// not for holders that renew on a timer.
 // Entries of nothing but renewals are at least 10 ms apart, and the renewals that the readiness loop reads in
 // between wait in the channel without waking the sequencer.
 //

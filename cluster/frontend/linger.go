@@ -10,6 +10,10 @@ import "time"
 //
 // linger measures how long it takes until as many operations have arrived as were answered. It delays
 // the next proposal if that is within one commit latency, or two for a large batch.
+//
+// Periodic renewals count neither as answered nor as arrived. Their holders do not return for seconds, and
+// other holders' renewals would be taken for the clients that do. Callers that renew many old grants one
+// after another look the same, so they can split into two groups.
 type linger struct {
 	resolvedAt time.Duration // monotonic time at which the latest entry was resolved
 	budget     time.Duration // the longest return time that is worth waiting for
@@ -25,6 +29,13 @@ const maxReturnTime = 2 * time.Millisecond
 // within two commit latencies, none of them would be served sooner by alternating entries. If a smaller
 // group takes that long, the operations come from new clients, not returning ones.
 const largeBatch = 64
+
+// isPeriodic reports whether a renewal comes from a holder's timer, given how long ago its grant was made or
+// last renewed. A caller that renews as soon as it has a reply is back after one commit and its return time, and its
+// renewal may then wait unread for a renewalInterval. Four budgets leave room for commits of uneven length.
+func (l *linger) isPeriodic(leaseAge time.Duration) bool {
+	return leaseAge > 4*l.budget+renewalInterval
+}
 
 // entryResolved records that an entry stamped at stampedAt has been resolved and answers n clients.
 func (l *linger) entryResolved(mono, stampedAt time.Duration, n int) {

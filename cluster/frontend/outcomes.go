@@ -25,7 +25,7 @@ func (q *sequencer) resolve(result commitResult) {
 		q.forgetRenewals(e)
 		q.forgetExpiries(e)
 		q.uncount(e)
-		q.linger.entryResolved(q.mono, e.stampedAt.mono, e.clients())
+		q.linger.entryResolved(q.mono, e.stampedAt.mono, e.returningClients())
 	}
 
 	// A stale entry was committed after another Takeover, so the table has not executed it.

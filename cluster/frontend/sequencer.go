@@ -118,6 +118,7 @@ type record struct {
 
 	orphan       bool   // release: the grant's reply was lost
 	graceful     bool   // release: its delay must cover the lease
+	periodic     bool   // keep: linger ignores it; decided on arrival, so that both of linger's counts agree
 	shortens     bool   // keep: it may end the lease sooner
 	leaseVersion uint64 // keep that shortens: the version that the lease must still have
 
@@ -139,10 +140,12 @@ type entry struct {
 	unencodable bool // encoding failed, so its operations must not be retried
 }
 
-// clients returns the number of client requests that wait for the entry.
-func (e *entry) clients() (n int) {
+// returningClients returns the number of client requests that wait for the entry, other than periodic renewals.
+func (e *entry) returningClients() (n int) {
 	for i := range e.recs {
-		if e.recs[i].wait != nil || e.recs[i].sess != nil {
+		r := &e.recs[i]
+		hasClient := r.wait != nil || r.sess != nil
+		if hasClient && !r.periodic {
 			n++
 		}
 	}
@@ -448,11 +451,25 @@ func (q *sequencer) add(op fsm.Op, r record) *keyState {
 		q.expiring++
 	case fsm.KindKeep:
 		q.renewing++
+		r.periodic = q.isPeriodicRenewal(&op)
 	}
 
 	q.built++
 	q.ops = append(q.ops, op)
 	q.recs = append(q.recs, r)
-	q.linger.opArrived(q.mono)
+	if !r.periodic {
+		q.linger.opArrived(q.mono)
+	}
 	return r.key
+}
+
+// isPeriodicRenewal applies linger.isPeriodic to a keep that has just arrived. A keep without a grant is not periodic,
+// because nothing shows when its client last had a reply.
+func (q *sequencer) isPeriodicRenewal(op *fsm.Op) bool {
+	g, ok := q.table.LookupToken(op.Key, op.Token)
+	if !ok {
+		return false
+	}
+	leaseStart := g.Deadline - g.Lease
+	return q.linger.isPeriodic(q.clock.cluster - leaseStart)
 }
