@@ -25,11 +25,17 @@ type leaderWatch struct {
 	cpu       health.CPU
 }
 
-// watchProgress applies failover's rules "stalled", "cut off" and "stranded". It runs from the election until the end
-// of Raft's term, because the Takeover can stall too.
+// watchProgress applies failover's rules "check quorum", "stalled", "cut off" and "stranded". It runs from the election
+// until the end of Raft's term, because the Takeover can stall too.
 func (w *leaderWatch) watchProgress(term uint64, clients *audience.Tracker) {
 	watch := failover.NewProgressWatch(w.env.Config, clients)
+	quorum := failover.NewQuorumWatch(w.env, term)
 	for sleep.For(w.ctx, health.StallStep) && !w.replica.Deposed(term) && !w.replica.HasFailed() {
+		ended := quorum.Step()
+		if ended {
+			return
+		}
+
 		verdict := watch.Step(w.sample(term))
 		if verdict != nil {
 			w.handovers.ForProgress(w.ctx, term, verdict)

@@ -38,6 +38,11 @@ func TestNemesisJobs(t *testing.T) {
 			}
 		})
 	})
+	for store, tune := range storesThatBlockRaft {
+		t.Run("leader loses its disk and its peers on "+store, func(t *testing.T) {
+			checkJobsOfIsolatedLeader(t, Config{Tune: tune}, 12*time.Second, (*Cluster).Isolate)
+		})
+	}
 
 	minSeeds := uint64(4)
 	if testing.Short() {
@@ -61,29 +66,38 @@ func pauseAllDisks(c *Cluster, length time.Duration) {
 func checkStaggeredJobs(t *testing.T, cfg Config, jobs int, lease time.Duration, outage func(*Cluster)) {
 	Run(t, cfg, func(t *testing.T, c *Cluster) {
 		dead := startDeadHolders(t, c, lease)
-		var holders []*client.Client
-		for range jobs {
-			holders = append(holders, c.Client())
-		}
-		for i, holder := range holders {
-			go holder.Do(t.Context(), fmt.Sprint("job", i), func(context.Context) error {
-				<-t.Context().Done()
-				return nil
-			}, client.WithLease(lease))
-			time.Sleep(lease / 3 / time.Duration(jobs))
-		}
+		startStaggeredJobs(t, c, c.Endpoints(), jobs, lease)
 		outage(c)
 		c.WaitReady()
 		dead.expectSuccessor()
 
 		time.Sleep(lease)
-		rival := c.Client()
-		for i := range jobs {
-			if _, err := rival.TryAcquire(t.Context(), fmt.Sprint("job", i)); !errors.Is(err, client.ErrTimeout) {
-				t.Errorf("a rival's acquire beside the running job %d returned %v", i, err)
-			}
-		}
+		expectNoRivals(t, c, jobs)
 	})
+}
+
+// startStaggeredJobs starts jobs that ignore their contexts, each with its own client and its own phase of renewals.
+func startStaggeredJobs(t *testing.T, c *Cluster, endpoints []string, jobs int, lease time.Duration) {
+	var holders []*client.Client
+	for range jobs {
+		holders = append(holders, c.ClientOf(endpoints))
+	}
+	for i, holder := range holders {
+		go holder.Do(t.Context(), fmt.Sprint("job", i), func(context.Context) error {
+			<-t.Context().Done()
+			return nil
+		}, client.WithLease(lease))
+		time.Sleep(lease / 3 / time.Duration(jobs))
+	}
+}
+
+func expectNoRivals(t *testing.T, c *Cluster, jobs int) {
+	rival := c.Client()
+	for i := range jobs {
+		if _, err := rival.TryAcquire(t.Context(), fmt.Sprint("job", i)); !errors.Is(err, client.ErrTimeout) {
+			t.Errorf("a rival's acquire beside the running job %d returned %v", i, err)
+		}
+	}
 }
 
 func checkJobs(t *testing.T, seed uint64) {
@@ -169,7 +183,7 @@ func (f *timedFaults) inject() {
 	// The longest exceeds --store-timeout. Most timeouts are in the second range.
 	length := pick(f.rng, logUniform(f.rng, 50*time.Millisecond, 90*time.Second), upTo(f.rng, 12*time.Second))
 	fault := pick(f.rng, f.pauseDisks, f.pauseDisks, f.pauseDisks, f.slowDisks, f.takeDown, f.takeDown,
-		f.breakPeerLinks, f.stepDown)
+		f.breakPeerLinks, f.isolateWithDisk, f.stepDown)
 	fault(f.victims(), length)
 	if length > defaultLease || f.rng.IntN(3) > 0 {
 		return
@@ -238,6 +252,15 @@ func (f *timedFaults) breakPeerLinks(nodes []*Node, length time.Duration) {
 	for _, peer := range f.c.Others(nodes[0]) {
 		breakLinks(f.t, f.c, f.rng, nodes[0].Host, peer.Host)
 	}
+}
+
+// isolateWithDisk is a failure of the network that carries both a node's storage and its peer links.
+func (f *timedFaults) isolateWithDisk(nodes []*Node, length time.Duration) {
+	f.pauseDisks(nodes[:1], length)
+	f.run(writeDelay)
+	note(f.t, nodes[0].ID, "is isolated for", length)
+	f.extend(faultSite{kind: brokenLinks}, length)
+	f.c.Isolate(nodes[0])
 }
 
 // stepDown deposes several leaders in a row, as the node itself or an operator would.

@@ -31,6 +31,10 @@ var nodeMutants = []mutant{
 		"return witnesses > d.env.Raft.Voters()/2", "return witnesses > 0",
 		"./cluster/systemtest", "TestWrongSuspicionDeposesNoLeader"},
 
+	// A leader without its disk and its peers keeps its clients, whose leases expire at its successor.
+	{"only Raft checks the leader lease", "cluster/leaderwatch.go",
+		"ended := quorum.Step()", "ended := quorum == nil",
+		"./cluster/systemtest", "TestNemesisJobs"},
 	// Brief faults of the links add up over a term, until one of them deposes a healthy leader.
 	{"the cut off rule never resets", "cluster/internal/failover/progress.go",
 		"w.cutOff = 0", "",

@@ -3,6 +3,7 @@
 //
 //	Sample      -> ProgressWatch -+
 //	Measurement -> SpeedWatch ----+-> Handovers -> Transfers -> TimeoutNow, or else the term ends locally
+//	no answers  -> QuorumWatch -> the term ends locally
 //	a closed connection -> CrashDetector -+
 //	no heartbeat        -> ElectionTimer -+-> an election
 //
@@ -20,6 +21,10 @@
 //   - stranded: its clients keep asking the followers for it.
 //   - slow: a follower would commit several times faster. Package health weighs the measurements.
 //   - resign: it cannot serve without a new epoch.
+//
+// One rule needs no successor:
+//
+//   - check quorum: a leader that no quorum answers ends its term, even while Raft's main loop waits for the disk.
 //
 // These rules keep the leadership from returning to it:
 //

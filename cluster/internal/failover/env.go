@@ -73,6 +73,7 @@ type Instance interface {
 type Transport interface {
 	MatchIndex(id raft.ServerID, term uint64) uint64
 	Unreachable(raft.ServerID) bool
+	LastAnswer(raft.ServerID) time.Time
 	LastHeartbeat() time.Time
 	LastPreVote() time.Time
 

@@ -36,6 +36,7 @@ type fakeNode struct {
 	n2, n3 *fakePeer
 
 	leader        raft.Server
+	configuration []raft.Server // nil for all three as voters
 	instance      fakeInstance
 	inFlight      bool // an entry is not committed yet
 	lastHeartbeat time.Time
@@ -57,6 +58,7 @@ type fakePeer struct {
 	connected    bool // to n1
 	noHeartbeats bool
 	noPings      bool
+	lastAnswer   time.Time
 }
 
 func nameOf(node string) serverid.Name { return serverid.Name{Node: node, Incarnation: 1} }
@@ -148,11 +150,15 @@ func (n *fakeNode) CommitIndex() uint64                         { return lastInd
 func (n *fakeNode) Instance() Instance                          { return &n.instance }
 
 func (n *fakeNode) Servers() []raft.Server {
+	if n.configuration != nil {
+		return n.configuration
+	}
 	return []raft.Server{server("n1"), n.n2.Server, n.n3.Server}
 }
 
 func (n *fakeNode) MatchIndex(id raft.ServerID, _ uint64) uint64 { return n.peer(id).answer.LastIndex }
 func (n *fakeNode) Unreachable(id raft.ServerID) bool            { return n.peer(id).noHeartbeats }
+func (n *fakeNode) LastAnswer(id raft.ServerID) time.Time        { return n.peer(id).lastAnswer }
 func (n *fakeNode) LastHeartbeat() time.Time                     { return n.lastHeartbeat }
 func (n *fakeNode) LastPreVote() time.Time                       { return n.lastPreVote }
 func (n *fakeNode) Abstain(d time.Duration)                      { n.abstainFor = d }

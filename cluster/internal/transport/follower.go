@@ -9,6 +9,7 @@ import (
 // follower is what a leader knows about its replication to one peer.
 type follower struct {
 	recovered  chan struct{} // closed when it answers a heartbeat again; nil unless it is unreachable
+	answered   time.Time     // see LastAnswer
 	term       uint64        // in which match was acknowledged
 	match      uint64        // its log matched the leader's up to this index
 	batchLimit int           // bytes of entries in the next AppendEntries
@@ -24,6 +25,23 @@ func (t *Transport) follower(id raft.ServerID) *follower {
 		t.peers[id] = &follower{batchLimit: MaxBatchBytes}
 	}
 	return t.peers[id]
+}
+
+// handleAnswer must be called for each response to an AppendEntries or InstallSnapshot, before any wait for the disk.
+func (t *Transport) handleAnswer(id raft.ServerID, sentTerm, answeredTerm uint64) {
+	t.checkHigherTerm(sentTerm, answeredTerm)
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.follower(id).answered = time.Now()
+}
+
+// LastAnswer returns when a peer last answered a heartbeat, entries or a snapshot, or the zero time. As for raft's leader
+// lease, a rejection counts too.
+func (t *Transport) LastAnswer(id raft.ServerID) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.follower(id).answered
 }
 
 // recordMatch records that a peer has acknowledged the log up to index. It ignores an outdated acknowledgment.

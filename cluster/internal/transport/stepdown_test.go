@@ -72,6 +72,30 @@ func TestRuleHigherTermInSnapshots(t *testing.T) {
 	if err != nil || !p.SteppedDown(7) {
 		t.Errorf("stepped down: %v; %v", p.SteppedDown(7), err)
 	}
+	if p.LastAnswer("a").IsZero() {
+		t.Error("the answer was not recorded")
+	}
+}
+
+func TestEveryAnswerIsRecorded(t *testing.T) {
+	for name, entries := range map[string][]*raft.Log{"heartbeat": nil, "entries": {{Index: 1}}} {
+		for outcome, want := range map[string]bool{"accepted": true, "rejected": true, "failed": false} {
+			synctest.Test(t, func(t *testing.T) {
+				p := (&fakeNode{term: 7}).transport(nil, t.Context().Done())
+				p.appends.network = senderFunc(func(resp *raft.AppendEntriesResponse) error {
+					if outcome == "failed" {
+						return errors.New("connection refused")
+					}
+					resp.Success = outcome == "accepted"
+					return nil
+				})
+				_ = p.AppendEntries("a", "a", &raft.AppendEntriesRequest{Term: 7, Entries: entries}, &raft.AppendEntriesResponse{})
+				if got := !p.LastAnswer("a").IsZero(); got != want {
+					t.Errorf("%s, %s: recorded an answer: %v", name, outcome, got)
+				}
+			})
+		}
+	}
 }
 
 func TestNothingIsRepeatedAfterStepDown(t *testing.T) {

@@ -153,7 +153,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		}
 		t.setReachable(id, err == nil)
 		if err == nil {
-			t.checkHigherTerm(req.Term, resp.Term)
+			t.handleAnswer(id, req.Term, resp.Term)
 		}
 		return err
 	}
@@ -184,7 +184,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		err = t.appends.AppendEntries(id, target, req, resp)
 	}
 	if err == nil {
-		t.checkHigherTerm(req.Term, resp.Term)
+		t.handleAnswer(id, req.Term, resp.Term)
 	}
 	if err != nil || !resp.Success {
 		return t.holdUntilReachable(id, err)
@@ -224,7 +224,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 		err = nil
 	}
 	if err == nil {
-		t.checkHigherTerm(req.Term, resp.Term)
+		t.handleAnswer(id, req.Term, resp.Term)
 	}
 	return t.holdUntilReachable(id, err)
 }
