@@ -38,8 +38,12 @@ var recoveryMutants = []mutant{
 		"./cmd/holdfast/internal/podrecovery", "TestOnlyNamedPodsAreForced"},
 	// The survivor stays Pending.
 	{"no placeholder reserves the machine", "cmd/holdfast/internal/podrecovery/start.go",
-		"s.reserveMachine(survivor)", "error(nil)",
+		"s.reserveUnlessDenied(survivor)", "error(nil)",
 		"./cmd/holdfast/internal/podrecovery", "TestRepeatCompletes"},
+	// An empty pod takes the survivor's machine, and the holders' leases run out during the wait.
+	{"an outage of admission passes for a denial", "cmd/holdfast/internal/podrecovery/placeholder.go",
+		"errWorker != nil", "errWorker != nil && false",
+		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsAtTheStart"},
 	// The key of a lost grant is granted.
 	{"a pod without the pause keeps running", "cmd/holdfast/internal/podrecovery/start.go",
 		"s.apply(s.set.stopped(len(s.ids)))", "error(nil)",

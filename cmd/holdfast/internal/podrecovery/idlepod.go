@@ -1,8 +1,10 @@
 package podrecovery
 
 import (
+	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -89,10 +91,36 @@ func (inv inventory) idlePods(role, id string) (found []pod) {
 	return found
 }
 
-// createIdle tries ever larger requests, because a small pod fits beside a node, but a limit range or a policy may forbid it.
+// createIdle first tries a pod with the labels that it has inherited from the nodes, because a policy may require them.
+// Another policy may select pods by such a label, and demand what only a node has, such as a readiness probe.
+func (s *site) createIdle(p pod) (metadata, error) {
+	created, err := s.createInAnySize(p)
+
+	own := maps.Clone(p.Labels)
+	maps.DeleteFunc(own, func(key, value string) bool {
+		inherited, exists := s.set.Spec.Template.Labels[key]
+		return exists && inherited == value
+	})
+	if err != nil && len(own) < len(p.Labels) {
+		errInherited := err
+		p.Labels = own
+		created, err = s.createInAnySize(p)
+		if err != nil { // either error may be the one that shows a quota
+			err = fmt.Errorf("%w; without the nodes' labels: %w", errInherited, err)
+		}
+	}
+
+	if exceedsQuota(err) {
+		err = recovery.Refuse("%v. Raise the quota by one pod for each node, with twice a node's limits, and repeat the command", err)
+	}
+	return created, err
+}
+
+// createInAnySize tries ever larger requests, because a small pod fits beside a node, but a limit range or a policy may forbid it.
 // The last attempt is as similar to a node as possible. Any error leads to the next attempt, because webhooks word their
 // denials differently. So an attempt that only seemed to fail can leave a second pod.
-func (s *site) createIdle(p pod) (metadata, error) {
+func (s *site) createInAnySize(p pod) (metadata, error) {
+	p.Spec.Containers = slices.Clone(p.Spec.Containers) // the caller may use its pod again
 	c := &p.Spec.Containers[0]
 	for _, requests := range []map[string]string{{"cpu": "0", "memory": "0"}, smallResources()} {
 		c.Resources.Requests = requests
@@ -106,11 +134,7 @@ func (s *site) createIdle(p pod) (metadata, error) {
 	c.limitLike(node, 1)
 	c.Resources.Requests = node.Resources.Requests
 	p.Annotations = s.set.Spec.Template.Annotations
-	created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
-	if exceedsQuota(err) {
-		err = recovery.Refuse("%v. Raise the quota by one pod for each node, with twice a node's limits, and repeat the command", err)
-	}
-	return created, err
+	return s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
 }
 
 func exceedsQuota(err error) bool {

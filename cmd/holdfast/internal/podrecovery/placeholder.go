@@ -10,6 +10,28 @@ const (
 	podNameLabel    = "statefulset.kubernetes.io/pod-name"
 )
 
+// reserveUnlessDenied is reserveMachine, but only warns if a policy denies the placeholder, because the nodes would otherwise
+// stay stopped at every repeat. An outage of admission, such as a webhook's, gives the same errors. To tell the two apart,
+// it creates the node's worker again, which was admitted before.
+func (s *site) reserveUnlessDenied(id string) error {
+	errReserve := s.reserveMachine(id)
+	if errReserve == nil {
+		return nil
+	}
+
+	errWorker := s.replaceWorker(id, false)
+	if errWorker != nil {
+		return errReserve
+	}
+	s.deleteWorkers(s.ctx)
+
+	// An outage may have ended between the placeholder and the worker.
+	if err := s.reserveMachine(id); err != nil {
+		s.Say(`warning: %v. If another pod takes that machine, %s stays Pending: see "While pods lack machines" in the manual`, err, id)
+	}
+	return nil
+}
+
 // reserveMachine keeps the other nodes' pods off a node's machine while its own pod is gone. Under hard anti-affinity, a pod
 // without a volume would take that machine, and the node could not return to its local volume.
 func (s *site) reserveMachine(id string) error {

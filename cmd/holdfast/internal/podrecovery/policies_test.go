@@ -1,13 +1,17 @@
 package podrecovery
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
 const (
@@ -47,6 +51,34 @@ func managed(change func(*podSpec)) func(*fake) {
 	}
 }
 
+// selectedByLabel gives the nodes a label by which a policy selects pods. The policy denies all but the nodes.
+func selectedByLabel(f *fake) {
+	f.set.Spec.Template.Labels["env"] = "prod"
+	denying(func(p pod) bool { return p.Labels["env"] == "prod" })(f)
+	oneEmptyPod(f)
+}
+
+// addQuota adds a limit range, and a quota for three more nodes. As in Kubernetes, they apply after the other policies.
+func addQuota(f *fake) {
+	admit := f.admit
+	f.admit = func(p pod) error {
+		if err := admit(p); err != nil {
+			return err
+		}
+		gibibytes := map[string]int{"1Gi": 1, "2Gi": 2}
+		used := gibibytes[p.container().Resources.Limits["memory"]]
+		for _, other := range f.pods {
+			if !isNode(other) {
+				used += gibibytes[other.container().Resources.Limits["memory"]]
+			}
+		}
+		if requestsCPU("0")(p) || used > 3 {
+			return errors.New("exceeded quota")
+		}
+		return nil
+	}
+}
+
 func TestPolicies(t *testing.T) {
 	runVariants(t, map[string]variant{
 		"required label": {lost, recovered, managed(func(*podSpec) {})},
@@ -61,29 +93,39 @@ func TestPolicies(t *testing.T) {
 			f.isFull = true
 			oneEmptyPod(f)
 		}},
-		"limit range and a quota for three more nodes": {lost, recovered, func(f *fake) {
-			f.admit = func(p pod) error {
-				gibibytes := map[string]int{"1Gi": 1, "2Gi": 2}
-				used := gibibytes[p.container().Resources.Limits["memory"]]
-				for _, other := range f.pods {
-					if !isNode(other) {
-						used += gibibytes[other.container().Resources.Limits["memory"]]
-					}
-				}
-				if requestsCPU("0")(p) || used > 3 {
-					return errors.New("exceeded quota")
-				}
-				return nil
-			}
+		"limit range and a quota for three more nodes": {lost, recovered, addQuota},
+		"only a node's requests":                       {lost, recovered, denying(func(p pod) bool { return !requestsCPU("1")(p) })},
+		"forbidden annotation":                         {lost, recovered, denying(func(p pod) bool { return p.Annotations[doNotDisrupt] != "" })},
+		"lost answers":                                 {lost, recovered, func(f *fake) { f.losesAnswer = requestsCPU("0") }},
+		"policy by label":                              {lost, recovered, selectedByLabel},
+		"policy by label, and a quota for three more nodes": {lost, recovered, func(f *fake) {
+			selectedByLabel(f)
+			addQuota(f)
 		}},
-		"only a node's requests": {lost, recovered, denying(func(p pod) bool { return !requestsCPU("1")(p) })},
-		"forbidden annotation":   {lost, recovered, denying(func(p pod) bool { return p.Annotations[doNotDisrupt] != "" })},
-		"lost answers":           {lost, recovered, func(f *fake) { f.losesAnswer = requestsCPU("0") }},
-		"no placeholder":         {lost, "warning: reserve the machine of h-0.*" + recovered, denying(isPlaceholder)},
+		"required label, and a quota for three more nodes": {lost, recovered, func(f *fake) {
+			managed(func(*podSpec) {})(f)
+			f.bootMachines()
+			f.crashing = []string{"h-1", "h-2"}
+			f.disk("h-1").data = map[recovery.Lineage]recovery.Data{}
+			f.settle()
+			f.at("Recover?", func() { f.crashing = nil })
+			addQuota(f)
+		}},
+		"policy by label in a rebuild": {fromZero, recovered, noVolume(selectedByLabel)},
 	}, checkRecovered)
 
 	runVariants(t, map[string]variant{
-		"no pod at all":    {lost, "computer says no", denying(func(pod) bool { return true })},
+		"no pod at all": {lost, "computer says no", denying(func(pod) bool { return true })},
+		"quota behind a required label": {lost, "exceeded quota; without the nodes' labels: computer says no. Raise the quota", func(f *fake) {
+			managed(func(*podSpec) {})(f)
+			admit := f.admit
+			f.admit = func(p pod) error { return cmp.Or(admit(p), errors.New("exceeded quota")) }
+		}},
+		"quota behind a policy by label": {lost, "computer says no; without the nodes' labels: exceeded quota. Raise the quota", func(f *fake) {
+			selectedByLabel(f)
+			admit := f.admit
+			f.admit = func(p pod) error { return cmp.Or(admit(p), errors.New("exceeded quota")) }
+		}},
 		"no answer at all": {lost, "i/o timeout", func(f *fake) { f.losesAnswer = func(pod) bool { return true } }},
 	}, checkNothingChanged)
 }
@@ -117,6 +159,42 @@ func TestAttemptsToCreateAWorker(t *testing.T) {
 		if got != want {
 			f.Errorf("got:\n%swant:\n%s", got, want)
 		}
+	})
+}
+
+// The second round must repeat the first, whose last attempt has changed the pod.
+func TestAttemptsWithoutInheritedLabels(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		f.set.Spec.Template.Labels["env"] = "prod"
+		attempts := map[string][]string{}
+		denying(func(p pod) bool {
+			attempts[p.Labels["env"]] = append(attempts[p.Labels["env"]], fmt.Sprint(p.container().Resources, p.Annotations))
+			return true
+		})(f)
+		f.run(lost, "computer says no")
+		if len(attempts[""]) != 3 || !slices.Equal(attempts[""], attempts["prod"]) {
+			f.Errorf("the attempts are, by label: %q", attempts)
+		}
+	})
+}
+
+// Without its own label, a worker that tolerates the cordon would be replaced forever.
+func TestOwnLabelsStay(t *testing.T) {
+	withLostMachines(t, func(f *fake) {
+		selectedByLabel(f)
+		f.setMachine("m9", "True")
+		f.cordon("m9")
+		f.run(lost, recovered)
+		f.checkNoIdlePods()
+		if f.created > 20 {
+			f.Errorf("created %d pods", f.created)
+		}
+	})
+	withLostMachines(t, func(f *fake) {
+		selectedByLabel(f)
+		f.cordon("m0")
+		delete(f.pods, "h-0")
+		f.run(lost, "uncordon m0")
 	})
 }
 

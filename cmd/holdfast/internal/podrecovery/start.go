@@ -27,8 +27,8 @@ func (s *site) StartAll(now recovery.Situation, settings recovery.Settings) erro
 	if err := s.deleteIdle(placeholderRole, s.ids...); err != nil { // an earlier plan may have had another survivor
 		return err
 	}
-	if err := s.reserveMachine(survivor); err != nil { // otherwise the nodes would stay stopped at every repeat
-		s.Say(`warning: %v. If another pod takes that machine, %s stays Pending: see "While pods lack machines" in the manual`, err, survivor)
+	if err := s.reserveUnlessDenied(survivor); err != nil {
+		return err
 	}
 
 	s.started = settings.Lineage
@@ -75,7 +75,22 @@ func (s *site) awaitVoters(limit time.Duration, selected func(id string) bool) e
 
 // notReadyVoter returns why a node is not a ready voter, or "".
 func (s *site) notReadyVoter(n recovery.Node) string {
-	return adminclient.NodeStatus{Status: n.Status, Error: cmp.Or(n.StatusError, s.describe(s.pods[n.ID]))}.NotReadyVoter()
+	return adminclient.NodeStatus{Status: n.Status, Error: cmp.Or(n.StatusError, s.describeStarted(n.ID))}.NotReadyVoter()
+}
+
+// describeStarted says why a node's pod does not run although the StatefulSet is scaled up. The placeholder counts toward
+// a quota, and only the StatefulSet's events show that a pod was denied.
+func (s *site) describeStarted(id string) string {
+	p := s.pods[id]
+	if p.exists() {
+		return s.describe(p)
+	}
+
+	advice := fmt.Sprintf(`if "%s describe statefulset/%s" shows an exceeded quota, raise it by one pod`, s.kubectlLine(), s.name)
+	if len(s.idlePods(placeholderRole, id)) > 0 {
+		advice += ", and do not delete the placeholder pod, which reserves the node's machine"
+	}
+	return fmt.Sprintf("%s (%s)", s.describe(p), advice)
 }
 
 // firstUnpaused returns a running node that reports no pause although the StatefulSet's is still on, or "".

@@ -37,6 +37,7 @@ type world struct {
 	mostStopping int // running nodes that were terminating at the same time
 
 	crashing     []string // pods
+	uncreatable  string   // a pod that a quota denies to the controller
 	ignoresPause bool
 	isFull       bool // a machine has room for one pod that requests as much as a node
 
@@ -201,6 +202,7 @@ func (w *world) control() {
 		case i >= w.set.Spec.Replicas:
 			w.terminate(id)
 			continue
+		case id == w.uncreatable:
 		case !p.exists():
 			p = convert[pod](w.set.Spec.Template)
 			p.Name = id
