@@ -55,7 +55,7 @@ type Config struct {
 	// MaxBatchOps is the maximum number of grants per log entry, and also of its other operations (2 or more).
 	MaxBatchOps int
 	// MaxEntriesInflight is the maximum number of log entries proposed but not yet applied (1 or more).
-	// A lower value gives larger batches; a higher one hides network latency between nodes.
+	// Raising it makes batches smaller and commits no faster, because the transport has one AppendEntries in flight.
 	MaxEntriesInflight int
 	// WriteBufferBytes limits the unsent output of one session; a session that exceeds it is closed. It
 	// must be at least 64 bytes (replyReserve) times MaxInflightPerSession.

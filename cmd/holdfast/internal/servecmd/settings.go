@@ -135,7 +135,7 @@ func limitSettings(t *settings.Table, c *serveConfig) {
 	t.Duration(&f.MaxLease, "max-lease", "Longest lease or delayed release that a client may ask for, 255s to 24h; longer ones are refused")
 	t.Int(&f.MaxQueue, "max-queue", "Maximum operations waiting to be proposed; further acquires are rejected as Busy")
 	t.Int(&f.MaxBatchOps, "max-batch-ops", "Maximum operations per log entry; the limit applies to an entry's grants and to its other operations separately")
-	t.Int(&f.MaxEntriesInflight, "max-entries-inflight", "Maximum log entries proposed but not yet applied")
+	t.Int(&f.MaxEntriesInflight, "max-entries-inflight", "Maximum log entries proposed but not yet applied; raising it does not help, even between distant nodes")
 	t.Int(&f.WriteBufferBytes, "write-buffer-bytes", "Maximum bytes of replies that a client may leave unread before its connection is closed; at least 64 times --max-inflight-per-session")
 	t.Group("Client connections")
 	t.Duration(&f.WriteTimeout, "write-timeout", "Timeout for one write to a client")
