@@ -177,8 +177,8 @@ rule_files: [%q]
 tests:
   - interval: 1m
     input_series:
-      - {series: 'up{job="holdfast-a.prod", instance="n1"}', values: '_x3 1 1 stale'}
-      - {series: 'up{job="holdfast-b.prod", instance="n1"}', values: '1x65'}
+      - {series: 'up{job="holdfast-a.prod", namespace="prod", instance="n1"}', values: '_x3 1 1 stale'}
+      - {series: 'up{job="holdfast-b.prod", namespace="prod", instance="n1"}', values: '1x65'}
     promql_expr_test:
       - eval_time: 63m
         expr: &alerts count by (job, alertstate) (ALERTS{alertname="HoldfastNotWatched"})
@@ -204,7 +204,16 @@ tests:
 	check(plain, "[]")
 
 	out := helmRelease{name: "a", namespace: "prod", values: secureValues}.render(t)
-	check(writeRules(t, oneOf[*monitoringv1.PrometheusRule](t, out.objects).Spec), "*firing")
+	spec := oneOf[*monitoringv1.PrometheusRule](t, out.objects).Spec
+	check(writeRules(t, spec), "*firing")
+
+	// A Prometheus Operator that enforces a namespace label, as in OpenShift, adds it to every selector. absent() then
+	// returns that label too, and Prometheus fails a rule whose results differ only in a label that the rule sets.
+	for i := range spec.Groups[0].Rules {
+		expr := &spec.Groups[0].Rules[i].Expr
+		expr.StrVal = strings.ReplaceAll(expr.StrVal, `{job=`, `{namespace="prod", job=`)
+	}
+	check(writeRules(t, spec), "*firing")
 }
 
 // A release with a longer backup interval does not alert after the manifests' three hours.

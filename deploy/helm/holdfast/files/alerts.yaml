@@ -33,9 +33,10 @@ groups:
       - alert: HoldfastNotWatched
         # A pod without an IP address is not in DNS and so is not a target: no other alert would fire.
         # absent() is silent while any cluster has a target, so the second part names each job that has lost all of its own.
+        # In the chart, both parts name the job. "on (job)" keeps only one, even if an enforced namespace label sets them apart.
         expr: |
           absent(up{job=~"holdfast.*"})
-            or (max by (job) (max_over_time(up{job=~"holdfast.*"}[1h])) unless on (job) up{job=~"holdfast.*"})
+            or on (job) (max by (job) (max_over_time(up{job=~"holdfast.*"}[1h])) unless on (job) up{job=~"holdfast.*"})
         for: 1m
         labels: {severity: critical}
         annotations:
