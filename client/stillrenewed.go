@@ -10,7 +10,8 @@ const (
 	maxStillRenewedInterval = 5 * time.Minute
 
 	stillRenewedMessage = "lost lock is still renewed because its job has not ended, which keeps other holders out; " +
-		"make the job return when the lock is lost, or stop this process, or run `holdfast break KEY`"
+		"make the job return when the lock is lost, or stop this process; " +
+		"after `holdfast break KEY`, the next holder would run beside the job"
 )
 
 // A stillRenewedWarning reports a job that keeps its key although it was told that the lock is lost. A job that has

@@ -27,6 +27,6 @@ export class StillRenewedWarning {
     const seconds = Math.round((time - this.#lostAt) / 1000);
     observer.warn(`the lock on ${quote(this.key)} was lost ${seconds} s ago, but is still renewed `
       + "because the code under it has not returned. Make that code return when lock.signal aborts, "
-      + "stop this process, or run `holdfast break` on the key");
+      + "or stop this process. After `holdfast break`, the next holder would run beside that code");
   }
 }

@@ -25,6 +25,7 @@ def warn_while_renewed(lease: "Lease") -> Steps[None]:
             return
 
         engine.log(WARNING, "the lock on %r %s %.0f s ago, but is still renewed because the code under it has not "
-                   "returned. Make that code return when the lock is lost, stop this process, or run "
-                   "`holdfast break` on the key", lease.grant.key.decode(), event, engine.now() - since)
+                   "returned. Make that code return when the lock is lost, or stop this process. After "
+                   "`holdfast break`, the next holder would run beside that code",
+                   lease.grant.key.decode(), event, engine.now() - since)
         interval = min(2 * interval, MAX_STILL_RENEWED_INTERVAL)

@@ -32,7 +32,8 @@ final class StillRenewedWarning extends Task {
         if (now >= dueAt) {
             engine.workers.log(Level.WARNING, "the lock on " + hold + " is still renewed " + (now - lostAt) / SECOND
                     + " s after its loss because its work has not ended, which keeps other holders out; make the work"
-                    + " return when isExpiring() is true, or stop this process, or run `holdfast break KEY`");
+                    + " return when isExpiring() is true, or stop this process; after `holdfast break KEY`, the next"
+                    + " holder would run beside the work");
             interval = Math.min(2 * interval, MAX_INTERVAL);
             dueAt = now + interval;
         }
