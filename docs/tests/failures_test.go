@@ -129,6 +129,10 @@ func TestRecipesNeedTheirLocks(t *testing.T) {
 	t.Run("key free", func(t *testing.T) {
 		for _, tr := range trials {
 			keys = append(keys, tr.mustWork(t, leader)...)
+			left := leader.Locks("").Locks
+			if strings.Contains(tr.code, "/acquire") && len(left) > 0 {
+				t.Errorf("%s, %s: %s is never released, which delays the reader's next example", tr.source, tr.shell, left[0].Key)
+			}
 			freeAll(t)
 		}
 	})
