@@ -1,31 +1,115 @@
 package tests
 
 import (
+	"path"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
-// With a wait of 0, a failover makes every machine miss a run. With that wait and the default lease, a machine that starts
-// over 5 s late can repeat the run of one that is cut off.
-func TestRecipesWithAMinimumHoldSetTheWaitAndTheLease(t *testing.T) {
-	for _, recipe := range []struct{ file, line, options string }{
-		{"docs/scheduled-jobs.md", `holdfast lock .*--at-least \d+m `, "--wait 10s --lease 1m "},
-		{"docs/reference/cli.md", `holdfast lock .*--at-least \d+m `, "--wait 10s --lease 1m "},
-		{"deploy/kubernetes/application/cronjob.yaml", `--at-least, \d+m,`, "--wait, 10s, --lease, 5m,"},
-		{"client/README.md", `WithAtLeast\(\d`, "`WithWait(10*time.Second)`, `WithLease(time.Minute)`"},
-		{"client/example_holders_test.go", `WithAtLeast\(\d`, "WithWait(10*time.Second), client.WithLease(time.Minute)"},
-		{"client/python/README.md", `at_least=\d`, "wait=10, lease=60,"},
-		{"client/typescript/README.md", `atLeastMs: \d`, "waitMs: 10_000, leaseMs: 60_000,"},
-		{"client/java/README.md", `\s*\.atLeast\(Duration`, "waiting(Duration.ofSeconds(10)).withLease(Duration.ofMinutes(1))"},
-	} {
-		lines := regexp.MustCompile(".*"+recipe.line+".*").FindAllString(read(t, recipe.file), -1)
-		if len(lines) == 0 {
-			t.Errorf("%s has no recipe with a minimum hold", recipe.file)
+// A holdSyntax has, for one language, a pattern for each option of a recipe with a minimum hold.
+type holdSyntax struct{ hold, wait, lease string }
+
+var holdSyntaxes = map[string]holdSyntax{
+	"shell":      {`--at-least,? (\d+[smh])\b`, `--wait,? (\w+)`, `--lease,? (\w+)`},
+	"Go":         {`WithAtLeast\((\d[^)]*)`, `WithWait\(([^)]*)`, `WithLease\(([^)]*)`},
+	"Python":     {`at_least=(\d+)`, `wait=(\d+)`, `lease=(\d+)`},
+	"TypeScript": {`atLeast(Ms: \d[^,}]*)`, `wait(Ms: [^,}]*)`, `lease(Ms: [^,}]*)`},
+	"Java":       {`atLeast\((Duration[^)]*)`, `waiting\(([^)]*)`, `withLease\(([^)]*)`},
+}
+
+// optionDuration returns the duration that the pattern finds in a recipe, or 0 without a match.
+func optionDuration(pattern, recipe string) time.Duration {
+	found := matches(pattern, recipe)
+	if len(found) == 0 {
+		return 0
+	}
+	text := strings.ReplaceAll(found[0], "_", "")
+	if d, err := time.ParseDuration(text); err == nil {
+		return d
+	}
+
+	d := time.Second
+	for name, unit := range map[string]time.Duration{"Ms": time.Millisecond, "Minute": time.Minute, "Hour": time.Hour} {
+		if strings.Contains(text, name) {
+			d = unit
 		}
-		for _, line := range lines {
-			if !strings.Contains(line, recipe.options) {
-				t.Errorf("%s: a recipe lacks %q: %s", recipe.file, recipe.options, line)
+	}
+	for _, digits := range matches(`(\d+)`, text) {
+		factor, _ := strconv.Atoi(digits)
+		d *= time.Duration(factor)
+	}
+	return d
+}
+
+// latestStart returns how late the last pod of a CronJob can start, if each earlier one has used up its wait.
+// Kubernetes replaces a failed pod after 10 s, and doubles that delay each time.
+func latestStart(manifest string, wait time.Duration) time.Duration {
+	late := optionDuration(`startingDeadlineSeconds: (\d+)`, manifest)
+	retries, _ := strconv.Atoi(matches(`backoffLimit: (\d+)`, manifest)[0])
+	for retry := range retries {
+		late += wait + 10*time.Second<<retry
+	}
+	return late
+}
+
+func TestRecipesWithAMinimumHoldFitTheirWaitAndLeaseToIt(t *testing.T) {
+	const cronJob = "deploy/kubernetes/application/cronjob.yaml"
+	// Other lines only name the option. "Change X to Y" quotes a faulty recipe before the right one.
+	isRecipe := regexp.MustCompile(`(?i)holdfast,? lock|wait(ing\(|\(|=|Ms)|--wait \d`)
+	faultyQuote := regexp.MustCompile("(?i)change `[^`]*` to")
+
+	found := map[string]bool{}
+	for _, name := range append(files(t, ".md"), cronJob, "client/example_holders_test.go") {
+		text := regexp.MustCompile(`\n\s+\.`).ReplaceAllString(read(t, name), ".") // Java's chains of calls
+		for line := range strings.Lines(faultyQuote.ReplaceAllString(text, "")) {
+			for language, syntax := range holdSyntaxes {
+				hold := optionDuration(syntax.hold, line)
+				if hold == 0 || !isRecipe.MatchString(line) {
+					continue
+				}
+				found[language] = true
+
+				wait := optionDuration(syntax.wait, line)
+				lease := optionDuration(syntax.lease, line)
+				switch {
+				case wait != min(10*time.Second, hold/3).Truncate(time.Second):
+					t.Errorf("%s: a wait of %v can miss a run in a failover, or repeat it: %s", name, wait, line)
+				case lease < min(time.Minute, hold):
+					t.Errorf("%s: with a lease of %v, a late machine can repeat the run of one that is cut off: %s", name, lease, line)
+				case lease > hold:
+					t.Errorf("%s: with a lease of %v, a crash can cost the next run: %s", name, lease, line)
+				case name == cronJob && lease <= latestStart(text, wait)+wait:
+					t.Errorf("%s: a pod can start %v late and wait for %v, which outlasts the lease of %v", name, latestStart(text, wait), wait, lease)
+				}
+			}
+		}
+	}
+	if len(found) != len(holdSyntaxes) {
+		t.Errorf("found recipes only for %v", found)
+	}
+}
+
+// Readers change a recipe's hold and keep its other values, so the values for a short hold must stand beside each.
+func TestAdviceOnAMinimumHoldCoversAShortOne(t *testing.T) {
+	advisesWait := regexp.MustCompile(`wait of 10 s|--wait,? 10s|WithWait\(10\*|wait=10\b|waitMs: 10_000|waiting\(Duration.ofSeconds\(10\)`)
+	namesHold := regexp.MustCompile(`(?i)minimum hold|at[-_]?least`)
+	for _, name := range append(files(t, ".md"), "client/acquireoptions.go") {
+		sections := []string{read(t, name)}
+		if path.Ext(name) == ".md" {
+			sections = strings.Split(sections[0], "\n##")
+		}
+		for _, section := range sections {
+			text := strings.Join(strings.Fields(strings.ReplaceAll(section, "//", "")), " ")
+			if !advisesWait.MatchString(text) || !namesHold.MatchString(text) {
+				continue
+			}
+			for _, rule := range []string{`a third of \S+( hold)? if that is less`, `lease of a minute, or \S+( hold)? if that is less`} {
+				if !regexp.MustCompile(rule).MatchString(text) {
+					t.Errorf("%s: the section %.40q lacks %q", name, text, rule)
+				}
 			}
 		}
 	}

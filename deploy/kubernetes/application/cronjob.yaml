@@ -5,7 +5,9 @@ metadata:
   name: invoices
 spec:
   schedule: "0 * * * *"
-  startingDeadlineSeconds: 300 # with the retries and their --wait, below --at-least: a later start would repeat the run
+  # With the retries and their --wait, a pod can ask for the key 410 s late. Keep that time below both --at-least and
+  # --lease, or a late pod can repeat the run. Keep --lease equal to --at-least, and --wait to at most a third of it.
+  startingDeadlineSeconds: 300
   jobTemplate:
     spec:
       # Retry only if holdfast was unreachable. After a failed run the key is still taken, so a retry would
@@ -24,7 +26,7 @@ spec:
           containers:
             - name: invoices
               image: billing
-              command: [holdfast, lock, billing/invoices, --wait, 10s, --lease, 5m, --at-least, 10m, --conflict-exit-code, "0", --]
+              command: [holdfast, lock, billing/invoices, --wait, 10s, --lease, 10m, --at-least, 10m, --conflict-exit-code, "0", --]
               args: [/app/invoices]
               envFrom:
                 - configMapRef: {name: holdfast-client}

@@ -59,11 +59,12 @@ enough for three earlier attempts of --at-most if that is longer, up to 24h.
 --once takes one exclusive key, and cannot be combined with --at-least or
 --conflict-exit-code 0.
 
-If a failed job must not be repeated, use --at-least with --wait 10s. The others
-then skip the job (exit code 75), and a failover does not make all of them miss
-it. Keep the wait at most a third of --at-least. Both --at-least and --lease
-must exceed the wait plus the difference between the machines' start times: a
-machine that is cut off just after its grant keeps the key only for its lease.
+If a failed job must not be repeated, use --at-least. Add --wait 10s, or a third
+of --at-least if that is less. The others then skip the job (exit code 75), and
+a failover does not make all of them miss it. Use a lease of a minute, or
+--at-least if that is less. Both --at-least and --lease must exceed the wait
+plus the difference between the machines' start times: a machine that is cut off
+just after its grant keeps the key only for its lease.
 Without --at-least, use --wait 0s, or a waiting machine repeats the job. Add
 --conflict-exit-code 0 to skip it silently, as suits cron; every other failure
 is still reported.
@@ -71,9 +72,9 @@ is still reported.
 --at-least keeps the key taken until that long after the grant, however the
 command ends. holdfast does not wait for that time. If the command could not be
 started, the key is freed at once. If holdfast itself is killed, the key also
-stays taken, but for up to --at-least from then. Choose at most half of the
-schedule's interval, or an outage of the cluster may cause the next run to be
-skipped.
+stays taken, but for up to the longer of --at-least and --lease from then. Keep
+both to at most half of the schedule's interval, or a crash or an outage of the
+cluster may cause the next run to be skipped.
 
 --at-most ends a command that hangs. That long after the grant it gets SIGTERM,
 and SIGKILL after --kill-after. The lock is renewed meanwhile, and the exit code

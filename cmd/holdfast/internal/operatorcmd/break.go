@@ -24,12 +24,13 @@ func newBreak(env *cli.Env) *cobra.Command {
 		Short: "Force-release a lock, or all locks with a prefix or identity",
 		Long: `Force-release the current grant of KEY; the next waiter gets the lock. The
 command looks up the grant's token first and ends only that grant, never a later
-one.
+one. Pass --token, or a repeat of the command can end the next holder's grant.
 
 Prefer --graceful if the holder may be alive. Its renewals are refused from now
 on, and the key passes on when its lease ends, including any --at-least. By then
 "holdfast lock" has stopped its command. The output says when that is; repeating
-the command does not shorten it.
+the command does not shorten it. A program that ignores the loss of its lock, or
+is slow to stop, can still run beside the next holder.
 
 Without --graceful the key passes on at once, even during a graceful break or a
 minimum hold (lock --at-least). The holder finds out at its next renewal and
@@ -46,10 +47,11 @@ those grants, not ones made since. Without confirmation it exits with code 64.
 The leader's log and status page record who broke the lock and from which
 address. The exit code is 1 if the key is free or nothing matches, and 77 without
 the permission or if a node is too old for --graceful.`,
-		Example: `  holdfast break jobs/nightly --graceful
-  holdfast break jobs/nightly
+		Example: `  holdfast break jobs/nightly --graceful --token 398006160136000
   holdfast break --identity billing --dry-run
-  holdfast break --prefix tmp/ --yes`,
+  holdfast break --prefix tmp/ --graceful --yes
+  # Only after you have seen that the holder has stopped:
+  holdfast break jobs/nightly --token 398006160136000`,
 		Args: breakArgs,
 	}
 	o := connect.LeaderFlags(env, cmd)

@@ -166,7 +166,10 @@ leader, it transfers leadership first.
 
 A removed node stays out, even after a restart, until "member add" adds it
 again. If its data directory is deleted it counts as a new node, and rejoins
-automatically if the other nodes list it in --peers.`,
+automatically if the other nodes list it in --peers. It then enforces its own,
+possibly outdated access rules. To retire a node, disable its service, take it
+out of --peers on the other nodes, and restart those one at a time. With fewer
+than three voters left, such a restart interrupts the service.`,
 		Args: cli.ExactArgs("NODE"),
 	}
 	return memberChange(env, cmd, (*adminclient.Client).RemoveMember)
