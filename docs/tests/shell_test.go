@@ -135,3 +135,44 @@ func TestRecipesAreFound(t *testing.T) {
 		}
 	}
 }
+
+// A break without --graceful starts the next holder beside a live job. One without --token can, if it is repeated, end the
+// grant of that next holder.
+func TestPrintedBreaksAreSafe(t *testing.T) {
+	command := regexp.MustCompile("holdfast break [^`\n]+")
+	namesOnly := strings.NewReplacer("Usage: holdfast break", "", "`holdfast break --graceful` is", "")
+	harmless := regexp.MustCompile(`--dry-run|\.holdfast-once`) // no job runs under the marker of --once
+	namesGrants := regexp.MustCompile(`--(token|identity|prefix) `)
+	condition := regexp.MustCompile(`(?i)only (if|after|once) [^.]*(has|have) (stopped|ended)[^\n]*\s*$`)
+
+	found := 0
+	for _, name := range files(t, ".md") {
+		page := namesOnly.Replace(read(t, name))
+		for _, at := range command.FindAllStringIndex(page, -1) {
+			found++
+			before, line := page[:at[0]], page[at[0]:at[1]]
+			leavesHolderTime := strings.Contains(line, "--graceful") || condition.MatchString(before)
+			isSafe := harmless.MatchString(line) || (leavesHolderTime && namesGrants.MatchString(line))
+			if !isSafe {
+				t.Errorf("%s: %q needs --token, and --graceful or the condition that the holder has stopped", name, line)
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("found no break")
+	}
+}
+
+// The script of "holdfast setup" needs no environment, so a reader may have loaded none, or that of another cluster.
+func TestExamplesWithTheScriptLoadTheirCredentialsFirst(t *testing.T) {
+	needsCluster := regexp.MustCompile(`holdfast (status|member|leader|locks?|break|ping|snapshot (save|restore))\b`)
+	for _, e := range shellExamples(t) {
+		at := needsCluster.FindStringIndex(e.code)
+		if at == nil || !strings.Contains(e.code, "/cluster.sh ") {
+			continue
+		}
+		if !strings.Contains(e.code[:at[0]], "/holdfast.env") {
+			t.Errorf("%s: %q comes before holdfast.env is loaded:\n%s", e.source, e.code[at[0]:at[1]], e.code)
+		}
+	}
+}
