@@ -22,13 +22,14 @@ const (
 	partFailover  = "failover"
 	partRenewals  = "renewals"
 	partNetwork   = "network"
+	partDistance  = "distance"
 	partFaults    = "faults"
 	partFleet     = "fleet"
 )
 
 var (
 	defaultParts = []string{partRows, partFailover, partRenewals, partNetwork}
-	allParts     = append(slices.Clip(defaultParts), partLibraries, partFaults, partFleet)
+	allParts     = append(slices.Clip(defaultParts), partDistance, partLibraries, partFaults, partFleet)
 
 	single    = row{1, 1, 0}
 	handoffs  = row{64, 1, 1}
@@ -63,7 +64,10 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 		return err
 	}
 	networks := map[string]*network{}
-	for part, create := range map[string]func(time.Duration) (*network, func(), error){partNetwork: delayedNetwork, partFaults: faultyNetwork} {
+	creators := map[string]func(time.Duration) (*network, func(), error){
+		partNetwork: delayedNetwork, partDistance: delayedNetwork, partFaults: faultyNetwork,
+	}
+	for part, create := range creators {
 		if !slices.Contains(c.parts, part) {
 			continue
 		}
@@ -87,6 +91,7 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 		for _, e := range order {
 			c.renewalsTurn(ctx, e)
 			c.networkTurn(ctx, e, networks[partNetwork])
+			c.distanceTurn(ctx, e, networks[partDistance])
 			c.faultsTurn(ctx, e, networks[partFaults])
 			c.fleetTurn(ctx, e)
 		}
@@ -106,14 +111,15 @@ func (c *comparison) configure(ctx context.Context, args []string) (err error) {
 	o.flags(flags)
 	c.fleet.flags(flags)
 	parts := flags.String("parts", strings.Join(defaultParts, ","), "parts to run; \"libraries\", \"faults\" and \"fleet\" are three more, and take minutes per round.\n"+
-		"\"libraries\" drives every system through its Go library, and \"rows\" drives holdfast and Redis with a load generator")
+		"\"libraries\" drives every system through its Go library, and \"rows\" drives holdfast and Redis with a load generator.\n"+
+		"\"network\" includes \"distance\", which times acquires at the leader's site, with and without jobs that renew")
 	faults := flags.String("faults", "leader", "faults of the part \"faults\": silent, kill, fsync, starved and loss, which together are \"leader\",\nand follower-fsync, follower-starved and follower-loss, which are \"follower\"")
 	rows := flags.String("rows", "all", "rows of the parts \"rows\" and \"libraries\", each CONNECTIONSxLOCKS with /KEYS if callers share keys, such as 256x1,64x1/1;\n"+
 		"in \"libraries\", a connection is a client. \"all\" is each part's standard rows, and \"redis\" those that the load generator can run on Redis")
 	flags.IntVar(&c.rounds, "rounds", 3, "number of turns per system; the median is reported")
 	flags.DurationVar(&c.duration, "duration", 1500*time.Millisecond, "minimum duration of each measurement")
 	flags.DurationVar(&c.warmup, "warmup", 300*time.Millisecond, "minimum warm-up time before each measurement")
-	flags.DurationVar(&c.roundTrip, "round-trip", time.Millisecond, "round-trip delay between hosts in the parts \"network\" and \"faults\"")
+	flags.DurationVar(&c.roundTrip, "round-trip", time.Millisecond, "round-trip delay between hosts in the parts \"network\", \"distance\" and \"faults\"")
 	flags.IntVar(&c.renewers, "renewers", 10_000, "connections in the part \"renewals\"")
 	if err := c.parse(flags, args); err != nil {
 		return err
@@ -123,6 +129,9 @@ func (c *comparison) configure(ctx context.Context, args []string) (err error) {
 	}
 	if c.parts, err = choose("-parts", *parts, allParts); err != nil {
 		return err
+	}
+	if slices.Contains(c.parts, partNetwork) {
+		c.parts = append(c.parts, partDistance)
 	}
 	if c.faults, err = parseFaults(*faults); err != nil {
 		return err
@@ -235,7 +244,7 @@ func (o *systemOptions) systems(ctx context.Context, s *setup, progress io.Write
 		{id: "redis", name: "Redis, in memory", path: o.redis, version: version, parts: ratesOnly, system: &redis{}},
 		{id: "redis-tls", name: "Redis, TLS", path: o.redis, version: version, parts: ratesOnly, system: &redis{issuer: s.binary}},
 		{id: "redis-fsync", name: "Redis, fsync", path: o.redis, version: version, parts: ratesOnly, system: &redis{fsync: true}},
-		{id: "etcd", name: "etcd", path: o.etcd, version: version, queues: true, parts: []string{partRows, partLibraries, partFailover, partNetwork, partFaults, partFleet}, system: etcd{}},
+		{id: "etcd", name: "etcd", path: o.etcd, version: version, queues: true, parts: []string{partRows, partLibraries, partFailover, partNetwork, partDistance, partFaults, partFleet}, system: etcd{}},
 		{id: "zookeeper", name: "ZooKeeper", path: o.zookeeper, version: []string{"version"}, queues: true, jit: true, parts: []string{partRows, partLibraries, partFailover, partFaults}, system: zookeeper{}},
 	} {
 		if !slices.Contains(chosen, e.id) {

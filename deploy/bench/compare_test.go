@@ -80,18 +80,24 @@ func TestRenewals(t *testing.T) {
 	}
 }
 
-// Every acquire must cross the delayed network twice: from the client to the leader, and on to a follower.
-func TestDelayedNetwork(t *testing.T) {
-	t.Parallel()
-	const roundTrip = 4 * time.Millisecond
+// networkOrSkip returns a delayedNetwork, or skips the test if this machine cannot create one.
+func networkOrSkip(t *testing.T, roundTrip time.Duration) *network {
+	t.Helper()
 	n, remove, err := delayedNetwork(roundTrip)
 	if errors.Is(err, os.ErrPermission) || errors.Is(err, os.ErrNotExist) || errors.Is(err, exec.ErrNotFound) {
 		t.Skip(err)
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	defer remove()
-	d := deployHoldfast(t, n)
+	t.Cleanup(remove)
+	return n
+}
+
+// Every acquire must cross the delayed network twice: from the client to the leader, and on to a follower.
+func TestDelayedNetwork(t *testing.T) {
+	t.Parallel()
+	const roundTrip = 4 * time.Millisecond
+	d := deployHoldfast(t, networkOrSkip(t, roundTrip))
 	defer d.remove()
 	if f, err := d.floor(t.Context()); err != nil || min(f[clientRoundTrip], f[peerRoundTrip]) < millis(roundTrip) {
 		t.Errorf("floor: got %v, %v; want round trips of at least %v", f, err, roundTrip)

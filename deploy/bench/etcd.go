@@ -85,19 +85,48 @@ func (e etcd) connectAll(ctx context.Context, d *deployment) (*libraryConn, erro
 	return e.session(ctx, d, d.clientAddrs()...)
 }
 
-// session opens a client with one session. A Mutex is owned by its session, so the callers that share
-// the connection must use different keys.
+// connectOne gives each job a session, and so a lease, of its own, as each job has in holdfast.
+func (e etcd) connectOne(ctx context.Context, d *deployment, i int) (*jobClient, error) {
+	cl, err := e.open(d, d.addr(i, 0))
+	if err != nil {
+		return nil, err
+	}
+	conn, err := etcdConn(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	hold := func(ctx context.Context, key string) (<-chan struct{}, error) {
+		session, err := newSession(ctx, cl, int64(jobLease.Seconds()))
+		if err != nil {
+			return nil, err
+		}
+		return session.Done(), concurrency.NewMutex(session, key).Lock(ctx)
+	}
+	return &jobClient{conn, hold}, nil
+}
+
+// session opens a client with one session.
 func (e etcd) session(ctx context.Context, d *deployment, endpoints ...string) (*libraryConn, error) {
 	cl, err := e.open(d, endpoints...)
 	if err != nil {
 		return nil, err
 	}
-	// Grant the lease with ctx instead of using WithContext, which would end the session when ctx ends.
-	var session *concurrency.Session
-	lease, err := cl.Grant(ctx, leaseSeconds)
-	if err == nil {
-		session, err = concurrency.NewSession(cl, concurrency.WithLease(lease.ID))
+	return etcdConn(ctx, cl)
+}
+
+// newSession grants the lease with ctx instead of using WithContext, which would end the session when ctx ends.
+func newSession(ctx context.Context, cl *clientv3.Client, seconds int64) (*concurrency.Session, error) {
+	lease, err := cl.Grant(ctx, seconds)
+	if err != nil {
+		return nil, err
 	}
+	return concurrency.NewSession(cl, concurrency.WithLease(lease.ID))
+}
+
+// etcdConn takes over a client, and opens one session on it. A Mutex is owned by its session, so the callers that share
+// the connection must use different keys.
+func etcdConn(ctx context.Context, cl *clientv3.Client) (*libraryConn, error) {
+	session, err := newSession(ctx, cl, leaseSeconds)
 	if err != nil {
 		_ = cl.Close()
 		return nil, err
@@ -106,7 +135,7 @@ func (e etcd) session(ctx context.Context, d *deployment, endpoints ...string) (
 		// Revoke the lease, or it would expire during a later measurement.
 		revoke, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_, _ = cl.Revoke(revoke, lease.ID)
+		_, _ = cl.Revoke(revoke, session.Lease())
 		_ = cl.Close()
 	}}, nil
 }

@@ -82,13 +82,36 @@ func exchange(ctx context.Context, conn net.Conn, req *wire.Request, want wire.O
 func (h *holdfast) libraries() []library { return []library{{open: h.connectAll}} }
 
 func (h *holdfast) connectAll(ctx context.Context, d *deployment) (*libraryConn, error) {
-	cl, err := client.Open(ctx, d.clientAddrs(), client.WithTLS(h.tls), client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return d.client.dial(ctx, addr)
-	}))
+	cl, err := h.open(ctx, d, d.clientAddrs()...)
 	if err != nil {
 		return nil, err
 	}
-	return &libraryConn{locker: func() bench.Locker { return bench.Holdfast(cl)(0) }, done: cl.Close}, nil
+	return holdfastConn(cl), nil
+}
+
+func (h *holdfast) connectOne(ctx context.Context, d *deployment, i int) (*jobClient, error) {
+	cl, err := h.open(ctx, d, d.addr(i, 0))
+	if err != nil {
+		return nil, err
+	}
+	hold := func(ctx context.Context, key string) (<-chan struct{}, error) {
+		lock, err := cl.Acquire(ctx, key, client.WithLease(jobLease))
+		if err != nil {
+			return nil, err
+		}
+		return lock.Lost(), nil
+	}
+	return &jobClient{holdfastConn(cl), hold}, nil
+}
+
+func (h *holdfast) open(ctx context.Context, d *deployment, endpoints ...string) (*client.Client, error) {
+	return client.Open(ctx, endpoints, client.WithTLS(h.tls), client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+		return d.client.dial(ctx, addr)
+	}))
+}
+
+func holdfastConn(cl *client.Client) *libraryConn {
+	return &libraryConn{locker: func() bench.Locker { return bench.Holdfast(cl)(0) }, done: cl.Close}
 }
 
 func (*holdfast) term(ctx context.Context, d *deployment, i int) (float64, error) {

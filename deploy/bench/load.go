@@ -235,16 +235,30 @@ func (d *deployment) measureWith(ctx context.Context, connect connector, r row, 
 	if err != nil || got.pairs == 0 || len(latencies) == 0 {
 		return nil, errors.Join(errors.New("no lock+unlock was measured"), err, m.err())
 	}
-	if now, err := d.leader(ctx); err != nil || now != leader {
-		return nil, errors.Join(errors.New("the leader changed during the measurement"), err)
+	if err := d.checkLeader(ctx, leader); err != nil {
+		return nil, err
 	}
+	f := latencyFigures(latencies)
+	f[pairsPerSecond] = float64(got.pairs) / got.elapsed.Seconds()
+	f[leaderCPU] = 1000 * millis(got.cpu) / float64(got.pairs)
+	return f, m.err()
+}
+
+// checkLeader returns an error unless the server that led at the start of a measurement still leads.
+func (d *deployment) checkLeader(ctx context.Context, leader int) error {
+	if now, err := d.leader(ctx); err != nil || now != leader {
+		return errors.Join(errors.New("the leader changed during the measurement"), err)
+	}
+	return nil
+}
+
+// latencyFigures sorts the latencies of acquires, and returns their percentiles.
+func latencyFigures(latencies []time.Duration) figures {
 	slices.Sort(latencies)
 	return figures{
-		pairsPerSecond: float64(got.pairs) / got.elapsed.Seconds(),
-		acquireP50:     millis(latencies[len(latencies)/2]),
-		acquireP99:     millis(latencies[len(latencies)*99/100]),
-		leaderCPU:      1000 * millis(got.cpu) / float64(got.pairs),
-	}, m.err()
+		acquireP50: millis(latencies[len(latencies)/2]),
+		acquireP99: millis(latencies[len(latencies)*99/100]),
+	}
 }
 
 func millis(d time.Duration) float64 { return d.Seconds() * 1000 }

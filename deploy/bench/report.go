@@ -27,6 +27,7 @@ func (c *comparison) print(ctx context.Context, out io.Writer) {
 	section(fmt.Sprintf("%s connections that each renew a lock every %.0f s", grouped(float64(c.renewers)), renewalPeriod.Seconds()), c.renewalsTable())
 	section(fmt.Sprintf("Separate network namespaces, with %g ms added to each round trip", millis(c.roundTrip)), c.networkTable())
 	section("The floor in those runs", c.floorTable())
+	section(fmt.Sprintf("Through each Go library on the leader's host, with %g ms between the nodes, acquire latency in ms", millis(c.roundTrip)), c.distanceTable())
 	section(fmt.Sprintf("Time to the next grant, or one caller's lock+unlock per second %v into the fault and before it", recoveryLimit), c.faultTable())
 	section(fmt.Sprintf("%s waiting clients with TLS (%s)", grouped(float64(c.fleet.size)), c.fleet.tls), c.fleetTable())
 	if c.mixesClients(partRows) || c.mixesClients(partNetwork) {
