@@ -105,7 +105,7 @@ func (s *site) createIdle(p pod) (metadata, error) {
 		errInherited := err
 		p.Labels = own
 		created, err = s.createInAnySize(p)
-		if err != nil { // either error may be the one that shows a quota
+		if err != nil && err.Error() != errInherited.Error() { // either error may be the one that shows a quota
 			err = fmt.Errorf("%w; without the nodes' labels: %w", errInherited, err)
 		}
 	}

@@ -171,7 +171,7 @@ func TestAttemptsWithoutInheritedLabels(t *testing.T) {
 			attempts[p.Labels["env"]] = append(attempts[p.Labels["env"]], fmt.Sprint(p.container().Resources, p.Annotations))
 			return true
 		})(f)
-		f.run(lost, "computer says no")
+		f.run(lost, "h-0: computer says no[^:]*$") // only once
 		if len(attempts[""]) != 3 || !slices.Equal(attempts[""], attempts["prod"]) {
 			f.Errorf("the attempts are, by label: %q", attempts)
 		}
