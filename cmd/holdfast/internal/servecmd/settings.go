@@ -104,7 +104,7 @@ func raftSettings(t *settings.Table, n *cluster.Config) {
 	t.Group("Raft timeouts and limits")
 	t.Duration(&n.HeartbeatTimeout, "heartbeat-timeout", "Time without contact from the leader before a follower starts an election; raise it on a slow network")
 	t.Duration(&n.ElectionTimeout, "election-timeout", "Time before an undecided election is retried, not counting the time to save votes; at least --heartbeat-timeout; 0s = --heartbeat-timeout")
-	t.Duration(&n.LeaderLeaseTimeout, "leader-lease-timeout", "Time without contact from a quorum before the leader steps down; 50% to 100% of --heartbeat-timeout; 0s = --heartbeat-timeout")
+	t.Duration(&n.LeaderLeaseTimeout, "leader-lease-timeout", "Time without contact from a quorum before the leader steps down, or --heartbeat-timeout plus about 0.4 s if its disk hangs; 50% to 100% of --heartbeat-timeout; 0s = --heartbeat-timeout")
 	t.Duration(&n.CommitTimeout, "commit-timeout", "Interval at which an idle leader sends its commit index to followers")
 	t.Bool(&n.LeaderHandover, "leader-handover", "As leader, transfer leadership to a follower that would commit several times faster, or if nothing commits or the clients cannot reach this node; if false, only a hung disk makes it step down")
 	t.Duration(&n.SnapshotInterval, "snapshot-interval", "Interval between checks for whether a snapshot is due. Unless this is set, --snapshot-bytes is also checked as the log grows")
