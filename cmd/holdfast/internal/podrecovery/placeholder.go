@@ -14,14 +14,18 @@ const (
 // stay stopped at every repeat. An outage of admission, such as a webhook's, gives the same errors. To tell the two apart,
 // it creates the node's worker again, which was admitted before.
 func (s *site) reserveUnlessDenied(id string) error {
-	errReserve := s.reserveMachine(id)
-	if errReserve == nil {
+	errFirst := s.reserveMachine(id)
+	if errFirst == nil {
 		return nil
 	}
 
+	// Attempts that only seemed to fail may have left placeholders, which would take the worker's room in a quota.
+	if err := s.k.deleteLabeled(s.ctx, roleLabel(placeholderRole), id); err != nil {
+		return err
+	}
 	errWorker := s.replaceWorker(id, false)
 	if errWorker != nil {
-		return errReserve
+		return fmt.Errorf("reserve the machine of %s: no pod is admitted: %w", id, errWorker)
 	}
 	s.deleteWorkers(s.ctx)
 

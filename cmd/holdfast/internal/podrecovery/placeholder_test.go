@@ -88,6 +88,11 @@ func TestPlaceholderIsDeniedForGood(t *testing.T) {
 			oneEmptyPod(f)
 			f.losesAnswer = isPlaceholder
 		}},
+		"lost answers under a quota": {lost, want, func(f *fake) {
+			oneEmptyPod(f)
+			f.losesAnswer = isPlaceholder
+			f.maxPods = 3
+		}},
 	}, func(f *fake) {
 		if len(f.formed) != 1 {
 			f.Errorf("clusters %q have formed", f.formed)
