@@ -223,7 +223,7 @@ func TestDrillsReuseOneBackup(t *testing.T) {
 func TestRescuedBackupOfARevertedNode(t *testing.T) {
 	const (
 		noWarning = `grants resume[^\n]*\n(warning: (without|the backup has no)[^\n]*\n)*recovered:.*OK$`
-		namesIt   = `Plan:.*warning: my rescue.tar is newer.*n2 counts as reverted.*--from-backup 'my rescue.tar';.*OK$`
+		namesIt   = `Plan:.*count as reverted.*\n  'my rescue.tar', taken from n2 .*\n  b.tar, taken from n2 .*answer no.*OK$`
 	)
 	for name, c := range map[string]struct {
 		change func(*Data)
@@ -256,6 +256,10 @@ func TestRescuedBackupOfARevertedNode(t *testing.T) {
 	runVariants(t, map[string]variant{
 		"no newer":  {noWarning, withoutData("old", 101)},
 		"unrelated": {noWarning, withoutData("other", 102)},
+		"no question follows": {`b.tar, taken from n2 at \S+\nwarning.*OK$`, func(s *fakeSite, r *Request) {
+			withoutData("old", 102)(s, r)
+			r.Confirmed = true
+		}},
 	}, checkOneFormed)
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 )
 
 // NothingStopped begins the text of a failure that comes before StopAll.
@@ -212,12 +214,7 @@ func showPlan(site Site, s Situation, p plan) {
 	if p.NoGrantsUntil.Before(p.safeEnd) {
 		site.Say("warning: until %s, a key may be granted while a job still holds it under a lost grant", FormatTime(p.safeEnd))
 	}
-	if len(p.givenUp) > 0 {
-		b := p.givenUp[0]
-		site.Say("warning: %s is newer than this plan's data, but is not used, because %s counts as reverted. That node has no usable data, "+
-			"so the file may be the last copy of its locks. If it was saved before the data was reverted or damaged, decline this plan, and %s",
-			b.File, b.Node, b.rebuildAdvice())
-	}
+	warnOfGivenUpBackups(site, s, p.givenUp)
 	for _, b := range s.Backups {
 		if b.ClusterID != d.ClusterID {
 			site.Say("warning: %s has cluster ID %s, but the survivor has %s. Unless the backup predates an earlier recovery, "+
@@ -233,6 +230,20 @@ func showPlan(site Site, s Situation, p plan) {
 	}
 	if len(s.Backups) == 0 && s.FromBackup == nil {
 		site.Say("warning: without --backup, the survivor was not compared with your last backup")
+	}
+}
+
+func warnOfGivenUpBackups(site Site, s Situation, backups []Backup) {
+	if len(backups) == 0 {
+		return
+	}
+	site.Say("warning: these backups are newer than this plan's data, but are not used, because their nodes count as reverted.")
+	site.Say("Keep the files: those nodes have no usable data, so a file may be the last copy of the locks.")
+	for _, b := range backups {
+		site.Say("  %s, taken from %s at %s", cli.ShellWord(b.File), b.Node, FormatTime(b.Taken))
+	}
+	if !s.Confirmed {
+		site.Say("If any was taken before its node's data was reverted or damaged, answer no, and repeat the command with the newest of those in --from-backup.")
 	}
 }
 
