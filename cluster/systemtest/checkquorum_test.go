@@ -74,6 +74,22 @@ func TestIsolatedLeaderWithALongHeartbeatTimeout(t *testing.T) {
 	})
 }
 
+func TestIsolatedLeaderBehindAOneWayCut(t *testing.T) {
+	t.Parallel()
+	for name, cut := range map[string]func(c *Cluster, leader, other *Node){
+		"requests": func(c *Cluster, leader, other *Node) { c.Net.Cut(leader.Host, other.Host) },
+		"answers":  func(c *Cluster, leader, other *Node) { c.Net.Cut(other.Host, leader.Host) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			checkJobsOfIsolatedLeader(t, Config{Tune: onBolt}, 12*time.Second, func(c *Cluster, leader *Node) {
+				for _, n := range c.Others(leader) {
+					cut(c, leader, n)
+				}
+			})
+		})
+	}
+}
+
 func TestCheckQuorumSparesALeaderWithAQuorum(t *testing.T) {
 	t.Parallel()
 	resize := func(t *testing.T, c *Cluster) {

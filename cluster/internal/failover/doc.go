@@ -22,9 +22,9 @@
 //   - slow: a follower would commit several times faster. Package health weighs the measurements.
 //   - resign: it cannot serve without a new epoch.
 //
-// One rule needs no successor:
+// A leader also steps down in this case, whether or not another voter could take over:
 //
-//   - check quorum: a leader that no quorum answers ends its term, even while Raft's main loop waits for the disk.
+//   - check quorum: no quorum answers it. Raft checks that too, but not while its main loop waits for the disk.
 //
 // These rules keep the leadership from returning to it:
 //
