@@ -83,9 +83,9 @@ func WithValue(v string) AcquireOption {
 // prolong the hold, so keep d well below a scheduled job's interval, or its next run may be skipped.
 //
 // A job that several machines start with [Client.Do] then runs only once, also through a failover. Give it a wait of
-// 10 s, or a third of d if that is less, and a lease of a minute, or d if that is less. Both d and the lease must
-// exceed the wait plus the difference between the machines' start times: a machine that is cut off just after its
-// grant keeps the key only for its lease.
+// 10 s, or a third of d if that is less, and a lease of a minute, or d if that is less, but at least 15 s.
+// Both d and the lease must exceed the wait plus the difference between the machines' start times: a machine that is
+// cut off just after its grant keeps the key only for its lease.
 //
 // The minimum also holds if the holder dies: if d is longer than the lease, the client extends the lease to d before
 // it returns the lock, even with [WithoutRenewal]. The key of a dead holder may then stay taken for up to d from

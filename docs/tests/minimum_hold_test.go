@@ -57,6 +57,7 @@ func latestStart(manifest string, wait time.Duration) time.Duration {
 
 func TestRecipesWithAMinimumHoldFitTheirWaitAndLeaseToIt(t *testing.T) {
 	const cronJob = "deploy/kubernetes/application/cronjob.yaml"
+	const shortestLease = 15 * time.Second // with which docs/guarantees.md promises that no job is stopped
 	// Other lines only name the option. "Change X to Y" quotes a faulty recipe before the right one.
 	isRecipe := regexp.MustCompile(`(?i)holdfast,? lock|wait(ing\(|\(|=|Ms)|--wait \d`)
 	faultyQuote := regexp.MustCompile("(?i)change `[^`]*` to")
@@ -79,7 +80,9 @@ func TestRecipesWithAMinimumHoldFitTheirWaitAndLeaseToIt(t *testing.T) {
 					t.Errorf("%s: a wait of %v can miss a run in a failover, or repeat it: %s", name, wait, line)
 				case lease < min(time.Minute, hold):
 					t.Errorf("%s: with a lease of %v, a late machine can repeat the run of one that is cut off: %s", name, lease, line)
-				case lease > hold:
+				case lease < shortestLease:
+					t.Errorf("%s: with a lease of %v, a brief outage stops the job: %s", name, lease, line)
+				case lease > max(hold, shortestLease):
 					t.Errorf("%s: with a lease of %v, a crash can cost the next run: %s", name, lease, line)
 				case name == cronJob && lease <= latestStart(text, wait)+wait:
 					t.Errorf("%s: a pod can start %v late and wait for %v, which outlasts the lease of %v", name, latestStart(text, wait), wait, lease)
@@ -106,7 +109,7 @@ func TestAdviceOnAMinimumHoldCoversAShortOne(t *testing.T) {
 			if !advisesWait.MatchString(text) || !namesHold.MatchString(text) {
 				continue
 			}
-			for _, rule := range []string{`a third of \S+( hold)? if that is less`, `lease of a minute, or \S+( hold)? if that is less`} {
+			for _, rule := range []string{`a third of \S+( hold)? if that is less`, `lease of a minute, or \S+( hold)? if that is less, but at least 15 s`} {
 				if !regexp.MustCompile(rule).MatchString(text) {
 					t.Errorf("%s: the section %.40q lacks %q", name, text, rule)
 				}
