@@ -86,6 +86,9 @@ func Diagnose(text []byte) string {
 	if len(bytes.TrimSpace(text)) == 0 {
 		return "the file is empty"
 	}
+	if problem := diagnoseDER(text); problem != "" {
+		return problem
+	}
 	for i, line := range strings.Split(string(text), "\n") {
 		if problem := diagnoseLine(line); problem != "" {
 			return fmt.Sprintf("line %d %s", i+1, problem)

@@ -1,6 +1,7 @@
 package textfile
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -62,6 +63,32 @@ func TestDiagnose(t *testing.T) {
 	} {
 		if got := Diagnose([]byte(text)); !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("%q: %q, want %q", text, got, want)
+		}
+	}
+}
+
+// The tests of the other languages' clients read the same samples.
+func TestDiagnoseNamesDER(t *testing.T) {
+	samples, err := os.ReadFile("testdata/der.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(samples)) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		var start []byte
+		var command string
+		if _, err := fmt.Sscanf(line, "%x %s", &start, &command); err != nil {
+			t.Fatal(err)
+		}
+
+		want := "openssl " + command + " -inform DER"
+		if command == "none" {
+			want = "is binary"
+		}
+		if got := Diagnose(start); !strings.Contains(got, want) {
+			t.Errorf("%s: %q, want %q", line, got, want)
 		}
 	}
 }
