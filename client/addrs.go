@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client/internal/discovery"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -85,17 +86,18 @@ func (m addrTable) hasUntriedEndpoint() bool {
 // normalizeEndpoints returns every address in the lists as host:port. A custom dialer may have its own syntax for
 // hosts and ports, so with one, anything of the form host:port is accepted.
 func (c *config) normalizeEndpoints(lists []string) (names []string, err error) {
-	for _, list := range lists {
+	for i, list := range lists {
 		endpoints := clientconf.SplitEndpoints(list)
 		if len(endpoints) == 0 || c.hasCustomSyntax(list) {
 			endpoints = []string{list} // do not split it; an empty list then fails below
 		}
 
-		for _, endpoint := range endpoints {
+		for j, endpoint := range endpoints {
 			name, err := tcp.NormalizeEndpoint(endpoint, tcp.DefaultClientPort)
 			if err != nil {
 				if !c.hasCustomSyntax(endpoint) {
-					return nil, err
+					rest := slices.Concat(endpoints[j:], lists[i+1:])
+					return nil, redact.AddressError(err, redact.NoPassword, rest...)
 				}
 				name = endpoint
 			}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/internal/duration"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // OpenFromEnv is like [Open], but takes its settings from the variables that the holdfast command reads:
@@ -41,20 +43,23 @@ func (e environment) text(name string) string { return strings.TrimRight(e(name)
 
 // path expands ~/, which no shell has done for an environment file. It makes the path absolute, because the
 // program may change its working directory before the file is read again.
-func (e environment) path(name string) string {
+func (e environment) path(name string) (string, error) {
 	path := e.text(name)
 	isKeyword := path == clientconf.SystemCAs && name == "HOLDFAST_TLS_CA"
 	if path == "" || isKeyword {
-		return path
+		return path, nil
 	}
 
 	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(path, "~/") {
 		path = filepath.Join(home, path[2:])
 	}
-	if abs, err := filepath.Abs(path); err == nil {
-		return abs
+	if err := redact.CheckPaths(path); err != nil {
+		return "", fmt.Errorf("%s: %w", name, err)
 	}
-	return path
+	if abs, err := filepath.Abs(path); err == nil {
+		return abs, nil
+	}
+	return path, nil
 }
 
 // readEnv returns the endpoints and options that the variables specify. The caller's options decide which
@@ -87,9 +92,12 @@ func readEnv(env environment, callers []Option) (endpoints []string, opts []Opti
 
 	// Try the files here, so that an error names its variable. They are ignored if one of the caller's options
 	// replaces them.
-	ca := env.path("HOLDFAST_TLS_CA")
-	cert := env.path("HOLDFAST_TLS_CERT")
-	key := env.path("HOLDFAST_TLS_KEY")
+	ca, caErr := env.path("HOLDFAST_TLS_CA")
+	cert, certErr := env.path("HOLDFAST_TLS_CERT")
+	key, keyErr := env.path("HOLDFAST_TLS_KEY")
+	if err := cmp.Or(caErr, certErr, keyErr); err != nil && given.tls == nil {
+		return nil, nil, err
+	}
 	wantsTLS := ca != "" || cert != "" || key != ""
 	if wantsTLS && given.tls == nil {
 		files, err := clientconf.FollowTLS(ca, cert, key)
@@ -99,7 +107,11 @@ func readEnv(env environment, callers []Option) (endpoints []string, opts []Opti
 		opts = append(opts, WithTLSFrom(files.Config))
 	}
 
-	if file := env.path("HOLDFAST_SECRET_FILE"); file != "" && given.secret == nil {
+	file, err := env.path("HOLDFAST_SECRET_FILE")
+	if err != nil && given.secret == nil {
+		return nil, nil, err
+	}
+	if file != "" && given.secret == nil {
 		secret, err := clientconf.FollowSecret(file)
 		if err != nil {
 			return nil, nil, fmt.Errorf("HOLDFAST_SECRET_FILE: %w", err)

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -51,6 +52,10 @@ type fileSet struct {
 
 // add loads the files and registers them for reloading. An empty path is read as an empty file.
 func (k *Keeper) add(s *fileSet) error {
+	if err := redact.CheckPaths(s.paths...); err != nil {
+		return fmt.Errorf("%s: %w", s.what, err)
+	}
+
 	files, sum, err := s.read()
 	if err == nil {
 		err = textfile.Explain(s.load(files), s.paths, files)

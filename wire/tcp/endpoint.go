@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // The ports on which a node listens by default.
@@ -27,7 +29,8 @@ const PeerPortNotice = "this is the peer port: use the client port (7420 by defa
 // which means the local machine.
 //
 // It returns an error for an address that is ambiguous or can never be dialed. The error begins with the quoted
-// address, so the caller only has to prefix where it came from. No host name is resolved.
+// address, so the caller only has to prefix where it came from. It omits what precedes an "@", which may be a
+// password. No host name is resolved.
 func NormalizeEndpoint(endpoint string, defaultPort int) (string, error) {
 	host, port, err := splitEndpoint(strings.TrimSpace(endpoint), strconv.Itoa(defaultPort))
 	if err == nil {
@@ -37,7 +40,8 @@ func NormalizeEndpoint(endpoint string, defaultPort int) (string, error) {
 		err = checkPort(port)
 	}
 	if err != nil {
-		return "", fmt.Errorf("%q is not a valid address: %w; use host or host:port, as in 10.0.0.1:%d", endpoint, err, defaultPort)
+		err = fmt.Errorf("%q is not a valid address: %w; use host or host:port, as in 10.0.0.1:%d", endpoint, err, defaultPort)
+		return "", redact.AddressError(err, redact.NoPassword, endpoint)
 	}
 	return net.JoinHostPort(host, port), nil
 }

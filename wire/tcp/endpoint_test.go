@@ -64,7 +64,7 @@ func TestNormalizeEndpointNamesTheCause(t *testing.T) {
 		"10.0.0.1.7420":           "not an IP address",
 		"7420":                    "not a host",
 		"n1=10.0.0.1:7420":        `'='`,
-		"user@n1":                 `'@'`,
+		"n1!":                     `'!'`,
 		"n1\u200b":                `'\u200b'`,
 		"n1..test":                "each part",
 		"--wait":                  "hyphen",
@@ -73,6 +73,15 @@ func TestNormalizeEndpointNamesTheCause(t *testing.T) {
 	} {
 		if got, err := NormalizeEndpoint(in, DefaultClientPort); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %q, %v; want an error with %q", in, got, err, want)
+		}
+	}
+}
+
+func TestNormalizeEndpointOmitsAPassword(t *testing.T) {
+	for _, in := range []string{"PASSWORD@n1", "user:PASSWORD@n1", "tcp://user:@PASSWORD@n1"} {
+		_, err := NormalizeEndpoint(in, DefaultClientPort)
+		if err == nil || !strings.HasPrefix(err.Error(), `"...@n1"`) || strings.Contains(err.Error(), "PASSWORD") {
+			t.Errorf("%q: got %v", in, err)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -59,6 +60,9 @@ func (t *Table) loadFile(path string) error {
 	expanded, err := ExpandPath(path)
 	if err != nil {
 		return bad(err.Error(), "")
+	}
+	if err := redact.CheckPaths(expanded); err != nil {
+		return &Error{Setting: "config", Source: "--config", Reason: err.Error()}
 	}
 	text, err := textfile.Read(expanded)
 	if err != nil {

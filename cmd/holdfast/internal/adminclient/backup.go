@@ -32,7 +32,7 @@ func (c *Client) ReportSaved(ctx context.Context, m backup.Manifest) {
 	var wg sync.WaitGroup
 	for _, s := range statuses {
 		wg.Go(func() {
-			_, _, _ = c.roundTrip(ctx, http.MethodPost, s.Address, "/v1/snapshot/saved", nil, clusterIdentity{m.Cluster, m.ClusterID}.header())
+			_, _, _ = c.roundTrip(ctx, http.MethodPost, s.Endpoint, "/v1/snapshot/saved", nil, clusterIdentity{m.Cluster, m.ClusterID}.header())
 		})
 	}
 	wg.Wait()
@@ -67,7 +67,7 @@ func (c *Client) fromBestNode(ctx context.Context, fetch func(NodeStatus) (backu
 func (c *Client) Download(ctx context.Context, s NodeStatus, w io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	resp, err := c.sendRequest(ctx, http.MethodGet, s.Address, "/v1/snapshot", nil, s.identity().header())
+	resp, err := c.sendRequest(ctx, http.MethodGet, s.Endpoint, "/v1/snapshot", nil, s.identity().header())
 	if err != nil {
 		return nodeError(s.Address, err)
 	}

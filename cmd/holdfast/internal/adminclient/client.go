@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -116,7 +117,7 @@ func (c *Client) onLeader(ctx context.Context, change bool, f func(ctx context.C
 		retry := true
 		if err == nil {
 			c.pin(node)
-			retry, err = f(ctx, node.Address)
+			retry, err = f(ctx, node.Endpoint)
 		}
 		if err == nil || !retry || errors.Is(err, ErrRefused) || time.Now().After(end) {
 			return err
@@ -141,9 +142,9 @@ func (c *Client) ForChanges(ctx context.Context) (*Client, error) {
 		TLS: c.TLS, Secret: c.Secret, Dial: c.Dial, pinned: c.pinned,
 	}
 	for _, node := range nodes {
-		refusal := c.checkAcceptsChanges(ctx, node.Address)
+		refusal := c.checkAcceptsChanges(ctx, node.Endpoint)
 		if refusal == nil {
-			narrowed.Endpoints = append(narrowed.Endpoints, node.Address)
+			narrowed.Endpoints = append(narrowed.Endpoints, node.Endpoint)
 		}
 		err = cmp.Or(err, refusal)
 	}
@@ -189,7 +190,7 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 		code, body, err := c.roundTrip(ctx, http.MethodPost, addr, path, bytes.NewReader(content), header)
 		if err == nil && lacksGracefulBreak(path, code, body) {
 			return false, Errorf(ErrRefused, "%s or its leader runs a release without graceful breaks: "+
-				"upgrade all nodes, or stop the holder and then break the lock without --graceful", addr)
+				"upgrade all nodes, or stop the holder and then break the lock without --graceful", redact.URL(addr))
 		}
 		if err == nil {
 			err = refusalOf(code, body)
@@ -199,7 +200,7 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 		}
 		if err != nil {
 			lost = true
-			return true, Errorf(ErrIndeterminate, "no response from %s; the change may have been applied: %v", addr, err)
+			return true, Errorf(ErrIndeterminate, "no response from %s; the change may have been applied: %v", redact.URL(addr), err)
 		}
 		switch code {
 		case http.StatusOK:
@@ -232,11 +233,11 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 func (c *Client) read(ctx context.Context, path string, into any) error {
 	node, err := c.leader(ctx, false)
 	if err == nil {
-		if !node.IsLeader() && c.readFrom(ctx, node.Address, through(node.Leader.Node)+path, into) == nil {
+		if !node.IsLeader() && c.readFrom(ctx, node.Endpoint, through(node.Leader.Node)+path, into) == nil {
 			return nil
 		}
 		if !node.Replaying {
-			return c.readFrom(ctx, node.Address, path, into)
+			return c.readFrom(ctx, node.Endpoint, path, into)
 		}
 		err = Errorf(ErrUnavailable, "the leader, %s, is unreachable", node.Leader.Node)
 	}
@@ -253,7 +254,7 @@ func (c *Client) readAnyNode(ctx context.Context, path string, into any, noLeade
 
 	var unavailable error // of the best node, which says most about what to do
 	for _, s := range statuses {
-		err := c.readFrom(ctx, s.Address, path, into)
+		err := c.readFrom(ctx, s.Endpoint, path, into)
 		if err == nil || errors.Is(err, ErrRefused) {
 			return err
 		}

@@ -128,7 +128,7 @@ func TestTruncatedDownloadIsAnOutage(t *testing.T) {
 			w.Header().Set("Content-Length", "100")
 			_, _ = w.Write([]byte("half"))
 		})
-		err := (&Client{Dial: hosts.dial}).Download(t.Context(), NodeStatus{Address: addr, Status: new(admin.Status)}, io.Discard)
+		err := (&Client{Dial: hosts.dial}).Download(t.Context(), NodeStatus{Endpoint: addr, Address: addr, Status: new(admin.Status)}, io.Discard)
 		if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "incomplete backup download") {
 			t.Errorf("got %v", err)
 		}

@@ -21,7 +21,7 @@ func TestRejectionByAnOlderNode(t *testing.T) {
 		})
 		node := httptest.NewServer(routes)
 		t.Cleanup(node.Close)
-		statuses := []NodeStatus{{Address: node.URL, Status: &admin.Status{Node: "n1"}}}
+		statuses := []NodeStatus{{Endpoint: node.URL, Status: &admin.Status{Node: "n1"}}}
 		new(Client).AddSettings(t.Context(), statuses, time.Minute)
 		if got := statuses[0].RejectedFiles; len(got) != stale {
 			t.Errorf("with %d stale files, the status has %v", stale, got)

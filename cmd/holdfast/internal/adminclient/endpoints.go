@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/wire"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
@@ -28,17 +29,18 @@ const envEndpoints = "HOLDFAST_ENDPOINTS"
 //     never redirects because it leads only to the leader, or because there is none.
 func (c *Client) servesEndpoints(ctx context.Context, local []NodeStatus, list string) error {
 	var endpoints []string
-	for _, item := range clientconf.SplitEndpoints(list) {
+	items := clientconf.SplitEndpoints(list)
+	for i, item := range items {
 		endpoint, err := tcp.NormalizeEndpoint(item, tcp.DefaultClientPort)
 		if err != nil {
-			return fmt.Errorf("%s: %w", envEndpoints, err)
+			return fmt.Errorf("%s: %w", envEndpoints, redact.AddressError(err, redact.NoPassword, items[i:]...))
 		}
 		endpoints = append(endpoints, endpoint)
 	}
 	if len(endpoints) == 0 || slices.Contains(endpoints, local[0].Leader.ClientAddr) {
 		return nil
 	}
-	advertised, err := c.advertisedClientAddrs(ctx, local[0].Address)
+	advertised, err := c.advertisedClientAddrs(ctx, local[0].Endpoint)
 	if err != nil {
 		return fmt.Errorf("list its members: %w", err)
 	}
@@ -158,7 +160,7 @@ func (c *Client) probeEndpoint(ctx context.Context, endpoint string, local []Nod
 func (c *Client) countSessions(ctx context.Context, local []NodeStatus) (n int) {
 	var admins []string
 	for _, s := range local {
-		admins = append(admins, s.Address)
+		admins = append(admins, s.Endpoint)
 	}
 	if addr := local[0].Leader.AdminAddr; addr != "" && leaderOf(local) == nil && !c.plaintextSecret() {
 		admins = append(admins, addr)

@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // The kinds of [Error].
@@ -58,9 +60,9 @@ func (e *Error) Unwrap() error { return e.Kind }
 // nodeError adds the node's address to the error of a request. Anything but a refusal is an outage.
 func nodeError(addr string, err error) error {
 	if errors.Is(err, ErrRefused) {
-		return Errorf(ErrRefused, "%s: %v", addr, err)
+		return Errorf(ErrRefused, "%s: %v", redact.URL(addr), err)
 	}
-	return Errorf(ErrUnavailable, "%s: %v", addr, err)
+	return Errorf(ErrUnavailable, "%s: %v", redact.URL(addr), err)
 }
 
 // refusalOf returns a refusal if the response rejects the credentials, the sender or the cluster, and

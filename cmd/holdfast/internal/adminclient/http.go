@@ -15,8 +15,12 @@ import (
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
+// AddressForms is the remedy for redact.AddressError if an admin address is invalid.
+const AddressForms = "write each address as host:port, or as an http:// or https:// URL whose password is percent-encoded"
+
 // NormalizeEndpoint validates an admin address and adds the default port. An http or https URL
 // keeps its usual meaning, including its default port and its path, because it may name a reverse proxy.
+// The error may quote a password, so pass it through redact.AddressError.
 func NormalizeEndpoint(endpoint string) (string, error) {
 	scheme, _, hasScheme := strings.Cut(strings.ToLower(endpoint), "://")
 	if hasScheme && (scheme == "http" || scheme == "https") {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // through returns the prefix of the paths that a node relays to a member.
@@ -38,7 +39,7 @@ func (c *Client) MemberStatuses(ctx context.Context, peers []string, timeout tim
 			statuses = append(statuses, s)
 		}
 	}
-	return append(statuses, c.relayedStatuses(ctx, local.Address, missing, timeout)...)
+	return append(statuses, c.relayedStatuses(ctx, local.Endpoint, missing, timeout)...)
 }
 
 // VoterStatuses returns the status of each voter, through another node if it does not respond at Endpoints.
@@ -60,7 +61,7 @@ func (c *Client) VoterStatuses(ctx context.Context, timeout time.Duration) (stat
 			missing = append(missing, m)
 		}
 	}
-	return append(statuses, c.relayedStatuses(ctx, via.Address, missing, timeout)...), nil
+	return append(statuses, c.relayedStatuses(ctx, via.Endpoint, missing, timeout)...), nil
 }
 
 // relayedStatuses fetches the status of members through the node at addr.
@@ -80,7 +81,8 @@ func (c *Client) relayedStatuses(ctx context.Context, addr string, members []adm
 	for i, m := range members {
 		wg.Go(func() {
 			s := &statuses[i]
-			s.Address = addr + through(m.Node)
+			s.Endpoint = addr + through(m.Node)
+			s.Address = redact.URL(s.Endpoint)
 			status := new(admin.Status)
 			err := get(through(m.Node)+"/v1/status", status)
 			if err == nil && status.Incarnation == m.Incarnation {
@@ -119,5 +121,5 @@ func (c *Client) readMember(ctx context.Context, member, path string, into any) 
 	if via.Node != member && !slices.ContainsFunc(via.Members, func(m admin.Member) bool { return m.Node == member }) {
 		return Errorf(ErrUnavailable, "%q is not a member: see holdfast member list", member)
 	}
-	return c.readFrom(ctx, via.Address, through(member)+path, into)
+	return c.readFrom(ctx, via.Endpoint, through(member)+path, into)
 }

@@ -30,7 +30,7 @@ func (c *Client) AddQuorum(ctx context.Context, statuses []NodeStatus, timeout t
 	}
 	ctx, cancel := withResponseTimeout(ctx, timeout+quorumDelay)
 	defer cancel()
-	if q := new(Quorum); c.getJSON(ctx, s.Address, "/v1/quorum", nil, q) == nil { // older versions lack the route
+	if q := new(Quorum); c.getJSON(ctx, s.Endpoint, "/v1/quorum", nil, q) == nil { // older versions lack the route
 		s.Quorum = q
 	}
 }

@@ -23,14 +23,14 @@ func (c *Client) AddSettings(ctx context.Context, statuses []NodeStatus, timeout
 			ctx, cancel := withResponseTimeout(ctx, timeout)
 			defer cancel()
 			var report drift.Report
-			_ = c.getJSON(ctx, s.Address, "/v1/settings", nil, &report) // older versions lack the route
+			_ = c.getJSON(ctx, s.Endpoint, "/v1/settings", nil, &report) // older versions lack the route
 			statuses[i].Settings = report.Settings
 			statuses[i].Differences = report.Differences
 		})
 		wg.Go(func() {
 			ctx, cancel := withResponseTimeout(ctx, timeout)
 			defer cancel()
-			if s.RejectedFiles == nil && c.hasStaleFiles(ctx, s.Address) {
+			if s.RejectedFiles == nil && c.hasStaleFiles(ctx, s.Endpoint) {
 				s.RejectedFiles = []secure.Rejection{{Node: s.Node, What: "access rules or TLS files"}}
 			}
 		})

@@ -11,12 +11,14 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // NodeStatus is one node's status, or the error from fetching it.
 type NodeStatus struct {
-	Address string `json:"address"` // from --admin-endpoints
-	Error   string `json:"error,omitempty"`
+	Endpoint string `json:"-"`       // from --admin-endpoints, for requests; it may have a proxy's password
+	Address  string `json:"address"` // Endpoint with the password masked, for output
+	Error    string `json:"error,omitempty"`
 	*admin.Status
 
 	// Member is what another node reports about a member whose own status is unknown.
@@ -37,9 +39,9 @@ type NodeStatus struct {
 // failedStatus returns the status of a node that cannot be used.
 func failedStatus(addr string, err error) NodeStatus {
 	if errors.Is(err, ErrRefused) {
-		return NodeStatus{Address: addr, Error: err.Error(), Refused: true}
+		return NodeStatus{Endpoint: addr, Address: redact.URL(addr), Error: err.Error(), Refused: true}
 	}
-	return NodeStatus{Address: addr, Error: err.Error() + impliedPortHint(addr)}
+	return NodeStatus{Endpoint: addr, Address: redact.URL(addr), Error: err.Error() + impliedPortHint(addr)}
 }
 
 // Responded reports whether the node's status is known.
@@ -120,7 +122,7 @@ func (c *Client) streamStatuses(ctx context.Context, admins []string, timeout ti
 				statuses[i] = failedStatus(addr, err)
 				return
 			}
-			statuses[i] = NodeStatus{Address: addr, Status: st}
+			statuses[i] = NodeStatus{Endpoint: addr, Address: redact.URL(addr), Status: st}
 			onStatus(statuses[i])
 		})
 	}

@@ -80,7 +80,7 @@ func (c *Client) exclude(ctx context.Context, statuses []NodeStatus) {
 			verdicts[s.identity()] = err
 		}
 		if err != nil {
-			statuses[i] = failedStatus(s.Address, err)
+			statuses[i] = failedStatus(s.Endpoint, err)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // ExactArgs is cobra.ExactArgs with a message that names what is missing.
@@ -21,9 +22,9 @@ func RangeArgs(least int, names ...string) cobra.PositionalArgs {
 		case len(args) < least:
 			return exit.Usagef("missing %s; usage: %s", names[len(args)], cmd.UseLine())
 		case len(args) > len(names) && cmd.ArgsLenAtDash() >= 0 && IsDashed(args[len(names)]):
-			return exit.Usagef("unexpected argument %q; put the flags before \"--\"", args[len(names)])
+			return exit.Usagef("unexpected argument %q; put the flags before \"--\"", redact.URL(args[len(names)]))
 		case len(args) > len(names):
-			return exit.Usagef("unexpected argument %q; usage: %s", args[len(names)], cmd.UseLine())
+			return exit.Usagef("unexpected argument %q; usage: %s", redact.URL(args[len(names)]), cmd.UseLine())
 		}
 		return nil
 	}

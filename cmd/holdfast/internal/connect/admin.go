@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // AdminFlags adds --admin-endpoints, --cluster-name and the credential flags to a command. The table tells which of
@@ -58,11 +59,13 @@ func RetryFlags(env *cli.Env, cmd *cobra.Command, timeout time.Duration) *adminc
 }
 
 // NormalizeAdmins normalizes the addresses of --admin-endpoints in place.
-func NormalizeAdmins(endpoints []string) (err error) {
-	for i := range endpoints {
-		if endpoints[i], err = adminclient.NormalizeEndpoint(endpoints[i]); err != nil {
-			return exit.Configf("--admin-endpoints %v", err)
+func NormalizeAdmins(endpoints []string) error {
+	for i, endpoint := range endpoints {
+		addr, err := adminclient.NormalizeEndpoint(endpoint)
+		if err != nil {
+			return exit.Configf("--admin-endpoints %v", redact.AddressError(err, adminclient.AddressForms, endpoints[i:]...))
 		}
+		endpoints[i] = addr
 	}
 	return nil
 }

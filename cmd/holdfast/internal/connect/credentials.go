@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // Credentials authenticate a command to the nodes, on both the client port and the admin port.
@@ -85,6 +86,9 @@ func tlsFilesError(err error) error { return exit.Configf("--tls-ca, --tls-cert,
 func (c *Credentials) Secret() (string, error) {
 	if c.SecretFile == "" {
 		return "", nil
+	}
+	if err := redact.CheckPaths(c.SecretFile); err != nil {
+		return "", exit.Configf("--secret-file: %v", err)
 	}
 	secret, err := clientconf.Secret(c.SecretFile)
 	if err != nil {

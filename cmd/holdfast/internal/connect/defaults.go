@@ -61,7 +61,7 @@ func explainDefaultEndpoints(ctx context.Context, admins *adminclient.Client, en
 		if !s.Responded() {
 			continue
 		}
-		all, _ := admins.MembersAt(ctx, s.Address) // a failure lists no addresses
+		all, _ := admins.MembersAt(ctx, s.Endpoint) // a failure lists no addresses
 		var addrs []string
 		for _, m := range all.Members {
 			if m.ClientAddr != "" {

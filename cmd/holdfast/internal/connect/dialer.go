@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/wire"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
@@ -89,9 +90,9 @@ func (d *Dialer) newOptions() ([]client.Option, error) {
 	if len(d.Endpoints) == 0 {
 		return nil, exit.Configf("--endpoints is empty: list the nodes' client addresses, for example 127.0.0.1:7420")
 	}
-	for _, addr := range d.Endpoints {
+	for i, addr := range d.Endpoints {
 		if _, err := tcp.NormalizeEndpoint(addr, tcp.DefaultClientPort); err != nil {
-			return nil, exit.Configf("--endpoints: %v", err)
+			return nil, exit.Configf("--endpoints: %v", redact.AddressError(err, redact.NoPassword, d.Endpoints[i:]...))
 		}
 	}
 	if d.timeout == 0 {

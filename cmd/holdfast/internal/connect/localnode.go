@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -70,6 +71,9 @@ func useNode(o *adminclient.Client, node *cli.Node) error {
 // nodeTLS pins the node's own certificate, which need not be valid for a loopback address, nor be issued by the CA
 // of the port's clients.
 func nodeTLS(files secure.Files) (*tls.Config, error) {
+	if err := redact.CheckPaths(files.Cert); err != nil {
+		return nil, err
+	}
 	text, err := textfile.Read(files.Cert)
 	if err != nil {
 		return nil, err

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/drillcheck"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // drillConfig holds the settings of "holdfast drill".
@@ -230,10 +231,13 @@ func (c *drillConfig) complete(scenariosSet bool) error {
 			c.nodes = append(c.nodes, "n"+strconv.Itoa(i+1)+"="+addr)
 		}
 	}
-	for _, text := range c.nodes {
+	for i, text := range c.nodes {
 		name, addr, ok := strings.Cut(text, "=")
-		if _, _, err := net.SplitHostPort(addr); !ok || name == "" || err != nil {
-			return exit.Usagef("--nodes: %q is not name=host:port", text)
+		_, _, err := net.SplitHostPort(addr)
+		isHostPort := err == nil && !strings.Contains(addr, "@") // user:password@host splits too
+		if !ok || name == "" || !isHostPort {
+			err = fmt.Errorf("%q is not name=host:port", text)
+			return exit.Usagef("--nodes: %v", redact.AddressError(err, "use name=host:port, without a user name or password", c.nodes[i:]...))
 		}
 		c.Nodes = append(c.Nodes, drill.Node{Name: name, Addr: addr})
 	}

@@ -53,7 +53,7 @@ func (s *site) rescue(n recovery.Node) error {
 	defer stop()
 
 	var archive bytes.Buffer
-	if err := client.Download(s.ctx, adminclient.NodeStatus{Address: addr, Status: n.Status}, &archive); err != nil {
+	if err := client.Download(s.ctx, adminclient.NodeStatus{Endpoint: addr, Address: addr, Status: n.Status}, &archive); err != nil {
 		return err
 	}
 	m, _, err := backup.Read(bytes.NewReader(archive.Bytes()))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // Plan is a change to a StatefulSet.
@@ -91,7 +92,7 @@ func lookup(ctx context.Context, resolve Resolver, addr string) error {
 }
 
 func observe(ctx context.Context, addr string, resolve Resolver, clients []func() *adminclient.Client) (p pod) {
-	p.Address = addr
+	p.Address = redact.URL(addr)
 	p.lookup = lookup(ctx, resolve, addr)
 	if p.lookup != nil {
 		return p

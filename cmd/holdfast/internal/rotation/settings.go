@@ -22,7 +22,7 @@ func (r *rotation) excludeUnfit(ctx context.Context, voters []*Voter, statuses [
 
 		if own["http-addr"] == drift.Unset && leader.Settings["http-addr"] == "set" {
 			reason := "it lacks the --http-addr of " + leader.Node
-			if r.Admin.HasServedHTTP(ctx, leader.Address, warnings.Timeout) {
+			if r.Admin.HasServedHTTP(ctx, leader.Endpoint, warnings.Timeout) {
 				v.Outcome = Failed
 				reason += ", which has served locks over HTTP"
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -37,10 +38,10 @@ func (c *serveConfig) finishAddresses() error {
 		return exit.Configf("--peers is missing: list every node of the cluster, including this one, for example --peers n1=10.0.0.1:7421,n2=10.0.0.2:7421,n3=10.0.0.3:7421")
 	}
 	c.node.Peers = nil
-	for _, item := range c.peers {
+	for i, item := range c.peers {
 		peer, err := ParsePeer(item)
 		if err != nil {
-			return exit.Configf("--peers: %v", err)
+			return exit.Configf("--peers: %v", redact.AddressError(err, peerForm, c.peers[i:]...))
 		}
 		c.node.Peers = append(c.node.Peers, peer)
 	}
@@ -92,6 +93,9 @@ func listenAddr(addr string, defaultPort int) (string, error) {
 	return tcp.NormalizeEndpoint(addr, defaultPort)
 }
 
+// peerForm is the remedy for an item of --peers that contains "@".
+const peerForm = "use id=host:port, without a user name or password"
+
 // ParsePeer parses an item of --peers: "id=address", or "id: address" as in YAML.
 func ParsePeer(item string) (cluster.Peer, error) {
 	id, addr, ok := strings.Cut(item, "=")
@@ -101,11 +105,12 @@ func ParsePeer(item string) (cluster.Peer, error) {
 	id = strings.TrimSpace(id)
 	addr = strings.TrimSpace(addr)
 	if id == "" || addr == "" {
-		return cluster.Peer{}, fmt.Errorf("%q is not of the form id=host:port, as in n1=10.0.0.1:7421", item)
+		err := fmt.Errorf("%q is not of the form id=host:port, as in n1=10.0.0.1:7421", item)
+		return cluster.Peer{}, redact.AddressError(err, peerForm, item)
 	}
 	addr, err := tcp.NormalizeEndpoint(addr, tcp.DefaultPeerPort)
 	if err != nil {
-		return cluster.Peer{}, fmt.Errorf("node %q: %w", id, err)
+		return cluster.Peer{}, redact.AddressError(fmt.Errorf("node %q: %w", id, err), peerForm, item)
 	}
 	return cluster.Peer{ID: id, Addr: addr}, nil
 }

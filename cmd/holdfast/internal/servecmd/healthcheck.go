@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 func newHealthcheck(env *cli.Env) *cobra.Command {
@@ -45,7 +46,7 @@ by default at the address in HOLDFAST_CONFIG or /etc/holdfast/holdfast.yaml.`,
 		credentials.SecretFile = "" // probes need no secret, and another process may own the port while the node is down
 		addr, err := adminclient.NormalizeEndpoint(admin)
 		if err != nil {
-			return exit.Configf("--admin-addr %v", err)
+			return exit.Configf("--admin-addr %v", redact.AddressError(err, adminclient.AddressForms, admin))
 		}
 		ctx := cmd.Context()
 		o := credentials.Admin()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -24,6 +25,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/logging"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/redisgateway"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
 // gatewayConfig holds the settings of "holdfast redis-gateway".
@@ -198,14 +200,15 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 
 func listenAt(flag, addr string) (net.Listener, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
-		return nil, exit.Configf("%s %q: use host:port, such as 127.0.0.1:7424", flag, addr)
+		err = fmt.Errorf("%q: use host:port, such as 127.0.0.1:7424", addr)
+		return nil, exit.Configf("%s %v", flag, redact.AddressError(err, redact.NoPassword, addr))
 	}
 	ln, err := net.Listen("tcp", addr)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, exit.Errorf(exit.Failed, "%v; change %s or stop the process that uses it", err, flag)
 	case err != nil:
-		return nil, exit.Errorf(exit.Failed, "%v; set %s to an address of this machine", err, flag)
+		return nil, exit.Errorf(exit.Failed, "%v; set %s to an address of this machine", redact.AddressError(err, redact.NoPassword, addr), flag)
 	}
 	return ln, nil
 }

@@ -60,7 +60,7 @@ func checkReady(ctx context.Context, o *adminclient.Client, s adminclient.NodeSt
 		return fmt.Errorf("%s is not ready: %s", s.Node, s.NotReady)
 	}
 
-	ready, _, err := o.Ready(ctx, s.Address, Timeout)
+	ready, _, err := o.Ready(ctx, s.Endpoint, Timeout)
 	if err == nil && !ready {
 		return fmt.Errorf("%s is not ready: see /readyz?verbose at %s", s.Node, s.Address)
 	}
