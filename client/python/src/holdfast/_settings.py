@@ -13,7 +13,7 @@ from typing import Any, TypedDict
 from ._core import options
 from ._core.options import Duration
 from ._hooks import Hooks
-from ._textfile import blame, plain_text, read_file
+from ._textfile import absolute_path, blame, plain_text, read_file
 from ._tls import TLS, TLSFiles
 
 _UNITS = {name: seconds for names, seconds in [
@@ -135,7 +135,8 @@ def read_environment(environ: Mapping[str, str],
         value = text(name)
         if not value or (name, value) == ("TLS_CA", "system"):
             return value
-        return os.path.abspath(os.path.expanduser(value))
+        with blame("HOLDFAST_" + name):
+            return absolute_path(value)
 
     found = given.copy()
     if "endpoints" not in given:
@@ -149,8 +150,8 @@ def read_environment(environ: Mapping[str, str],
         with blame("HOLDFAST_CONNECT_TIMEOUT"):
             found["connect_timeout"] = options.seconds("the duration", duration(text("CONNECT_TIMEOUT")), 0.001)
 
-    tls_paths = [path("TLS_CA"), path("TLS_CERT"), path("TLS_KEY")]
-    secret_path = path("SECRET_FILE")
-    tls = TLSFiles(*tls_paths) if any(tls_paths) and "tls" not in given else None
-    secret = SecretFile(secret_path) if secret_path and "secret" not in given else None
+    tls_paths = [] if "tls" in given else [path("TLS_CA"), path("TLS_CERT"), path("TLS_KEY")]
+    secret_path = "" if "secret" in given else path("SECRET_FILE")
+    tls = TLSFiles(*tls_paths) if any(tls_paths) else None
+    secret = SecretFile(secret_path) if secret_path else None
     return found, tls, secret

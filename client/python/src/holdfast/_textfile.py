@@ -1,10 +1,13 @@
 """Reads the small text files that hold credentials."""
 
+import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 MAX_FILE = 1 << 20
+_MAX_QUOTED_PATH = 255  # bytes; a longer value is more likely a key in base64
+_SECRET_OR_PEM = re.compile(r"^\s*hf_[\w-]{43}\s*$|-----BEGIN", re.ASCII)
 
 
 @contextmanager
@@ -14,6 +17,16 @@ def blame(variables: str) -> Iterator[None]:
         yield
     except (OSError, ValueError) as error:
         raise ValueError(f"{variables}: {error}") from None
+
+
+def absolute_path(value: str) -> str:
+    """Return a path that errors may quote. Refuse a value that may be a secret, unless a file has that name."""
+    path = os.path.abspath(os.path.expanduser(value))
+    may_be_secret = len(value.encode(errors="replace")) > _MAX_QUOTED_PATH or _SECRET_OR_PEM.search(value)
+    if may_be_secret and not os.path.exists(path):
+        raise ValueError("cannot open the file (name omitted, because it may be a secret); "
+                         "give the path of a file, not its contents")
+    return path
 
 
 def read_file(path: str) -> bytes:

@@ -17,6 +17,11 @@ _CERT = "HOLDFAST_TLS_CERT"
 _KEY = "HOLDFAST_TLS_KEY"
 _PEM_BEGIN = b"-----BEGIN "
 
+# These match the start of a file, in hexadecimal.
+_DER_SEQUENCE = "30([0-7].|81..|82....)"  # the tag and the length
+_DER_CERTIFICATE = re.compile(_DER_SEQUENCE * 2 + "(a003|02)")  # its version or, in version 1, its serial number
+_DER_KEY = re.compile(_DER_SEQUENCE + "02010[01]")  # the version 0 or 1 of PKCS #1, PKCS #8 or SEC 1
+
 Texts = dict[str, bytes]  # the contents of files, by variable
 
 
@@ -50,7 +55,7 @@ class _Part:
         texts = {}
         for variable, path in self._paths.items():
             with blame(variable):
-                text = plain_text(read_file(path))
+                text = _read_pem(path)
                 # The complete blocks of a partly written bundle would load, but must not replace a whole one.
                 was_whole = variable in self.last_valid and not _is_cut_off(self.last_valid[variable])
                 if was_whole and _is_cut_off(text):
@@ -143,6 +148,15 @@ class TLSFiles:
                    "as PEM"):
             with _as_file(texts[_CERT], cert_path) as cert, _as_file(texts[_KEY], key_path) as key:
                 context.load_cert_chain(cert, key, password=lambda: b"")  # or OpenSSL would ask on the terminal
+
+
+def _read_pem(path: str) -> bytes:
+    data = read_file(path)
+    for pattern, kind, command in (_DER_CERTIFICATE, "certificate", "x509"), (_DER_KEY, "private key", "pkey"):
+        if pattern.match(data[:16].hex()):
+            raise ValueError(f"{path} is a {kind} in DER format; "
+                             f'make a PEM copy with "openssl {command} -inform DER -in FILE -out COPY"')
+    return plain_text(data)
 
 
 def _default_context(cadata: str | None = None) -> ssl.SSLContext:

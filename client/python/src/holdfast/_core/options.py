@@ -125,7 +125,17 @@ def endpoints(values: str | Iterable[str]) -> list[str]:
         parts += re.findall(r"[^,;\s]+", line)
     if not parts:
         raise ValueError(f"no endpoints, pass the address of at least one node, as in 10.0.0.1:{DEFAULT_PORT}")
-    return list(dict.fromkeys(endpoint(part) for part in parts))
+
+    # A separator in a password splits its address, so any part before the last "@" may be secret.
+    _, at, tail = ",".join(parts).rpartition("@")
+    try:
+        return list(dict.fromkeys(endpoint(part) for part in parts))
+    except ValueError:
+        if not at:
+            raise
+    # Raised outside the handler, so that __context__ does not keep the error that quotes the password.
+    raise ValueError(f"endpoint {'...@' + tail!r} is not a valid address (its start is omitted, because it may have "
+                     "a password); use host:port, without a user name or password")
 
 
 def _one_line(value: str) -> str:

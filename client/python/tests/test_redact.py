@@ -1,0 +1,64 @@
+"""Errors about settings omit secrets, and name the format of a DER file."""
+
+from pathlib import Path
+
+import pytest
+
+from holdfast import Client
+
+SECRET = "hf_SECRET-_" + "a" * 35
+DER_SAMPLES = Path(__file__).parents[3] / "internal/textfile/testdata/der.txt"
+
+
+def variables(name: str, value: str) -> dict[str, str]:
+    return {"HOLDFAST_ENDPOINTS": "unused", f"HOLDFAST_{name}": value}
+
+
+def complaint(name: str, value: str) -> str:
+    """Return the error's message, after checking that not even a suppressed context has the secret."""
+    with pytest.raises(ValueError, match=name) as caught:
+        Client.from_env(variables(name, value))
+
+    error: BaseException | None = caught.value
+    while error:
+        assert "SECRET-" not in str(error)
+        error = error.__context__
+    return str(caught.value)
+
+
+@pytest.mark.parametrize("name", ["SECRET_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY"])
+def test_contents_in_place_of_a_path(name: str) -> None:
+    for value in SECRET, SECRET + " \r\n", "x\n-----BEGIN KEY-----\nSECRET-", "SECRET-/" * 32, "é" * 128:
+        assert "give the path of a file" in complaint(name, value)
+        Client.from_env(variables(name, value), secret=None, tls=False)
+
+
+def test_paths_that_resemble_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    directory = tmp_path / ("d" * 255)
+    directory.mkdir()
+    monkeypatch.chdir(directory)
+
+    for missing in "hf_missing", "hf_" + "a" * 44, "a" * 255:
+        assert missing in complaint("SECRET_FILE", missing)
+    for existing in Path(SECRET), directory / "secret":
+        existing.write_text("s")
+        Client.from_env(variables("SECRET_FILE", str(existing)))
+
+
+@pytest.mark.parametrize("inside", ["", ",", ";", " ", "@", "/", ":", "://"])
+def test_passwords_in_endpoints(inside: str) -> None:
+    endpoints = f"a,tcp://user:SECRET-{inside}SECRET-@b:1,c"
+    assert "'...@b:1,c'" in complaint("ENDPOINTS", endpoints)
+    with pytest.raises(ValueError, match=r"^endpoint '\.\.\.@b:1,c'"):
+        Client(endpoints.split(","))
+
+
+def test_der_is_named(tmp_path: Path) -> None:
+    file = tmp_path / "file"
+    for line in DER_SAMPLES.read_text().splitlines()[1:]:
+        start, command, *_ = line.split()
+        file.write_bytes(bytes.fromhex(start))
+
+        message = complaint("TLS_CA", str(file))
+        assert str(file) in message
+        assert ("must be a PEM file" if command == "none" else f"openssl {command} -inform DER") in message
