@@ -45,13 +45,22 @@ function parseAddress(input: string): Address {
 /** Parses a list that is separated by commas or spaces, or an array of such lists. */
 export function parseEndpoints(endpoints: unknown): Address[] {
   const lists: unknown[] = Array.isArray(endpoints) ? endpoints : [endpoints];
-  const addresses = lists.flatMap((list) => {
+  const items = lists.flatMap((list) => {
     if (typeof list !== "string") throw new RefusedError(`an endpoint must be a string, but has type ${typeof list}`);
-    return list.split(/[\s,]+/).filter(Boolean).map(parseAddress);
+    return list.split(/[\s,]+/).filter(Boolean);
   });
+  if (items.length === 0) throw new RefusedError(`no endpoints; name at least one node, as in ${EXAMPLE}`);
 
-  if (addresses.length === 0) throw new RefusedError(`no endpoints; name at least one node, as in ${EXAMPLE}`);
-  return addresses;
+  try {
+    return items.map(parseAddress);
+  } catch (error) {
+    // A separator in a password splits its address, so any item before the last "@" may be secret.
+    const list = items.join(",");
+    const at = list.lastIndexOf("@");
+    if (at < 0) throw error;
+    throw new RefusedError(`${quote(`...${list.slice(at)}`)} is not a valid address (its start is omitted, because it `
+      + "may have a password); use host:port, without a user name or password");
+  }
 }
 
 /** Parses an address that a node has sent. */

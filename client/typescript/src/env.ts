@@ -5,8 +5,7 @@ import type { ClientOptions, Environment } from "./api";
 import type { Config } from "./config";
 import { messageOf, quote, RefusedError } from "./errors";
 import { checkDuration, checkText } from "./input";
-import { os, path } from "./node";
-import { readText } from "./textfile";
+import { absolutePath, readText } from "./textfile";
 import { TlsFiles } from "./tlsfiles";
 
 type Credentials = Partial<Pick<Config, "secret" | "tls">>;
@@ -83,24 +82,21 @@ function textOf(value: string | undefined): string | undefined {
 }
 
 /** Returns an absolute path, because the program may change its working directory before the file is read again. */
-function pathOf(value: string | undefined): string | undefined {
-  const text = textOf(value);
-  if (!text) return undefined;
-  return path.resolve(text.replace(/^~(?=\/)/, () => os.homedir()));
+function pathOf(env: Environment, variable: string): string | undefined {
+  const text = textOf(env[variable]);
+  return text && naming(variable, () => absolutePath(text));
 }
 
 function readCredentials(env: Environment, given: ClientOptions): Credentials {
-  const secret = pathOf(env.HOLDFAST_SECRET_FILE);
-  const ca = textOf(env.HOLDFAST_TLS_CA) === "system" ? "system" : pathOf(env.HOLDFAST_TLS_CA);
-  const cert = pathOf(env.HOLDFAST_TLS_CERT);
-  const key = pathOf(env.HOLDFAST_TLS_KEY);
-
   const credentials: Credentials = {};
-  if (secret && given.secret === undefined) {
-    credentials.secret = naming("HOLDFAST_SECRET_FILE", () => followSecret(secret));
-  }
-  const wantsTls = Boolean(ca || cert || key);
-  if (wantsTls && given.tls === undefined) {
+  const secret = given.secret === undefined ? pathOf(env, "HOLDFAST_SECRET_FILE") : undefined;
+  if (secret) credentials.secret = naming("HOLDFAST_SECRET_FILE", () => followSecret(secret));
+  if (given.tls !== undefined) return credentials;
+
+  const ca = textOf(env.HOLDFAST_TLS_CA) === "system" ? "system" : pathOf(env, "HOLDFAST_TLS_CA");
+  const cert = pathOf(env, "HOLDFAST_TLS_CERT");
+  const key = pathOf(env, "HOLDFAST_TLS_KEY");
+  if (ca || cert || key) {
     const files = naming("HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY", () => new TlsFiles(ca, cert, key));
     credentials.tls = (observer) => files.load(observer);
   }

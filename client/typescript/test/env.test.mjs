@@ -1,10 +1,11 @@
 // Clients from the environment. security.test.mjs connects them with TLS and a secret.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { inspect } from "node:util";
 import { readEnv } from "../dist/env.js";
 import { Client, RefusedError } from "../dist/index.js";
 
@@ -51,5 +52,58 @@ test("an error names its variable", () => {
       assert.match(error.message, pattern);
       return error instanceof RefusedError && error.message.includes(`HOLDFAST_${name}`);
     }, `${name}=${text}`);
+  }
+});
+
+const SECRET = `hf_SECRET-_${"a".repeat(35)}`;
+
+/** Checks the error's message, and that no cause, stack or property has the secret. */
+function refuses(values, text) {
+  assert.throws(() => Client.fromEnv({}, variables(values)), (error) => {
+    assert.doesNotMatch(inspect(error, { depth: null }), /SECRET-/);
+    return error instanceof RefusedError && error.message.includes(text);
+  });
+}
+
+test("an error omits contents in place of a path", () => {
+  for (const name of ["SECRET_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY"]) {
+    for (const value of [SECRET, `${SECRET} \r\n`, "x\n-----BEGIN KEY-----\nSECRET-", "SECRET-/".repeat(32), "é".repeat(128)]) {
+      refuses({ [name]: value }, "give the path of a file");
+      readEnv(variables({ [name]: value }), { secret: "s", tls: false });
+    }
+  }
+  assert.throws(() => readEnv(variables({ SECRET_FILE: SECRET }), {}), ({ cause }) => cause.code === "ENOENT");
+});
+
+test("a path that only resembles a secret is read, or quoted", (t) => {
+  const previous = process.cwd();
+  t.after(() => process.chdir(previous));
+  const directory = join(home, "d".repeat(255));
+  mkdirSync(directory);
+  process.chdir(directory);
+
+  for (const missing of ["hf_missing", `hf_${"a".repeat(44)}`, "a".repeat(255)]) refuses({ SECRET_FILE: missing }, missing);
+  for (const existing of [SECRET, join(directory, "secret")]) {
+    writeFileSync(existing, "s");
+    assert.equal(readEnv(variables({ SECRET_FILE: existing }), {}).credentials.secret(), "s");
+  }
+});
+
+test("an error omits a password in the endpoints", () => {
+  for (const inside of ["", ",", " ", "@", "/", ":", "://"]) {
+    const list = `a,tcp://user:SECRET-${inside}SECRET-@b:1,c`;
+    refuses({ ENDPOINTS: list }, '"...@b:1,c"');
+    assert.throws(() => new Client(list.split(",")), { message: /^"\.\.\.@b:1,c"/ });
+  }
+});
+
+test("an error says how to convert DER", () => {
+  const samples = readFileSync(new URL("../../../internal/textfile/testdata/der.txt", import.meta.url), "utf8");
+  const file = join(home, "binary");
+  for (const line of samples.trim().split("\n").slice(1)) {
+    const [start, command] = line.split(" ");
+    writeFileSync(file, start, "hex");
+    const advised = ({ message }) => /binary is .* "openssl (\w+) -inform DER/.exec(message)?.[1] ?? "none";
+    assert.throws(() => readEnv(variables({ TLS_CA: file }), {}), (error) => advised(error) === command, line);
   }
 });
