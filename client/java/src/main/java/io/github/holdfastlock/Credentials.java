@@ -25,6 +25,7 @@ import java.security.cert.CertificateFactory;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.ArrayList;
 import java.util.Base64;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Supplier;
@@ -38,8 +39,11 @@ import javax.net.ssl.TrustManagerFactory;
 /** Reads and parses the files with secrets, certificates and keys. */
 final class Credentials {
     static final String ADD_CURVES = "if jlink made the runtime, add the module jdk.crypto.ec";
+    static final String NEEDS_PATH = "cannot open the file (name omitted, because it may be a secret); "
+            + "give the path of a file, not its contents";
 
     private static final int MAX_FILE = 1 << 20;
+    private static final int MAX_QUOTED_PATH = 255; // bytes; a longer value is more likely a key in base64
     private static final String REST_OF_BLOCK = "(?<body>[\\w+/=\\s]+)-----END";
 
     // The tags of DER.
@@ -53,26 +57,55 @@ final class Credentials {
     record Source(String setting, Path path) {
         /** Returns its text, which may have been saved with a byte-order mark or in UTF-16. */
         String read() {
-            try (InputStream in = Files.newInputStream(path)) {
-                byte[] data = in.readNBytes(MAX_FILE + 1);
-                if (data.length > MAX_FILE) {
-                    throw invalid("is larger than 1 MiB; check the path");
-                }
+            byte[] data = readBytes();
+            if (data.length > MAX_FILE) {
+                throw invalid("is larger than 1 MiB; check the path");
+            }
 
+            try {
                 String text = charset(data).newDecoder().decode(ByteBuffer.wrap(data)).toString();
                 return text.replace("\ufeff", "");
             } catch (CharacterCodingException e) {
-                throw invalid("is not text; save it as UTF-8");
-            } catch (NoSuchFileException e) {
-                throw invalid("does not exist; check the path");
+                throw invalid(describeBinary(data));
+            }
+        }
+
+        private byte[] readBytes() {
+            try (InputStream in = Files.newInputStream(path)) {
+                return in.readNBytes(MAX_FILE + 1);
             } catch (IOException e) {
-                throw invalid("cannot be read: " + e);
+                if (mayBeSecret(path.toString()) && !Files.exists(path)) {
+                    throw new IllegalArgumentException(setting + ": " + NEEDS_PATH);
+                }
+                boolean missing = e instanceof NoSuchFileException;
+                throw invalid(missing ? "does not exist; check the path" : "cannot be read: " + e);
             }
         }
 
         IllegalArgumentException invalid(String problem) {
             return new IllegalArgumentException(setting + ": " + Text.quote(path.toString()) + " " + problem);
         }
+    }
+
+    /** Reports whether a value that should be a path may be the contents of its file, which errors must not quote. */
+    static boolean mayBeSecret(String value) {
+        boolean generatedSecret = value.strip().matches("hf_[\\w-]{43}");
+        return generatedSecret || value.contains("-----BEGIN") || value.getBytes(UTF_8).length > MAX_QUOTED_PATH;
+    }
+
+    /** Says what a file that is not text has instead, and how to convert it. */
+    private static String describeBinary(byte[] data) {
+        String start = HexFormat.of().formatHex(data, 0, Math.min(data.length, 16));
+        String sequence = "30([0-7].|81..|82....)"; // the tag and the length
+        String advice = "is a %s in DER format; make a PEM copy with \"openssl %s -inform DER -in FILE -out COPY\"";
+
+        if (start.matches(sequence + sequence + "(a003|02).*")) { // the version or, in version 1, the serial number
+            return advice.formatted("certificate", "x509");
+        }
+        if (start.matches(sequence + "02010[01].*")) { // the version 0 or 1 of PKCS #1, PKCS #8 or SEC 1
+            return advice.formatted("private key", "pkey");
+        }
+        return "is not text; save it as UTF-8";
     }
 
     /** Recognizes UTF-16 by its byte-order mark, or by the zero byte of an ASCII character. */

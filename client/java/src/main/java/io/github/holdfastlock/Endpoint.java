@@ -18,8 +18,13 @@ record Endpoint(String host, int port) {
     static List<Endpoint> parseAll(String list) {
         var endpoints = new LinkedHashSet<Endpoint>();
         for (String part : list.split("[,;\\s\\h]+")) {
-            if (!part.isEmpty()) {
+            if (part.isEmpty()) {
+                continue;
+            }
+            try {
                 endpoints.add(parse(part));
+            } catch (IllegalArgumentException e) {
+                throw list.contains("@") ? invalidWithPassword(list) : e;
             }
         }
 
@@ -66,6 +71,13 @@ record Endpoint(String host, int port) {
     private static IllegalArgumentException invalid(String text) {
         return new IllegalArgumentException("endpoint " + Text.quote(text)
                 + " is not a valid address; use host or host:port, as in 10.0.0.1:7420 or [fd00::1]:7420");
+    }
+
+    /** A separator in a password splits its address, so all of the list before the last "@" may be secret. */
+    private static IllegalArgumentException invalidWithPassword(String list) {
+        return new IllegalArgumentException("endpoint " + Text.quote("..." + list.substring(list.lastIndexOf('@')))
+                + " is not a valid address (its start is omitted, because it may have a password); "
+                + "use host:port, without a user name or password");
     }
 
     /** The generated method is linked on its first call, which would delay the first failover. */

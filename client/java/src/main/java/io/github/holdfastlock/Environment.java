@@ -3,6 +3,7 @@ package io.github.holdfastlock;
 import static io.github.holdfastlock.Clock.MILLI;
 import static io.github.holdfastlock.Clock.SECOND;
 
+import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Locale;
@@ -24,7 +25,13 @@ record Environment(Map<String, String> variables) {
     }
 
     Credentials.Source file(String name) {
-        return get(name, path -> new Credentials.Source(name, expandHome(path)));
+        return get(name, path -> {
+            try {
+                return new Credentials.Source(name, expandHome(path));
+            } catch (InvalidPathException e) { // as for the line breaks of PEM on Windows; its message quotes the path
+                throw Credentials.mayBeSecret(path) ? new IllegalArgumentException(Credentials.NEEDS_PATH) : e;
+            }
+        });
     }
 
     private Path expandHome(String path) {
