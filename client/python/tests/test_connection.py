@@ -3,6 +3,8 @@
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 from conftest import until
@@ -31,6 +33,21 @@ def test_one_poll_reads_all_that_arrived_during_a_pause(secured: dict[str, str],
         sender.sendall(replies)
         chunks = list(connection.receive())
         assert all(chunks) and b"".join(chunks) == replies
+
+
+def test_windows_is_connected_only_once_the_socket_is_writable(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A connecting socket on Windows has a peer and is not writable, like one with a full buffer here."""
+    monkeypatch.setattr("holdfast._connection.sys", SimpleNamespace(platform="win32"))
+    ours, peer = socket.socketpair()
+    with ours, peer:
+        peer.bind("")  # gives getpeername a name to return
+        connection = Connection(ours)
+        assert connection.connected()
+
+        with suppress(BlockingIOError):
+            while True:
+                ours.send(bytes(65_536))
+        assert not connection.connected()
 
 
 def test_keepalive_is_on() -> None:

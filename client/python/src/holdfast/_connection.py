@@ -17,12 +17,13 @@ from typing import Any
 
 from ._core.discovery import IP
 from ._core.options import is_ip
-from ._runtime import patched_by
+from ._runtime import original, patched_by
 
 # Keepalive holds an idle session open through a NAT, and finds a dead one. TCP_KEEPALIVE is TCP_KEEPIDLE on macOS.
 _KEEPALIVE = {"TCP_KEEPIDLE": 5, "TCP_KEEPALIVE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
 _CHUNK = 65536
 _LINGER_0 = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)  # makes close send a reset
+_select = original("select", "select")
 
 
 def resolve(host: str, port: int) -> list[IP]:
@@ -58,6 +59,10 @@ class Connection:
         code = self.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
             raise OSError(code, os.strerror(code))
+
+        if sys.platform == "win32":  # where getpeername succeeds while the connect is still in progress
+            _, writable, _ = _select([], [self.fd], [], 0)
+            return bool(writable)
         with suppress(OSError):  # there is no peer until the connection is established
             return bool(self.sock.getpeername())
         return False
