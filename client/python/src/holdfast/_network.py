@@ -28,6 +28,8 @@ from .errors import Unavailable
 if TYPE_CHECKING:
     import asyncio
 
+    from ._aio_select import SelectThread
+
 MIN_TICK = 0.005  # bounds the cost of scanning the tasks
 MAX_TICK = 0.25  # the loop's timers stop during a suspend, so they are never trusted for longer
 _NOT_FOUND = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
@@ -82,6 +84,7 @@ class Network:
         self._connections: dict[Session, Connection] = {}
         self._unsent: dict[Session, bytes] = {}  # of congested sessions
         self._watched: dict[tuple[int, bool], Action] = {}  # by descriptor, and whether it waits to write
+        self._selector: "asyncio.AbstractEventLoop | ThreadLoop | SelectThread" = loop  # reports ready sockets
         self._timer: Timer | None = None
         self._timer_at = math.inf
         _networks.add(self)
@@ -155,6 +158,7 @@ class Network:
     def move_to(self, loop: "asyncio.AbstractEventLoop") -> None:
         """Continue on another loop, after the previous one was closed."""
         self.loop = loop
+        self._selector = loop
         for (fd, writing), action in list(self._watched.items()):
             self._watch(fd, writing, action)
         for session in list(self._connections):  # no loop has reported what arrived meanwhile, such as a close
@@ -172,18 +176,18 @@ class Network:
     def _watch(self, fd: int, writing: bool, action: Action) -> None:
         self._watched[fd, writing] = action
         if writing:
-            self.loop.add_writer(fd, self.step, action)
+            self._selector.add_writer(fd, self.step, action)
         else:
-            self.loop.add_reader(fd, self.step, action)
+            self._selector.add_reader(fd, self.step, action)
 
     def _unwatch(self, fd: int) -> None:
         reader = self._watched.pop((fd, False), None)
         if reader:
-            self.loop.remove_reader(fd)
+            self._selector.remove_reader(fd)
 
         writer = self._watched.pop((fd, True), None)
         if writer:
-            self.loop.remove_writer(fd)
+            self._selector.remove_writer(fd)
 
     def _run_outside_core(self, action: Action, may_block: bool) -> None:
         """Only lookups and file reads prefer a thread, so that a failover works without one."""
@@ -320,7 +324,7 @@ class Network:
         if session in self._unsent:
             connection = self._connections[session]
             del self._watched[connection.fd, True]
-            self.loop.remove_writer(connection.fd)
+            self._selector.remove_writer(connection.fd)
             session.flushed()
             self._send(session, connection, self._unsent.pop(session), droppable=False)
 

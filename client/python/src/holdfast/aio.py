@@ -13,6 +13,7 @@ from . import _aio_timer as real_time
 from . import _common as common
 from . import _lazy as lazy
 from ._aio_scope import AsyncScope, ScopedLock
+from ._aio_select import SelectThread
 from ._common import LockOptions
 from ._core import options as valid
 from ._core.holders import Holders, list_holders, next_change
@@ -50,6 +51,18 @@ class _Network(Network):
 
     def _tick_after(self, delay: float) -> Timer:
         return real_time.call_later(self.loop, delay, partial(self.step, self._tick))
+
+    def _watch(self, fd: int, writing: bool, action: Action) -> None:
+        try:
+            super()._watch(fd, writing, action)
+        except NotImplementedError:  # as from the default loop on Windows
+            self._selector = SelectThread(self.loop, is_needed=lambda: not self.engine.closed)
+            super()._watch(fd, writing, action)
+
+    def move_to(self, loop: asyncio.AbstractEventLoop) -> None:
+        if isinstance(self._selector, SelectThread):
+            self._selector.notify_loop_closed()
+        super().move_to(loop)
 
     def claim(self) -> bool:
         """Report whether the running loop may use this network, and take it over from a loop that was closed."""
