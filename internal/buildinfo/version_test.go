@@ -31,6 +31,7 @@ func TestManifestsHaveTheVersion(t *testing.T) {
 		"client/java/README.md":                           `  <version>%s</version>`,
 		"client/python/pyproject.toml":                    `version = "%s"`,
 		"client/typescript/package.json":                  `  "version": "%s",`,
+		"client/typescript/README.md":                     `npm install ./holdfast-%s.tgz`,
 		"deploy/helm/holdfast/Chart.yaml":                 `version: %s`,
 	} {
 		line := fmt.Sprintf(format, Version)
