@@ -57,7 +57,7 @@ type Client struct {
 	closeDone     chan struct{}    // made by the first Close, and closed when later ones may return
 	orphans       map[*orphan]bool // those being searched for
 	releasing     int              // unfinished background releases
-	opening       bool             // with WithLazyConnect, until the first session with a leader
+	reachedLeader bool             // the client has had a session with a leader
 	closed        bool             // Close has begun: only releases and the renewals for running jobs continue
 	terminated    bool             // Close has stopped waiting for those too
 	deferred      []func()         // calls into external code, run by unlock
@@ -130,7 +130,6 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		orphans:    make(map[*orphan]bool),
 		scratch:    make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen),
 		generation: 1,
-		opening:    cfg.lazyConnect,
 	}
 	c.connector = newConnector(c, names)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -288,10 +287,10 @@ func (c *Client) pickSession(op wire.Op) *session {
 }
 
 // needsLeader reports whether no session is usable while calls are waiting for a session or for an overdue
-// reply. Requires c.mu.
+// reply, or while a search outlasts its calls. Requires c.mu.
 func (c *Client) needsLeader() bool {
 	overdue := !c.doneRenewing() && slices.ContainsFunc(c.sessions, (*session).overdue)
-	return (c.unassigned() > 0 || overdue) && !c.anyUsable()
+	return (c.unassigned() > 0 || overdue || c.connector.outlastsCalls()) && !c.anyUsable()
 }
 
 // anyUsable reports whether any session accepts new calls. Requires c.mu.

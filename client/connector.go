@@ -47,6 +47,7 @@ type connector struct {
 	wake         chan struct{} // the finder may have a new plan
 	addrTried    chan struct{} // closed and replaced whenever a handshake or a probe finishes
 	searchBegan  time.Duration
+	mayOutlast   bool          // this search may go on without calls; see outlastsCalls
 	slowLookupAt time.Duration // when the first lookup of a name last succeeded after a delay
 	growAt       time.Duration // earliest time to open an additional session; Never while one is being opened
 }
@@ -108,7 +109,27 @@ func (n *connector) step(now time.Duration) time.Duration {
 	for _, name := range plan.Resolve {
 		c.wg.Go(func() { _, _ = n.resolve(c.ctx, target{Name: name}) })
 	}
+
+	if n.outlastsCalls() {
+		return min(plan.WakeAt, n.outlastsUntil())
+	}
 	return plan.WakeAt
+}
+
+// outlastsCalls reports whether the search goes on even if no call waits. A client whose calls all wait less than
+// connecting takes would otherwise discard every leader that it finds. That applies only until the first leader, because
+// a later search could move an idle client to another cluster. Requires c.mu.
+func (n *connector) outlastsCalls() bool {
+	if !n.finder.Searching() || !n.mayOutlast || n.c.closed {
+		return false
+	}
+	// A dial includes its lookup, and a leader's wait for the other endpoints.
+	return n.finder.Dialing() && n.c.now() < n.outlastsUntil()
+}
+
+// outlastsUntil returns when each endpoint has had its longest backoff and an attempt in this search. Requires c.mu.
+func (n *connector) outlastsUntil() time.Duration {
+	return n.searchBegan + discovery.Interval + n.c.cfg.dialTimeout
 }
 
 // status describes the sessions and the calls to the finder. Requires c.mu.
@@ -145,6 +166,7 @@ func (n *connector) beginSearch(now time.Duration) {
 	n.finder.BeginSearch(now)
 	n.addrs.beginSearch()
 	n.searchBegan = now
+	n.mayOutlast = !n.c.reachedLeader
 	n.diagnosis.redirects = redirectRun{}
 }
 
@@ -339,13 +361,14 @@ func (n *connector) dial(t target) {
 		n.finder.SetMoved(t, false)
 		n.recordAttempt(t, identity{})
 	}
+	duringSearch := c.needsLeader() // first, because a search without calls ends with its last dial
 	n.finder.DialEnded(t, node)
 	if a := n.addrs[t]; a != nil {
 		a.err = err
 	}
 
 	// Only a failure during a search counts towards the backoff and the count of refusals.
-	if err == nil || !c.needsLeader() {
+	if err == nil || !duringSearch {
 		return
 	}
 	now := c.now()
@@ -416,6 +439,7 @@ func (n *connector) use(nc *nodeConn) error {
 	previous := n.verifier.cluster
 	replaces := n.verifier.replaces(nc.peer)
 	if err := n.verifier.admit(nc.addr, nc.peer); err != nil {
+		n.mayOutlast = false // if one of two clusters then stopped, an idle client would adopt the other
 		c.afterUnlock(func() { reset(nc.raw) })
 		return err
 	}
@@ -641,17 +665,23 @@ func (n *connector) sessionEnded(s *session, now time.Duration) {
 	poke(n.wake)
 }
 
-// failIfMisconfigured fails the waiting calls that further discovery cannot help. Requires c.mu.
+// failIfMisconfigured fails the waiting calls that further discovery cannot help. The search then ends with its
+// last call. Requires c.mu.
 func (n *connector) failIfMisconfigured() {
 	if why := n.diagnosis.unanimousRefusal(isBadSecret); why != nil {
+		n.mayOutlast = false
 		n.c.settleWaiting(ErrRefused, why, func(*call) bool { return true })
 		return
 	}
 
 	kind, why := n.diagnosis.misconfiguration(n.verifier.cluster.hasID())
+	if why == nil {
+		return
+	}
+
+	n.mayOutlast = false
 	switch {
-	case why == nil:
-	case n.c.opening:
+	case n.c.cfg.lazyConnect && !n.c.reachedLeader:
 		n.c.settleWaiting(kind, openFailure{why}, func(*call) bool { return true })
 	default:
 		// Calls on behalf of a grant keep trying, because they have nothing to gain from failing.

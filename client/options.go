@@ -67,7 +67,7 @@ func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTi
 
 // WithLazyConnect makes [Open], [OpenFromEnv] and [OpenSharded] return without connecting, so that a program can start
 // during an outage. They still fail if an endpoint, an option or a file is invalid. The first call connects, within its own
-// time limit.
+// time limit. If that is too short, the client briefly goes on connecting for the next call.
 //
 // Until the client has reached a leader, a call fails as soon as all endpoints show that a setting is wrong: with
 // [ErrRefused] for a wrong secret, or with [ErrWrongCluster], [ErrTLS] or [ErrWrongAddress]. That includes

@@ -72,7 +72,7 @@ func (s *session) promote(now time.Duration) {
 		}
 	}
 
-	c.opening = false
+	c.reachedLeader = true
 	s.standby = false
 	s.answered = false
 	for _, other := range c.sessions {

@@ -122,6 +122,11 @@ func (f *Finder) Addresses() []*Address { return f.addresses }
 // Searching reports whether a search has begun and not ended.
 func (f *Finder) Searching() bool { return f.search != nil }
 
+// Dialing reports whether a dial that a plan asked for has yet to end.
+func (f *Finder) Dialing() bool {
+	return slices.ContainsFunc(f.addresses, func(a *Address) bool { return a.dialing })
+}
+
 // Spread returns how long the leader takes to tell all of its clients something. It is 0 unless there are hundreds.
 func (f *Finder) Spread() time.Duration { return f.spread }
 

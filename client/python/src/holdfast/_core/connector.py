@@ -31,6 +31,7 @@ class Connector:
         self._resolver = Resolver(self.sessions, self.finder, self._lookup_ended)
         self._on_renamed = on_renamed
         self._searches = 0
+        self._outlasts_until = -math.inf  # until then, this search may go on without calls
         self._urgent = False  # some call that has waited for this search is in a hurry
         self._deadline = math.inf  # otherwise, the earliest deadline of those calls
         self._task = scheduler.start(Task(self._run(), daemon=True))
@@ -41,6 +42,7 @@ class Connector:
             self.finder.begin_search(self.scheduler.now())
             self._addresses.begin_search()
             self._searches += 1
+            self._outlasts_until = self.scheduler.now() + INTERVAL + self.config.connect_timeout
         else:
             more_pressing = urgent or deadline < self._deadline
             if self._urgent or not more_pressing:
@@ -107,7 +109,8 @@ class Connector:
     def _run(self) -> Steps[None]:
         while not self.sessions.closed:
             now = self.scheduler.now()
-            if not self.sessions.needs_leader():
+            outlasts_calls = self._outlasts_calls(now)
+            if not self.sessions.needs_leader() and not outlasts_calls:
                 self.finder.end_search(now)
 
             kept = [session for session in self.sessions.open if not session.draining]
@@ -121,7 +124,20 @@ class Connector:
                 self._resolver.start_lookup(name)
             for index in plan.probe:
                 kept[index].ping()
-            yield plan.wake_at
+            yield min(plan.wake_at, self._outlasts_until) if outlasts_calls else plan.wake_at
+
+    def _outlasts_calls(self, now: float) -> bool:
+        """Report whether the search goes on even if no call waits.
+
+        A client whose calls all wait less than connecting takes would otherwise discard every leader that it finds.
+        That applies only until the first leader, because a later search could move an idle client to another cluster.
+        """
+        reached_leader = self.sessions.latest is not None
+        # A dial includes its lookup, and a leader's wait for the other endpoints.
+        return not reached_leader and self.finder.dialing and now < self._outlasts_until
+
+    def _end_search_with_calls(self) -> None:
+        self._outlasts_until = -math.inf
 
     def _lookup_ended(self) -> None:
         self._addresses.sync()
@@ -173,6 +189,7 @@ class Connector:
 
     def _fail_if_misconfigured(self) -> None:
         if self.finder.searching and self._addresses.misconfigured(reached_leader=self.sessions.latest is not None):
+            self._end_search_with_calls()
             for task in self.sessions.waiters:
                 self.sessions.waiters[task] = self.why_no_leader()
                 self.scheduler.wake(task)
@@ -217,6 +234,8 @@ class Connector:
         try:
             self._admit(session)
         except Error as error:
+            if isinstance(error, WrongCluster):
+                self._end_search_with_calls()  # or an idle client would adopt one cluster once the other has stopped
             session.close(error)
             raise
         self.sessions.adopt(session)

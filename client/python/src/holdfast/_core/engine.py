@@ -119,7 +119,7 @@ class Engine(Scheduler):
         finally:
             sessions.waiters.pop(task, None)
             if not sessions.waiters and self.connector.finder.searching:
-                self.connector.replan()  # the search ends with its last call
+                self.connector.replan()  # the search may end with its last call
 
     def call(self, build: Callable[[Session, int], bytes], until: float, *,
              attempt_timeout: float = MAX_ATTEMPT_TIMEOUT, generation: int | None = None,

@@ -79,6 +79,11 @@ class Finder:
     def searching(self) -> bool:
         return self._search is not None
 
+    @property
+    def dialing(self) -> bool:
+        """Whether a dial that a plan asked for has yet to end."""
+        return any(address.dialing for address in self.addresses)
+
     def is_endpoint(self, target: Target) -> bool:
         address = self.addresses.find(target)
         return address is not None and address.endpoint

@@ -36,6 +36,8 @@ final class Connector extends Task {
     private long searchBegan;
     private boolean urgent;
     private long deadline;
+    /** Whether the search may go on without calls. See {@link #outlastsCalls}. */
+    private boolean mayOutlast;
 
     Connector(Engine engine) {
         super(engine);
@@ -54,6 +56,7 @@ final class Connector extends Task {
             // The announcement that the search would listen for may have caused it.
             urgent = engine.sessions.reached() && engine.sessions.latest.term.before(announcedEpoch);
             deadline = NEVER;
+            mayOutlast = !engine.sessions.reached();
             finder.beginSearch(searchBegan);
         }
 
@@ -65,6 +68,26 @@ final class Connector extends Task {
     /** Reports whether a search is running, and was already at the given time. */
     boolean searchingSince(long time) {
         return finder.searching() && searchBegan <= time;
+    }
+
+    /**
+     * Reports whether the search goes on even if no call waits. A client whose calls all wait less than connecting
+     * takes would otherwise discard every leader that it finds. That applies only until the first leader, because a
+     * later search could move an idle client to another cluster.
+     */
+    boolean outlastsCalls() {
+        if (!finder.searching() || !mayOutlast || engine.closing()) {
+            return false;
+        }
+
+        // A dial includes its lookup, and a leader's wait for the other endpoints.
+        long until = searchBegan + Finder.INTERVAL + engine.config.connectTimeout();
+        return finder.dialing() && Clock.now() < until;
+    }
+
+    /** Keeps this search from outlasting its calls. */
+    void endSearchWithCalls() {
+        mayOutlast = false;
     }
 
     @Override

@@ -241,7 +241,7 @@ final class Dialer extends Task {
                 return;
             }
 
-            connector.verifier.admit(session);
+            admit();
             engine.sessions.adopt(session);
         } else if (!session.leads() && address.member) {
             session.close(new UnavailableException("a member gets no standby session"));
@@ -257,6 +257,17 @@ final class Dialer extends Task {
             connector.recordRedirect(session);
         }
         finish();
+    }
+
+    /** Accepts the leader's identity, or throws. */
+    private void admit() {
+        try {
+            engine.connector.verifier.admit(session);
+        } catch (WrongClusterException e) {
+            // If one of two clusters then stopped, an idle client would adopt the other.
+            engine.connector.endSearchWithCalls();
+            throw e;
+        }
     }
 
     private void finish() {
@@ -319,6 +330,7 @@ final class Dialer extends Task {
         finish();
 
         if (engine.connector.finder.searching() && engine.connector.diagnosis.misconfigured()) {
+            engine.connector.endSearchWithCalls();
             engine.failWaiters();
         }
     }

@@ -63,7 +63,10 @@ final class Engine {
         return closing ? new ClientClosedException("the client is closed") : new HoldfastException("cancelled");
     }
 
-    /** Reports whether a search has to run: the leader is suspected, or there is none and calls are waiting. */
+    /**
+     * Reports whether a search has to run: the leader is suspected, or there is none and calls are waiting, or the
+     * search outlasts its calls.
+     */
     boolean needsLeader() {
         if (closed) {
             return false;
@@ -73,7 +76,10 @@ final class Engine {
         if (leader != null) {
             return leader.suspected();
         }
-        return !waiters.isEmpty() || sessions.open.stream().anyMatch(each -> each.suspected() && each.hasCalls());
+        if (!waiters.isEmpty() || connector.outlastsCalls()) {
+            return true;
+        }
+        return sessions.open.stream().anyMatch(each -> each.suspected() && each.hasCalls());
     }
 
     /**

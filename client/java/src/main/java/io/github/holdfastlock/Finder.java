@@ -136,6 +136,11 @@ final class Finder {
         return search != null;
     }
 
+    /** Reports whether a dial that a plan asked for has yet to end. */
+    boolean dialing() {
+        return addresses.all.stream().anyMatch(address -> address.dialing);
+    }
+
     /** Returns how long the leader takes to tell all of its clients something. It is 0 unless there are hundreds. */
     long spread() {
         return spread;

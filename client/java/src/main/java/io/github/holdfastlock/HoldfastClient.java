@@ -29,7 +29,7 @@ import java.util.function.Function;
  * stages may block.
  */
 public final class HoldfastClient implements AutoCloseable {
-    private final Engine engine;
+    final Engine engine;
     private final Map<Thread, Map<String, LockView.Entry>> viewEntries = new ConcurrentHashMap<>();
 
     /**
