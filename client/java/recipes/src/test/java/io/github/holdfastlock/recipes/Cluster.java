@@ -35,6 +35,11 @@ final class Cluster implements AutoCloseable {
         return new Cluster(dir, "--no-grants-until=" + Instant.now().plusSeconds(25));
     }
 
+    /** Starts nodes whose pause of grants outlasts the test. A campaign waits even longer, so it stays queued. */
+    static Cluster pausedForAnHour(Path dir) throws IOException, InterruptedException {
+        return new Cluster(dir, "--no-grants-until=" + Instant.now().plusSeconds(3600));
+    }
+
     /** Starts nodes whose pause of grants outlasts every wait. */
     static Cluster paused(Path dir) throws IOException, InterruptedException {
         return new Cluster(dir, "--no-grants-until=2200-01-01T00:00:00Z");

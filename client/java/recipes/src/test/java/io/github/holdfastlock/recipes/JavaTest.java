@@ -112,11 +112,13 @@ class JavaTest {
     @Test
     void theShutdownHookEndsAWaitInAPauseOfGrants() throws Exception {
         compile();
-        try (var cluster = Cluster.brieflyPaused(dir); var leaving = start(cluster, "Leader");
+        try (var cluster = Cluster.pausedForAnHour(dir); var leaving = start(cluster, "Leader");
                 var staying = start(cluster, "Leader")) {
             cluster.awaitWaiters("scheduler", 2);
             leaving.terminate();
             leaving.await("handed over");
+
+            cluster.restart();
             staying.await("scheduling");
             assertFalse(leaving.output().contains("scheduling"), leaving.output());
         }
