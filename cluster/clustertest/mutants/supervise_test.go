@@ -11,7 +11,7 @@ var superviseMutants = []mutant{
 		`runVariable + "_" + run + "=1"`, `runVariable + "=" + run`,
 		"./cmd/holdfast/supervise", "TestStepsUnderInnerSupervisorsEndBeforeTheRetry"},
 	// A job that a shutdown has cut short counts as complete.
-	{"exit overtakes the stop signal", "cmd/holdfast/supervise/supervise.go",
+	{"exit overtakes the stop signal", "cmd/holdfast/supervise/stop.go",
 		"\tflushSignals()\n", "",
 		"./cmd/holdfast/supervise", "TestStopOnStalledThreadIsNoSuccess"},
 	// A rival starts while the child of a stopped launcher still shuts down.
@@ -42,4 +42,24 @@ var superviseMutants = []mutant{
 	{"watchdog outlasts the launcher", "cmd/holdfast/supervise/shutdown.go",
 		"\tr.watchdog.close()\n", "",
 		"./cmd/holdfast/supervise", "TestServiceFromATrapSurvivesAKilledSupervisor"},
+	// A pool's workers lose their tasks at a stop.
+	{"mixed mode signals the group", "cmd/holdfast/supervise/stop.go",
+		"r.groupSpared = r.sparesGroup(sig)", "r.groupSpared = false",
+		"./cmd/holdfast/supervise", "TestMixedSignalsOnlyTheFirstProcess"},
+	// A launcher's child runs beside the next holder.
+	{"mixed mode leaves a child running", "cmd/holdfast/supervise/supervise.go",
+		" || r.stoppedInMixedMode()", "",
+		"./cmd/holdfast/supervise", "TestMixedEscalatesAfterTheFirstExit"},
+	// A launcher's child does not learn of the stop.
+	{"spared group gets no signal", "cmd/holdfast/supervise/stop.go",
+		"\t\tif r.groupSpared {", "\t\tif false {",
+		"./cmd/holdfast/supervise", "TestMixedPassesOnTheStop"},
+	// A task that a spared worker has started runs beside the next holder.
+	{"workers' descendants are not scanned", "cmd/holdfast/supervise/groups.go",
+		"processTree(member)", "[]int{member}",
+		"./cmd/holdfast/supervise", "TestMixedAwaitsLateTasks"},
+	// The same, after holdfast was killed.
+	{"watchdog misses a late orphan", "cmd/holdfast/supervise/watchdog.go",
+		"last scan\n\t\t\t\tcommand.scanOrphans(mark)", "last scan",
+		"./cmd/holdfast/supervise", "TestMixedWatchdogKillsLateTasks"},
 }

@@ -144,7 +144,7 @@ func startChild(cmd Command, tty *terminal, wd *watchdog) (*child, error) {
 	}
 
 	pid := proc.Process.Pid
-	c := &child{groups: groups{firstPID: pid, initial: group}, pid: pid, changes: make(chan unix.WaitStatus, 1)}
+	c := &child{groups: groups{firstPID: pid, initial: group, mixed: cmd.MixedKill}, pid: pid, changes: make(chan unix.WaitStatus, 1)}
 	// Wait by PID, because os.Process does not report stops.
 	_ = proc.Process.Release()
 	go c.wait(pid)

@@ -33,7 +33,7 @@ func TestClockDeniedLater(t *testing.T) {
 	}
 
 	t.Setenv(roleEnv, "watchdog")
-	l, err := startWatchdog([]string{os.Args[0]}, 0)
+	l, err := startWatchdog([]string{os.Args[0]}, 0, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -37,6 +37,17 @@
 // exited. A signal that others send only to the command or its group does not count, except for Ctrl-C:
 // successful scripts end their helpers with "kill 0".
 //
+// # Mixed kill mode
+//
+// With Command.MixedKill, the signals of [Caught] and the supervisor's SIGTERM go only to the command's first
+// process, so that the master of a pool can let its workers finish. SIGINT and SIGQUIT still go to the group
+// while the supervisor is in the terminal's foreground. Job control, SIGKILL and the watchdog's SIGTERM go to all.
+//
+// The first process may not stop the others. When it exits after a termination signal, even with a code, those
+// that have missed the signal therefore get it, and [Run] waits for them as if the command had died of it. Spared
+// workers can go on creating groups, so the scans of the supervisor and the watchdog also cover the descendants of
+// every member of the groups, and orphans in the same session.
+//
 // # Watchdog
 //
 // A supervisor that is killed or stopped can neither renew the lock nor terminate the command. A
@@ -54,7 +65,8 @@
 // # Limits
 //
 // Four kinds of process keep running without the lock: one that leaves both its group and its
-// parent, as daemons do, or with Command.Retried both its session and its parent; one of another user; one
-// that a server starts for the command, as behind ssh; and one that the command leaves in the background
-// when it exits with a code (but see "Launchers"), or with Command.Retried when it succeeds.
+// parent, as daemons do, or with Command.Retried or Command.MixedKill both its session and its parent; one of
+// another user; one that a server starts for the command, as behind ssh; and one that the command leaves in the
+// background when it exits with a code (but see "Launchers" and "Mixed kill mode"), or with Command.Retried when
+// it succeeds.
 package supervise

@@ -14,6 +14,7 @@ import (
 type groups struct {
 	firstPID int    // of the command's first process; 0 if unknown or possibly reused
 	mark     string // environment marker of its processes; cleared once firstPID is known
+	mixed    bool   // Command.MixedKill: scans also cover the descendants of every member of the groups
 
 	initial int   // the group that the command was started in
 	own     int   // created by the first process, as timeout(1) and interactive shells do; 0 if none
@@ -43,8 +44,12 @@ func (g *groups) extendScan() {
 	if group := g.current(); group != g.initial {
 		g.own = group
 	}
-	for _, pid := range pids {
-		g.addGroupOf(pid)
+	g.addGroupsOf(pids)
+
+	if g.mixed {
+		for _, member := range members(g.all()) {
+			g.addGroupsOf(processTree(member))
+		}
 	}
 }
 
@@ -52,22 +57,28 @@ func (g *groups) extendScan() {
 // tree leads to them once the command has exited. It skips daemons, which have a session of their own.
 func (g *groups) scanOrphans(mark string) {
 	ourSession, _ := unix.Getsid(0)
-	inSession := func(pid int) bool {
+	mayBeOrphan := func(pid int) bool {
 		session, err := unix.Getsid(pid)
-		return err == nil && session == ourSession
+		_, isNew := g.groupOf(pid)
+		return err == nil && session == ourSession && isNew
 	}
-	for _, pid := range findByMark(mark, inSession) {
-		g.addGroupOf(pid)
+	g.addGroupsOf(findByMark(mark, mayBeOrphan))
+}
+
+// addGroupsOf adds the new groups of processes to jobs.
+func (g *groups) addGroupsOf(pids []int) {
+	for _, pid := range pids {
+		if group, isNew := g.groupOf(pid); isNew {
+			g.jobs = append(g.jobs, group)
+		}
 	}
 }
 
-// addGroupOf adds a process's group to jobs, unless it is known already or is the caller's own group.
-func (g *groups) addGroupOf(pid int) {
+// groupOf returns a process's group. That is new unless it is known already or is the caller's own group.
+func (g *groups) groupOf(pid int) (group int, isNew bool) {
 	group, err := unix.Getpgid(pid)
 	known := group == g.initial || group == g.own || slices.Contains(g.jobs, group)
-	if err == nil && !known && group != unix.Getpgrp() {
-		g.jobs = append(g.jobs, group)
-	}
+	return group, err == nil && !known && group != unix.Getpgrp()
 }
 
 // current returns the first process's current group.
@@ -92,10 +103,40 @@ func (g *groups) signal(sig syscall.Signal) {
 	_ = unix.Kill(-g.initial, sig)
 }
 
+// signalFirst signals only the first process, unless it has exited.
+func (g *groups) signalFirst(sig syscall.Signal) {
+	if g.firstPID != 0 {
+		_ = unix.Kill(g.firstPID, sig)
+	}
+}
+
 // signalJobs signals the other groups that scan has found.
 func (g *groups) signalJobs(sig syscall.Signal) {
 	for _, group := range g.jobs {
 		_ = unix.Kill(-group, sig)
+	}
+}
+
+// kill scans once more, and sends SIGKILL to all groups. That includes the watchdog, whose PID it takes.
+func (g *groups) kill(watchdog int) {
+	if g.mixed {
+		g.freeze(watchdog)
+	}
+	g.extendScan()
+	g.signalJobs(unix.SIGKILL)
+	g.signal(unix.SIGKILL)
+}
+
+// freeze sends SIGSTOP to the members of all groups, except the watchdog. Workers that were spared the SIGTERM are still
+// at work, and a group that one of them created between the last scan and the SIGKILL would survive.
+func (g *groups) freeze(watchdog int) {
+	for range 2 { // the second round covers the processes that were started during the first
+		for _, pid := range members(g.all()) {
+			if pid != watchdog {
+				_ = unix.Kill(pid, unix.SIGSTOP)
+			}
+		}
+		g.extendScan()
 	}
 }
 

@@ -18,7 +18,7 @@ func TestWatchdogReportsInterruptOnStalledThread(t *testing.T) {
 	runtime.LockOSThread() // ptrace accepts requests only from the thread that attached
 	defer runtime.UnlockOSThread()
 	for i := range 4 {
-		wd, err := startWatchdog([]string{os.Args[0]}, time.Second)
+		wd, err := startWatchdog([]string{os.Args[0]}, time.Second, false)
 		if err != nil {
 			t.Fatal(err)
 		}

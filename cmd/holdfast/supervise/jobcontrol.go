@@ -26,17 +26,10 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 		r.status = status
 		r.child.firstPID = 0            // it has been reaped, so its PID may be reused
 		r.sentDeadline = resendDeadline // the watchdog must know what is left
-		if r.cmd.Retried && !r.terminating {
+		if r.tracksLeftovers() && !r.terminating {
 			r.collectStops()
 		}
-
-		// A process that was killed by the signal has not passed it on to its jobs.
-		diedOfStopSignal := r.stopRequested() && status.Signaled()
-		if r.terminating || diedOfStopSignal {
-			r.scanOrphans()
-			r.child.signalJobs(r.stopSignal)
-			r.child.signalJobs(unix.SIGCONT)
-		}
+		r.passOnStop()
 		return
 	}
 
@@ -120,7 +113,7 @@ func (r *run) resume() {
 	r.child.signal(unix.SIGCONT)
 }
 
-// forward passes a signal on to the command's group. While the supervisor is in the foreground, only it
+// forward passes a signal on to the command. While the supervisor is in the foreground, only it
 // receives Ctrl-Z. It stops once the command has stopped, and keeps running if the command does.
 func (r *run) forward(sig os.Signal) {
 	number, ok := sig.(syscall.Signal)
@@ -134,6 +127,11 @@ func (r *run) forward(sig os.Signal) {
 	case number == unix.SIGCONT && r.suspended(): // handled by resume
 	case Stops(number):
 		r.requestStop(number)
+		if r.cmd.MixedKill && r.exited {
+			r.passOnStop()
+		}
+	case r.cmd.MixedKill && (number == unix.SIGUSR1 || number == unix.SIGUSR2):
+		r.child.signalFirst(number)
 	default:
 		r.child.signal(number)
 	}

@@ -81,7 +81,9 @@ func awaitStopped(t *testing.T, pid string) {
 
 // Ctrl-Z stops both the command and its supervisor, whichever has the terminal. Neither the command nor
 // a job in its own group may keep running while nothing renews the lock.
-func TestCtrlZ(t *testing.T) {
+func TestCtrlZ(t *testing.T) { inEachKillMode(t, suspendAndResume) }
+
+func suspendAndResume(t *testing.T) {
 	for _, role := range []string{"shell terminal", "shell pipeline"} {
 		// The script starts no processes after the setup: a shell that is waiting for a stopped child
 		// to exec does not stop.

@@ -26,6 +26,9 @@ var terminalRole func(role, script string)
 // retriedEnv makes a supervisor set Command.Retried.
 const retriedEnv = "SUPERVISE_TEST_RETRIED"
 
+// mixedEnv makes a supervisor set Command.MixedKill.
+const mixedEnv = "SUPERVISE_TEST_MIXED"
+
 // killAfterEnv overrides a supervisor's Command.KillAfter.
 const killAfterEnv = "SUPERVISE_TEST_KILL_AFTER"
 
@@ -76,11 +79,11 @@ func TestMain(m *testing.M) {
 		}
 		os.Setenv(leaseEnv, fmt.Sprint(time.Now().Add(lease).UnixNano()))
 		signals := make(chan os.Signal, 1)
-		signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+		signal.Notify(signals, append(Caught(), syscall.SIGINT)...)
 		result, err := Run(Command{
 			Signals: signals,
-			Retried: os.Getenv(retriedEnv) != "",
-			Path:    "/bin/sh", Args: []string{"sh", "-c", os.Args[len(os.Args)-1]}, Env: os.Environ(),
+			Retried: os.Getenv(retriedEnv) != "", MixedKill: os.Getenv(mixedEnv) != "",
+			Path: "/bin/sh", Args: []string{"sh", "-c", os.Args[len(os.Args)-1]}, Env: os.Environ(),
 			Stdin: os.Stdin, Out: os.Stdout, Err: os.Stderr, Lease: min(lease, time.Minute), KillAfter: roleKillAfter(),
 			Leash: []string{os.Args[0]}, Log: func(string, ...any) {},
 		}, newFakeLock(lease))

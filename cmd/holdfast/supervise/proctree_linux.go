@@ -67,6 +67,16 @@ func describeAlive(groups []int, except int) (found []string) {
 	return found
 }
 
+// members returns the processes in the process groups.
+func members(groups []int) (found []int) {
+	for _, p := range processes() {
+		if slices.Contains(groups, p.group) {
+			found = append(found, p.pid)
+		}
+	}
+	return found
+}
+
 // reapOrphans reaps zombies that were reparented to this process, as PID 1 of a container must. It
 // skips the PIDs in ours, which are waited for elsewhere.
 func reapOrphans(ours ...int) {

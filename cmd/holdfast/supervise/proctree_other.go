@@ -16,6 +16,9 @@ func anyAlive(groups []int, _ int) bool { return slices.ContainsFunc(groups, gro
 // describeAlive returns nil: a group's processes cannot be listed without /proc.
 func describeAlive([]int, int) []string { return nil }
 
+// members returns nil: a group's processes cannot be listed without /proc.
+func members([]int) []int { return nil }
+
 // processTree returns only pid: descendants cannot be listed without /proc.
 func processTree(pid int) []int { return []int{pid} }
 

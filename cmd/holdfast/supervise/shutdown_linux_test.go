@@ -53,16 +53,23 @@ type launch struct {
 
 func startLauncher(t *testing.T, cmd Command, child string) *launch {
 	t.Helper()
+	l := startLaunch(t, cmd, launcher(child))
+	l.killChild = stepRuns(t, l.line())
+	t.Cleanup(func() { l.killChild() })
+	return l
+}
+
+// startLaunch starts a script under a watchdog.
+func startLaunch(t *testing.T, cmd Command, script string) *launch {
+	t.Helper()
 	t.Setenv(roleEnv, "watchdog")
 	l := &launch{lock: &polledLock{fakeLock: newFakeLock(time.Hour)}, logged: make(chan string, 8)}
 	cmd.Lease = time.Minute
 	cmd.Leash = []string{os.Args[0]}
 	cmd.Log = func(format string, args ...any) { l.logged <- fmt.Sprintf(format, args...) }
 
-	l.trial = startWith(t, l.lock, cmd, "echo $$; "+launcher(child))
+	l.trial = startWith(t, l.lock, cmd, "echo $$; "+script)
 	l.pid, _ = strconv.Atoi(l.line())
-	l.killChild = stepRuns(t, l.line())
-	t.Cleanup(func() { l.killChild() })
 	return l
 }
 
@@ -297,6 +304,10 @@ func TestCtrlCAfterASurvivedSignalBeginsTheWait(t *testing.T) {
 
 // The exit of PID 1 kills the child. The child also becomes a zombie of the supervisor, which must not wait for that.
 func TestLockOutlastsALauncherInAContainer(t *testing.T) {
+	inEachKillMode(t, launcherInAContainer)
+}
+
+func launcherInAContainer(t *testing.T) {
 	child, cleaned := cleaningChild(t)
 	cmd := exec.Command("unshare", "-pf", "--mount-proc", os.Args[0], launcher(child+" 2>/dev/null | { read line; kill 1; }"))
 	cmd.Env = append(os.Environ(), roleEnv+"=supervisor")
@@ -309,11 +320,19 @@ func TestLockOutlastsALauncherInAContainer(t *testing.T) {
 	}
 }
 
+// inEachKillMode runs a test of supervisor processes with and without Command.MixedKill.
+func inEachKillMode(t *testing.T, test func(*testing.T)) {
+	t.Run("group", test)
+	t.Setenv(mixedEnv, "1")
+	t.Run("mixed", test)
+}
+
 // startSupervisorOf runs a script under a supervisor process, and returns the script's output.
 func startSupervisorOf(t *testing.T, script string) (*exec.Cmd, *bufio.Scanner) {
 	t.Helper()
 	supervisor := exec.Command(os.Args[0], script)
 	supervisor.Env = append(os.Environ(), roleEnv+"=supervisor", killAfterEnv+"=1h")
+	supervisor.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // away from the terminal of "go test"
 	out, _ := supervisor.StdoutPipe()
 	if err := supervisor.Start(); err != nil {
 		t.Fatal(err)

@@ -3,7 +3,6 @@
 package supervise
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -43,6 +42,9 @@ type Command struct {
 	// Retried is true if the lock's next holder repeats the command unless it succeeds. See "Retried commands" in
 	// the package documentation.
 	Retried bool
+	// MixedKill is true if the command's first process stops the others, as the master of a pool does. See
+	// "Mixed kill mode" in the package documentation.
+	MixedKill bool
 }
 
 // Result describes how a run ended.
@@ -105,7 +107,7 @@ func Run(cmd Command, lock Lock) (Result, error) {
 	// The watchdog's SIGTERM is due half a margin after the supervisor's, so that the command gets only one. Its grace
 	// period counts back from the SIGKILL, which is due one margin before the lease deadline.
 	watchdogGrace := max(r.lead-r.margin*3/2, 0)
-	r.watchdog, err = startWatchdog(cmd.Leash, watchdogGrace)
+	r.watchdog, err = startWatchdog(cmd.Leash, watchdogGrace, cmd.MixedKill)
 	if err != nil {
 		return Result{}, fmt.Errorf("start watchdog process: %w", err)
 	}
@@ -155,7 +157,7 @@ func Run(cmd Command, lock Lock) (Result, error) {
 	}
 
 	// In all other cases, loop has dealt with the command's other processes.
-	if !r.terminating && !r.status.Signaled() && !cmd.Retried {
+	if !r.terminating && !r.awaitsLeftovers() && !cmd.Retried {
 		result.Lost = r.awaitShutdown(result.Typed)
 		result.Stopped = result.Stopped && !result.Lost
 	}
@@ -185,7 +187,8 @@ type run struct {
 	cleaningUp  bool           // the lock is still held; only the command's leftover processes are being terminated
 	overran     bool           // the lock is still held; the command is being terminated because of AtMost
 	stopSignal  syscall.Signal // the last termination signal sent to the command; 0 if none
-	gotCtrlC    bool           // a retried command received Ctrl-C from the terminal
+	groupSpared bool           // stopSignal was sent only to the first process
+	gotCtrlC    bool           // the command received Ctrl-C from the terminal; set by collectStops
 	status      unix.WaitStatus
 
 	stopSignalAt time.Time // time of the last termination signal; zero if none
@@ -286,9 +289,7 @@ func (r *run) checkLease() (bool, Result) {
 	leaseIsEnding := remaining <= r.margin
 	if !r.killed() && (graceIsOver || leaseIsEnding) {
 		r.killedAt = now
-		r.child.extendScan()
-		r.child.signalJobs(unix.SIGKILL)
-		r.child.signal(unix.SIGKILL)
+		r.child.kill(r.watchdog.group())
 	}
 
 	gone := r.exited && r.allGone()
@@ -318,31 +319,12 @@ func (r *run) forgetExited() {
 	}
 }
 
-// collectStops finds out whether a command that has just exited was told to stop. If another process has signalled
-// both the command and the supervisor, the command's exit can be reported before the supervisor's own signal.
-func (r *run) collectStops() {
-	flushSignals()
-	if sig := PendingStop(r.cmd.Signals); sig != 0 {
-		r.requestStop(sig)
-	}
-	if r.watchdog == nil || r.stopRequested() {
-		return
-	}
-
-	// Only the watchdog knows of a Ctrl-C that went to the command's group, and of its own SIGTERM.
-	r.watchdog.query()
-	r.gotCtrlC = r.watchdog.interrupted && r.tty.heldBy(r.watchdog.group())
-	if r.watchdog.sentSIGTERM { // the supervisor was paused until its lease had nearly ended
-		r.stopSignal = unix.SIGTERM
-	}
-}
-
 // awaitsLeftovers reports whether the run lasts until the other processes of the exited command are gone. A shell
 // dies of a signal immediately, but its child may still need the lock to clean up. A retry must not start beside a
-// step of the failed run.
+// step of the failed run. In mixed mode, the other processes have only begun to stop.
 func (r *run) awaitsLeftovers() bool {
 	failed := r.code() != 0 || r.stopRequested() || r.gotCtrlC
-	return r.status.Signaled() || (r.cmd.Retried && failed)
+	return r.status.Signaled() || (r.cmd.Retried && failed) || r.stoppedInMixedMode()
 }
 
 // allGone reports whether the command's remaining processes have exited. The child itself must have
@@ -352,7 +334,7 @@ func (r *run) allGone() bool {
 		r.watchdog.close() // otherwise it would count as a remaining process
 	}
 	for range 2 { // one scan can miss both a process that forks and exits, and its child
-		r.scanOrphans()
+		r.scanLeftovers()
 		if !r.child.gone(r.watchdog.group()) {
 			return false
 		}
@@ -374,26 +356,20 @@ func (r *run) nameLeftovers() string {
 	return " (" + strings.Join(names, ", ") + ")"
 }
 
-// scanOrphans looks for the steps of a retried command whose parents have exited.
-func (r *run) scanOrphans() {
-	if r.cmd.Retried && r.watchdog != nil {
+// tracksLeftovers reports whether the run can last until all of the command's processes are gone, even after an exit
+// with a code, and even if their parents have exited.
+func (r *run) tracksLeftovers() bool { return r.cmd.Retried || r.cmd.MixedKill }
+
+// scanLeftovers looks for further groups of a command whose first process has exited.
+func (r *run) scanLeftovers() {
+	known := len(r.child.jobs)
+	if r.tracksLeftovers() && r.watchdog != nil {
 		r.child.scanOrphans(markOf(r.watchdog.runID))
 	}
-}
+	r.child.extendScan()
 
-// requestStop sends a termination signal to the command. Jobs in their own groups get it only after the
-// command has exited: a command that forwards signals, such as sudo(8), waits for its jobs, and some
-// programs skip their cleanup on a second signal.
-func (r *run) requestStop(sig syscall.Signal) {
-	r.stopSignal = sig
-	r.stopSignalAt = time.Now()
-	r.child.scan()
-	r.sentDeadline = resendDeadline // the watchdog must learn the groups before the command exits
-	r.updateWatchdog()
-
-	r.child.signal(sig)
-	if r.child.firstPID != 0 && errors.Is(unix.Kill(r.child.firstPID, 0), unix.EPERM) {
-		r.logf("cannot signal the command: it runs as another user; put sudo before holdfast, not after it")
+	if len(r.child.jobs) > known { // the watchdog may not find a new group after its parent's exit
+		r.sentDeadline = resendDeadline
 	}
 }
 

@@ -51,8 +51,11 @@ func (t *terminal) close() {
 
 // startInForeground reports whether the command should start in the foreground.
 func (t *terminal) startInForeground() bool {
-	return t != nil && t.interactive && t.foreground() == t.supervisorGroup
+	return t.heldBySupervisor() && t.interactive
 }
+
+// heldBySupervisor reports whether the supervisor's group is in the foreground.
+func (t *terminal) heldBySupervisor() bool { return t != nil && t.foreground() == t.supervisorGroup }
 
 // afterStart records whether the command was started in the foreground. It must also be called after a
 // failed exec, because the forked process has already taken the foreground. Taking the terminal back

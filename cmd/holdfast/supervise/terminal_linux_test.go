@@ -63,7 +63,7 @@ func onTerminal(role, script string) {
 	}
 	result, err := Run(Command{
 		Path: path, Args: []string{"sh", "-c", script}, Env: os.Environ(), Retried: os.Getenv(retriedEnv) != "",
-		Stdin: os.Stdin, Out: out, Err: out, Lease: time.Minute, KillAfter: roleKillAfter(),
+		Stdin: os.Stdin, Out: out, Err: out, Lease: time.Minute, KillAfter: roleKillAfter(), MixedKill: os.Getenv(mixedEnv) != "",
 		Signals: signals, Leash: []string{os.Args[0]}, Log: func(string, ...any) {},
 	}, newFakeLock(time.Hour))
 	front, _ := unix.IoctlGetInt(0, unix.TIOCGPGRP)

@@ -41,6 +41,9 @@ type watchdog struct {
 // runVariable gives the watchdog and the command the random ID of their run.
 const runVariable = "_HOLDFAST_LEASH"
 
+// mixedVariable gives the watchdog Command.MixedKill, as "true" or "false".
+const mixedVariable = "_HOLDFAST_MIXED_KILL"
+
 // markOf returns the environment entry that the processes of a run inherit. The command may leave the group,
 // and the supervisor be killed or stopped, before the watchdog has learned the command's PID. The watchdog
 // then finds the command by this entry. The ID is part of the name, so that a nested supervisor adds its
@@ -68,7 +71,7 @@ const (
 
 // startWatchdog starts the watchdog and waits until it is ready. For a nil argv it returns a nil
 // watchdog, whose methods do nothing.
-func startWatchdog(argv []string, grace time.Duration) (*watchdog, error) {
+func startWatchdog(argv []string, grace time.Duration, mixed bool) (*watchdog, error) {
 	if argv == nil {
 		return nil, nil
 	}
@@ -78,7 +81,7 @@ func startWatchdog(argv []string, grace time.Duration) (*watchdog, error) {
 	cmd.Args[0] = os.Args[0] // a name that an operator recognizes in ps
 	runID := rand.Text()
 	cmd.Dir = "/"
-	cmd.Env = append(os.Environ(), runVariable+"="+runID)
+	cmd.Env = append(os.Environ(), runVariable+"="+runID, mixedVariable+"="+strconv.FormatBool(mixed))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 
 	stdinReader, stdinWriter, err := os.Pipe()
@@ -214,7 +217,8 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 		return err
 	}
 
-	command := groups{initial: unix.Getpgrp(), mark: markOf(os.Getenv(runVariable))}
+	mark := markOf(os.Getenv(runVariable))
+	command := groups{initial: unix.Getpgrp(), mark: mark, mixed: os.Getenv(mixedVariable) == "true"}
 	var reportedGroups []int // those in the supervisor's latest message
 	supervisorGone := false
 	deadline := time.Duration(math.MaxInt64) // of the SIGKILL
@@ -268,15 +272,21 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 			terminating = true
 			sentSIGTERM = true
 			command.scan()
+			if command.mixed {
+				command.scanOrphans(mark)
+				command.extendScan() // for the orphans' descendants
+			}
 			for _, sig := range []syscall.Signal{unix.SIGTERM, unix.SIGCONT} {
 				command.signalJobs(sig)
 				command.signal(sig)
 			}
 		}
 		if now >= deadline {
-			command.extendScan()
-			command.signalJobs(unix.SIGKILL)
-			command.signal(unix.SIGKILL)
+			if command.mixed {
+				command.freeze(os.Getpid()) // no further orphan may appear after this last scan
+				command.scanOrphans(mark)
+			}
+			command.kill(os.Getpid())
 		}
 	}
 }

@@ -11,27 +11,50 @@ import (
 	"time"
 )
 
+// startWatched starts a script under a watchdog, without a supervisor, and returns the script's output.
+func startWatched(t *testing.T, grace time.Duration, mixed bool, script string) (*watchdog, *child, *os.File) {
+	t.Helper()
+	t.Setenv(roleEnv, "watchdog")
+	wd, err := startWatchdog([]string{os.Args[0]}, grace, mixed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(wd.close)
+
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	t.Cleanup(func() { r.Close() })
+	c, err := startChild(Command{Path: "/bin/sh", Args: []string{"sh", "-c", script}, Stdin: os.Stdin, Out: w, Err: w}, nil, wd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		c.signal(syscall.SIGKILL)
+		for status := range c.changes {
+			if !status.Stopped() {
+				return
+			}
+		}
+	})
+	return wd, c, r
+}
+
+// expectEOF waits until the last process that has the command's output open has exited.
+func expectEOF(t *testing.T, out *os.File) {
+	t.Helper()
+	_ = out.SetReadDeadline(time.Now().Add(10 * time.Second))
+	if _, err := io.Copy(io.Discard, out); err != nil {
+		t.Errorf("the command is still running: %v", err)
+	}
+}
+
 // The supervisor fails right after starting the command, which immediately leaves the watchdog's group.
 func TestWatchdogFindsCommandByMark(t *testing.T) {
-	t.Setenv(roleEnv, "watchdog")
 	start := func(t *testing.T) (*watchdog, *child, *os.File) {
-		l, err := startWatchdog([]string{os.Args[0]}, 50*time.Millisecond)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(l.close)
-		r, w, err := os.Pipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer w.Close()
-		t.Cleanup(func() { r.Close() })
-		c, err := startChild(Command{Path: "/bin/sh", Args: []string{"sh", "-c", inOwnGroup(`trap "" TERM; echo ready; sleep 1000`)},
-			Stdin: os.Stdin, Out: w, Err: os.Stderr}, nil, l)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = syscall.Kill(-c.pid, syscall.SIGKILL); <-c.changes })
+		l, c, r := startWatched(t, 50*time.Millisecond, false, inOwnGroup(`trap "" TERM; echo ready; sleep 1000`))
 		if line, err := bufio.NewReader(r).ReadString('\n'); line != "ready\n" {
 			t.Fatal(line, err)
 		}
@@ -45,10 +68,7 @@ func TestWatchdogFindsCommandByMark(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l, _, out := start(t)
 			failSupervisor(l)
-			_ = out.SetReadDeadline(time.Now().Add(10 * time.Second))
-			if _, err := io.Copy(io.Discard, out); err != nil {
-				t.Errorf("the command is still running: %v", err)
-			}
+			expectEOF(t, out)
 		})
 	}
 	if !anyAlive([]int{another.pid}, 0) {

@@ -59,7 +59,7 @@ func ListKeys(flags *pflag.FlagSet, args []string) ([]string, error) {
 	// Scripts that are older than a flag may have keys that resemble it, such as "once=1". They only get a warning.
 	strict := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Name != "once" && f.Name != "at-most" {
+		if !slices.Contains([]string{"once", "at-most", "kill-mode"}, f.Name) {
 			strict.AddFlag(f)
 		}
 	})

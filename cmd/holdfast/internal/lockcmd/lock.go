@@ -31,11 +31,18 @@ type lockConfig struct {
 	atMost    time.Duration
 	once      time.Duration
 	killAfter time.Duration
+	killMode  string
 
 	// Tests replace these.
 	open     func(context.Context, *cli.Env, *lockConfig) (locker, error)
 	watchdog []string // its command line
 }
+
+// The values of --kill-mode.
+const (
+	killGroup = "group"
+	killMixed = "mixed"
+)
 
 const lockHelp = `Wait for the lock, run the command while renewing the lease, and release the
 lock when the command exits. holdfast exits with the command's exit code.
@@ -111,8 +118,9 @@ the rest of --wait. It exits with code 76 only if it cannot confirm by then that
 the interrupted attempt does not hold the lock.
 
 The command runs in its own process group, and signals are forwarded to the
-whole group. If an interrupt arrives before the command has started, it is not
-started.
+whole group. If the command stops its own child processes, as a Celery worker or
+OpenTofu does, add --kill-mode mixed. If an interrupt arrives before the command
+has started, it is not started.
 
 The command's environment:
   HOLDFAST_KEY    the key
@@ -157,6 +165,19 @@ Child processes:
   - Signals end ssh, "docker exec" or "kubectl exec", but not the job behind
     it, which then runs without the lock. Run "holdfast lock" on the far side.
 
+With --kill-mode mixed:
+  - SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 go only to the
+    command's first process, and so does the SIGTERM of --at-most or a lost lock.
+    A script must therefore start the program with "exec".
+  - When the first process exits after one of the first four signals, even with
+    a code, the other processes get that signal, and the lock is held until they
+    have exited. SIGTERM follows after --kill-after, and SIGKILL after as long
+    again. On Linux, this covers the groups that they have created too.
+  - --at-most and a lost lock still lead to SIGKILL at the times given above.
+  - The whole group still gets Ctrl-C, Ctrl-\, Ctrl-Z and SIGKILL, and SIGTERM if
+    holdfast itself is killed or stopped. While holdfast is in a terminal's
+    foreground, every SIGINT or SIGQUIT counts as typed.
+
 Signals:
   - SIGHUP ends a holdfast that is waiting, with exit code 129. Later it goes to
     the command's whole group, and --once then records no success. To reload a
@@ -166,6 +187,8 @@ Signals:
     SuccessExitStatus=143, or "systemctl stop" leaves the unit failed.
   - On a terminal, suspend the command with Ctrl-Z and resume it with "fg", not
     with signals from elsewhere. The lease is not renewed while it is suspended.
+  - Ctrl-Z on a holdfast that is waiting keeps its place in the queue. When its
+    turn comes, it blocks the queue for a lease. Use Ctrl-C to leave the queue.
   - To ignore a signal, do so inside the command:
     -- sh -c 'trap "" TERM; exec ./migrate'`
 
@@ -176,6 +199,7 @@ func newLock(env *cli.Env) *cobra.Command {
 // lockCommand returns "holdfast lock", which parses its arguments into cfg.
 func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	cfg.killAfter = 10 * time.Second
+	cfg.killMode = killGroup
 	cmd := &cobra.Command{
 		Use:   "lock KEY [KEY...] [flags] -- COMMAND ARG...",
 		Short: "Run a command while holding a lock",
@@ -185,6 +209,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
   holdfast lock backup --wait 10s --lease 1m --at-least 5m -E 0 -- ./backup.sh
   holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
   holdfast lock db/primary --value 10.0.0.5:5432 -- ./primary.sh
+  holdfast lock mail --wait 24h --kill-mode mixed -- celery -A mail worker
   holdfast lock accounts/7 accounts/9 -- ./transfer.sh
   holdfast lock db-migration --wait 0s -- sh -c './migrate --fence $HOLDFAST_TOKEN'`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -210,6 +235,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	flags.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
 	flags.WholeSeconds(&cfg.once, "once", "Skip the command if it has succeeded under this key within this period; 1s to 24h")
 	flags.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
+	flags.Choice(&cfg.killMode, "kill-mode", "Signal the command's whole group, or with mixed let its first process stop the others", killGroup, killMixed)
 	// --key needs no variable, because RunE takes its values from the command line.
 	flags.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag or as part of a flag's value; may be repeated")
 
@@ -283,7 +309,7 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		Path: path, Args: cfg.argv, Env: childEnviron(env, cfg, lock.Grants()),
 		Stdin: env.In, Out: fileOr(env.Out, os.Stdout), Err: fileOr(env.RawErr, os.Stderr),
 		Lease: cfg.lease, KillAfter: cfg.killAfter, AtMost: cfg.atMost, Retried: cfg.once > 0,
-		Signals: signals, Leash: cfg.watchdog, Log: warn,
+		MixedKill: cfg.killMode == killMixed, Signals: signals, Leash: cfg.watchdog, Log: warn,
 	}, lock)
 	if !result.Started {
 		r.bestEffort(lock, 0) // without --at-least, so that another machine can run the command
