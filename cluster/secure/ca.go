@@ -12,6 +12,7 @@ import (
 	"math/big"
 	"net"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/atomicfile"
@@ -102,7 +103,8 @@ func (ca *CA) WithNotBefore(t time.Time) *CA {
 }
 
 // Node issues a certificate for a node that is reachable at the given DNS names or IP addresses. Nodes
-// also dial each other, so it is valid for both server and client authentication.
+// also dial each other, so it is valid for both server and client authentication. The final dot of an absolute name is
+// dropped: RFC 5280 does not allow it in a certificate, and Python and Java refuse such a name.
 func (ca *CA) Node(name string, hosts []string, life time.Duration) (Pair, error) {
 	t := template(name, life)
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -110,7 +112,7 @@ func (ca *CA) Node(name string, hosts []string, life time.Duration) (Pair, error
 		if ip := net.ParseIP(h); ip != nil {
 			t.IPAddresses = append(t.IPAddresses, ip)
 		} else {
-			t.DNSNames = append(t.DNSNames, h)
+			t.DNSNames = append(t.DNSNames, strings.TrimSuffix(h, "."))
 		}
 	}
 	return ca.issue(t)

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/certcmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
@@ -159,6 +160,32 @@ func TestReleasedDirectoryOpensWhole(t *testing.T) {
 	if !sawRevocation {
 		t.Error("no fixture has a revocation")
 	}
+}
+
+func TestAbsoluteHostNames(t *testing.T) {
+	t.Chdir(bubble.TempDir(t))
+	s := site{t}
+	hasName := func(want string) {
+		t.Helper()
+		names := certificates([]byte(s.read("prod/nodes/n1/" + certFile)))[0].DNSNames
+		if !slices.Contains(names, want) {
+			t.Errorf("the certificate is for %q, want %q", names, want)
+		}
+	}
+
+	s.setup(0, "--cluster-name prod --peers n1=n1.test. --admins ops", "")
+	s.setup(0, "", "")
+	hasName("n1.test")
+	s.has(ops+"/holdfast.env", `n1\.test\.:7420`)
+
+	// Release 0.14 kept the final dot. Only one dot is dropped, so two yield such a certificate.
+	_, err := certcmd.Issue("prod/certs", certcmd.Request{Peers: []string{"n1=localhost"}, Hosts: []string{"n1.test.."}, Life: time.Hour})
+	s.check(err)
+	s.setup(0, "", "")
+	hasName("n1.test.")
+
+	s.setup(0, "--reissue n1", "")
+	hasName("n1.test")
 }
 
 func TestRevokeCoversEveryEarlierDirectory(t *testing.T) {
