@@ -24,6 +24,7 @@ func TestRoutesAreDescribed(t *testing.T) {
 	var doc struct {
 		Paths map[string]map[string]struct {
 			Parameters  []struct{ Name string }
+			Responses   map[int]any
 			RequestBody struct {
 				Content map[string]struct{ Schema map[string]string }
 			}
@@ -46,6 +47,9 @@ func TestRoutesAreDescribed(t *testing.T) {
 		}
 		if slices.Sort(fields); !ok || !slices.Equal(fields, slices.Sorted(slices.Values(rt.fields))) {
 			t.Errorf("%s %s takes %v, but is described with %v", rt.method, rt.path, rt.fields, fields)
+		}
+		if op.Responses[busy.status] == nil {
+			t.Errorf("%s %s is described without %v, which any request can get at the session limit", rt.method, rt.path, busy)
 		}
 		if row := fmt.Sprintf("| %s %s | %s |", rt.method, rt.path, strings.Join(rt.fields, ", ")); !strings.Contains(manual, row) {
 			t.Errorf("the manual has no row %s", row)
