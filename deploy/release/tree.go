@@ -148,9 +148,15 @@ func (t *tree) image(ctx context.Context, arch, name string) error {
 	); err != nil {
 		return err
 	}
-	id, err := run(ctx, t.dir, nil, "docker", "build", "-q", "--platform", "linux/"+arch, "-t", name, "-f", "deploy/docker/Dockerfile", dir)
+	id, err := t.buildImage(ctx, dir, arch, name)
 	if err == nil {
 		fmt.Println("built", name, id)
 	}
 	return err
+}
+
+// buildImage builds the Dockerfile with dir as its context, and returns the image's ID. The build only copies files, so it
+// needs no cache. With the cache, the legacy builder fails if another image of the same files is removed meanwhile.
+func (t *tree) buildImage(ctx context.Context, dir, arch, name string) (string, error) {
+	return run(ctx, t.dir, nil, "docker", "build", "-q", "--no-cache", "--platform", "linux/"+arch, "-t", name, "-f", "deploy/docker/Dockerfile", dir)
 }
