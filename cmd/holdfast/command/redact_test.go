@@ -63,7 +63,7 @@ func TestErrorsOmitPastedSecrets(t *testing.T) {
 func TestErrorsOmitPasswordsInNodeAddresses(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, start := range []string{"certs certs --peers ", "setup prod --peers n1=", "drill --nodes n1="} {
-		for _, address := range []string{"user:PASSWORD@127.0.0.1", "tcp://user:PASSWORD=@127.0.0.1:1"} {
+		for _, address := range []string{"user:PASSWORD@127.0.0.1", "tcp://user:PASSWORD=@127.0.0.1:1", "user:PASSWORD,x@127.0.0.1"} {
 			code, _, stderr := runAdmin(t, start+address)
 			if code != ExitUsage || strings.Contains(stderr, "PASSWORD") || !strings.Contains(stderr, "...@") {
 				t.Errorf("%s: exit code %d: %s", start+address, code, stderr)

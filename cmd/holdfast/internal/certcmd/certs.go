@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -142,10 +143,10 @@ func Issue(dir string, cfg Request) (made []string, err error) {
 		made = append(made, name)
 		return nil
 	}
-	for _, item := range cfg.Peers {
+	for i, item := range cfg.Peers {
 		id, host, err := certPeer(item)
 		if err != nil {
-			return made, exit.Usagef("--peers: %v", err)
+			return made, exit.Usagef("--peers: %v", redact.AddressError(err, redact.NoPassword, cfg.Peers[i:]...))
 		}
 		hosts := slices.Concat([]string{host, "localhost", "127.0.0.1"}, cfg.Hosts)
 		slices.Sort(hosts)

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -102,10 +103,10 @@ func (p *plan) with(more plan) (plan, error) {
 		return sum, exit.Usagef("the directory belongs to cluster %q: use another one for %q", p.name, more.name)
 	}
 	listed := map[string]bool{}
-	for _, item := range more.peers {
+	for i, item := range more.peers {
 		peer, err := servecmd.ParsePeer(item)
 		if err != nil {
-			return sum, exit.Usagef("--peers: %v", err)
+			return sum, exit.Usagef("--peers: %v", redact.AddressError(err, redact.NoPassword, more.peers[i:]...))
 		}
 		host, port, _ := net.SplitHostPort(peer.Addr)
 		n := node{id: peer.ID, host: host}
