@@ -76,3 +76,26 @@ func TestLocalTimesThatOccurTwice(t *testing.T) {
 		}
 	}
 }
+
+// The two readings of a text are the same instant, or the same local time before and after the clocks go back.
+func FuzzParseTime(f *testing.F) {
+	for _, text := range []string{"", "now", "90m", "2 days ago", "yesterday 3pm", "02:30", "2026-10-25 02:30", "2026-03-29 02:30",
+		"2026-01-31T03:15:00.5+01:00", "Jan 31, 2026", "202601310315", "@1769829300", "03/09/2026", "99999999999d"} {
+		f.Add(text)
+	}
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		f.Fatal(err)
+	}
+	now := time.Date(2026, 10, 25, 12, 0, 0, 0, berlin)
+
+	f.Fuzz(func(t *testing.T, text string) {
+		r, err := parseTime(text, now)
+		if err != nil {
+			return
+		}
+		if r.later.Before(r.earlier) || r.later.Format(time.DateTime) != r.earlier.Format(time.DateTime) {
+			t.Errorf("%q reads as %v and %v", text, r.earlier, r.later)
+		}
+	})
+}
