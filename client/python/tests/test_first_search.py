@@ -142,3 +142,15 @@ def test_a_later_search_ends_with_its_calls() -> None:
     world.advance(60)
     assert world.engine.sessions.cluster.id == 1
     assert world.sends_within(2)  # as the manual advises after a recovery
+
+
+@pytest.mark.parametrize("earlier_wait", [0.052, 0.152, 0.502])  # each ends between two polls of the endpoints
+def test_a_failed_call_does_not_delay_the_next_after_a_recovery(earlier_wait: float) -> None:
+    world = Endpoints(Node(), Node(lookup_time=math.inf))
+    assert world.sends_within(0.3)
+    world.reply("T")
+
+    world.nodes["n0:1"] = Node(cluster_id=2)
+    world.hang_up()
+    assert not world.sends_within(earlier_wait)
+    assert world.sends_within(2)

@@ -220,14 +220,13 @@ class Connector:
         """Keep or close a session that has completed the handshake. Raise unless the node leads."""
         search = self._searches
         if session.leads:
-            yield from self._await_endpoints(session.peer)
+            yield from self._await_endpoints(session.peer, search)
         if not session.leads:  # it may have stepped down meanwhile
             self._use_follower(record, session)
             raise _not_leader(session)
 
         # Admission needs the endpoints' IDs, which the next search forgets.
-        same_search = self.finder.searching and search == self._searches
-        if not same_search:
+        if not self._is_running(search):
             self.sessions.keep_as_standby(session)
             return
 
@@ -294,7 +293,10 @@ class Connector:
     def _is_downgrade(self, peer: Identity) -> bool:
         return not peer.version2 and self.sessions.latest is not None and self.sessions.latest.peer.oldest > 1
 
-    def _await_endpoints(self, peer: Identity) -> Steps[None]:
+    def _is_running(self, search: int) -> bool:
+        return self.finder.searching and search == self._searches
+
+    def _await_endpoints(self, peer: Identity, search: int) -> Steps[None]:
         """Give the other endpoints time to contradict a leader whose identity has not been accepted yet."""
         if not self._is_new(peer) and not self._is_downgrade(peer):
             return
@@ -304,7 +306,7 @@ class Connector:
             agreement_time = INTERVAL + self.config.connect_timeout
 
         until = self.scheduler.now() + agreement_time
-        while self.finder.searching and self.scheduler.now() < until:
+        while self._is_running(search) and self.scheduler.now() < until:
             if all(record.tried for record in self._addresses if record.endpoint):
                 return
             yield self.scheduler.now() + AGREEMENT_POLL
