@@ -1,10 +1,12 @@
 """The non-blocking socket, on a socket pair."""
 
+import errno
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from conftest import until
@@ -48,6 +50,13 @@ def test_windows_is_connected_only_once_the_socket_is_writable(monkeypatch: pyte
             while True:
                 ours.send(bytes(65_536))
         assert not connection.connected()
+
+
+def test_windows_names_the_error_of_a_connect(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast._connection.sys", SimpleNamespace(platform="win32"))
+    monkeypatch.setitem(errno.errorcode, 10061, "WSAECONNREFUSED")
+    with pytest.raises(OSError, match="WSAECONNREFUSED"):
+        Connection(Mock(getsockopt=Mock(return_value=10061))).connected()
 
 
 def test_keepalive_is_on() -> None:

@@ -6,6 +6,7 @@ SSLContext.wrap_socket with versions that need their hub.
 
 import _socket
 import encodings.idna  # noqa: F401 (or the core's thread would import it for the first host name)
+import errno
 import os
 import socket
 import ssl
@@ -57,6 +58,8 @@ class Connection:
 
     def connected(self) -> bool:
         code = self.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        if code and sys.platform == "win32":  # where strerror has no text for the errors of sockets
+            raise OSError(code, errno.errorcode.get(code, "unknown error"))
         if code:
             raise OSError(code, os.strerror(code))
 
