@@ -49,7 +49,12 @@ func AddressError(err error, remedy string, addresses ...string) error {
 	if err == nil || at < 0 {
 		return err
 	}
-	return fmt.Errorf("%q is not a valid address (its start is omitted, because it may have a password); %s", "..."+list[at:], remedy)
+
+	kind := "address"
+	if len(addresses) > 1 { // the quoted part may be valid, as a proxy's URL after a mistyped address
+		kind = "list of addresses"
+	}
+	return fmt.Errorf("%q is not a valid %s (its start is omitted, because it may have a password); %s", "..."+list[at:], kind, remedy)
 }
 
 // URL returns a valid address with "xxxxx" in place of its password, or unchanged if it has none.

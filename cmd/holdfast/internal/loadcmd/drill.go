@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -224,6 +225,19 @@ func writeReport(rep *drill.Report, page *resultFile, out io.Writer) error {
 	return nil
 }
 
+// sshUser matches the user in an item of --nodes whose name is a destination of ssh, as in root@a=10.0.0.1:7420.
+var sshUser = regexp.MustCompile(`^[\w.-]+@([\w.-]+=)`)
+
+// invalidNode returns the error for the first of these items of --nodes. An "@" in a name is no sign of a password.
+func invalidNode(items []string) error {
+	var withoutUsers []string
+	for _, item := range items {
+		withoutUsers = append(withoutUsers, sshUser.ReplaceAllString(item, "$1"))
+	}
+	err := fmt.Errorf("%q is not name=host:port", items[0])
+	return redact.AddressError(err, "use name=host:port, without a user name or password", withoutUsers...)
+}
+
 // complete fills in the defaults: the nodes and the stop and start commands of a "holdfast dev".
 func (c *drillConfig) complete(scenariosSet bool) error {
 	if len(c.nodes) == 0 {
@@ -236,8 +250,7 @@ func (c *drillConfig) complete(scenariosSet bool) error {
 		_, _, err := net.SplitHostPort(addr)
 		isHostPort := err == nil && !strings.Contains(addr, "@") // user:password@host splits too
 		if !ok || name == "" || !isHostPort {
-			err = fmt.Errorf("%q is not name=host:port", text)
-			return exit.Usagef("--nodes: %v", redact.AddressError(err, "use name=host:port, without a user name or password", c.nodes[i:]...))
+			return exit.Usagef("--nodes: %v", invalidNode(c.nodes[i:]))
 		}
 		c.Nodes = append(c.Nodes, drill.Node{Name: name, Addr: addr})
 	}

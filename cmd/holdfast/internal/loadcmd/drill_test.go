@@ -37,3 +37,21 @@ func TestDrillReportToPipe(t *testing.T) {
 		t.Errorf("directory contains %v, want only the pipe", all)
 	}
 }
+
+// A node's name may be a destination of ssh, whose "@" follows no password.
+func TestDrillQuotesTheInvalidNode(t *testing.T) {
+	for list, want := range map[string]string{
+		"root@a=h1,root@b=h2:1":            `"root@a=h1" is not`,
+		"a=h1,root@b=h2:1":                 `"a=h1" is not`,
+		"root@a=u:PASSWORD@h1,root@b=h2:1": `"...@h1`,
+		"a=tcp://u:PASSWORD,x=y@h1:1":      `"...@h1:1"`,
+		"tcp://u:PASSWORD@h1?db=1":         `"...@h1?db=1"`,
+		"tcp://u:PASSWORD,x@h1?db=1":       `"...@h1?db=1"`,
+	} {
+		cfg := drillConfig{nodes: strings.Split(list, ",")}
+		err := cfg.complete(false)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "PASSWORD") {
+			t.Errorf("%s: got %v, want %s", list, err, want)
+		}
+	}
+}
