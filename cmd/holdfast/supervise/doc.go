@@ -41,7 +41,8 @@
 //
 // With Command.MixedKill, the signals of [Caught] and the supervisor's SIGTERM go only to the command's first
 // process, so that the master of a pool can let its workers finish. SIGINT and SIGQUIT still go to the group
-// while the supervisor is in the terminal's foreground. Job control, SIGKILL and the watchdog's SIGTERM go to all.
+// while the supervisor is in the terminal's foreground, or is nested in another one on a terminal. Job control,
+// SIGKILL and the watchdog's SIGTERM go to all.
 //
 // The first process may not stop the others. When it exits after a termination signal, even with a code, those
 // that have missed the signal therefore get it, and [Run] waits for them as if the command had died of it. Spared
@@ -68,5 +69,5 @@
 // parent, as daemons do, or with Command.Retried or Command.MixedKill both its session and its parent; one of
 // another user; one that a server starts for the command, as behind ssh; and one that the command leaves in the
 // background when it exits with a code (but see "Launchers" and "Mixed kill mode"), or with Command.Retried when
-// it succeeds.
+// it succeeds. An orphan in a new group is found only by its environment, so one that has cleared that is missed too.
 package supervise

@@ -45,10 +45,15 @@ func (g *groups) extendScan() {
 		g.own = group
 	}
 	g.addGroupsOf(pids)
+	if !g.mixed {
+		return
+	}
 
-	if g.mixed {
-		for _, member := range members(g.all()) {
-			g.addGroupsOf(processTree(member))
+	for _, member := range members(g.all()) {
+		if !slices.Contains(pids, member) {
+			tree := processTree(member)
+			g.addGroupsOf(tree)
+			pids = append(pids, tree...)
 		}
 	}
 }
@@ -65,6 +70,27 @@ func (g *groups) scanOrphans(mark string) {
 	g.addGroupsOf(findByMark(mark, mayBeOrphan))
 }
 
+// terminateOrphans sends SIGTERM to the groups of orphans and of their descendants, and reports those groups. It
+// works in the background, because reading environments is slow and can block, and must not delay the SIGKILL.
+func (g *groups) terminateOrphans(mark string) <-chan []int {
+	wider := *g
+	wider.jobs = slices.Clone(g.jobs)
+	found := make(chan []int, 1)
+	go func() {
+		known := len(wider.jobs)
+		wider.scanOrphans(mark)
+		if len(wider.jobs) > known {
+			wider.extendScan()
+		}
+
+		wider.jobs = wider.jobs[known:]
+		found <- wider.jobs
+		wider.signalJobs(unix.SIGTERM)
+		wider.signalJobs(unix.SIGCONT)
+	}()
+	return found
+}
+
 // addGroupsOf adds the new groups of processes to jobs.
 func (g *groups) addGroupsOf(pids []int) {
 	for _, pid := range pids {
@@ -74,7 +100,7 @@ func (g *groups) addGroupsOf(pids []int) {
 	}
 }
 
-// groupOf returns a process's group. That is new unless it is known already or is the caller's own group.
+// groupOf returns a process's group. isNew is false for a known group, and for the caller's own.
 func (g *groups) groupOf(pid int) (group int, isNew bool) {
 	group, err := unix.Getpgid(pid)
 	known := group == g.initial || group == g.own || slices.Contains(g.jobs, group)
@@ -117,7 +143,7 @@ func (g *groups) signalJobs(sig syscall.Signal) {
 	}
 }
 
-// kill scans once more, and sends SIGKILL to all groups. That includes the watchdog, whose PID it takes.
+// kill scans once more, and sends SIGKILL to all groups. The watchdog, given by its PID, dies with them.
 func (g *groups) kill(watchdog int) {
 	if g.mixed {
 		g.freeze(watchdog)

@@ -295,20 +295,44 @@ func TestMixedKillOutrunsBusyWorkers(t *testing.T) {
 	expectEOF(t, out)
 }
 
+// On a host with thousands of processes, reading a file of each would delay the signals beyond the lease.
+func TestScanReadsNoFileOfOtherProcesses(t *testing.T) {
+	const bystanders = 100
+	_, _, out := startWatched(t, time.Hour, false, fmt.Sprintf("for i in $(seq %d); do sleep 600 & done; echo ready; wait", bystanders))
+	await(t, bufio.NewScanner(out), "ready")
+	_, command, _ := startWatched(t, time.Hour, true, "exec sleep 600")
+	command.mixed = true
+
+	// Each file that the scan reads needs several allocations, and each name in /proc only one or two.
+	listing := testing.AllocsPerRun(1, func() { processes() })
+	scan := testing.AllocsPerRun(1, command.scan)
+	if scan > listing/2 {
+		t.Errorf("a scan makes %v allocations, and reading all processes %v", scan, listing)
+	}
+}
+
 // The terminal signals the command's group in the role "terminal", and the supervisor's in "pipeline".
 func TestMixedTypedSignalsReachEachProcessOnce(t *testing.T) {
 	t.Setenv(mixedEnv, "1")
 	t.Setenv(killAfterEnv, "1h")
 	catchForTest(t, syscall.SIGINT)
-	for _, c := range []struct{ role, key, signal string }{
-		{"terminal", "\x03", "SIGINT"},
-		{"pipeline", "\x03", "SIGINT"},
-		{"pipeline", "\x1c", "SIGQUIT"},
+	catchForTest(t, syscall.SIGHUP)
+	for _, c := range []struct{ role, key, signal, variant string }{
+		{"terminal", "\x03", "SIGINT", ""},
+		{"terminal", "\x03", "SIGINT", "after a reload"},
+		{"pipeline", "\x03", "SIGINT", ""},
+		{"pipeline", "\x03", "SIGINT", "nested"},
+		{"pipeline", "\x1c", "SIGQUIT", ""},
 	} {
-		t.Run(c.role+" "+c.signal, func(t *testing.T) {
+		t.Run(c.role+" "+c.signal+" "+c.variant, func(t *testing.T) {
 			job := inOwnGroup("exec " + scriptFile(t, reporter("job")+"echo step $$; "+idle))
-			window, lines, wait := session(t, c.role,
-				`exec 2>/dev/null; ulimit -c 0; trap : INT QUIT; trap "exit 3" ALRM; echo $$; `+worker(t)+" & "+job+" & "+idle)
+			script := `exec 2>/dev/null; ulimit -c 0; trap : INT QUIT; trap "echo reloaded" HUP; trap "exit 0" ALRM
+				echo $PPID; echo $$; ` + worker(t) + " & " + job + " & " + idle
+			if c.variant == "nested" {
+				script = roleEnv + "=supervisor exec " + os.Args[0] + " 'exec " + scriptFile(t, script) + "'"
+			}
+			window, lines, wait := session(t, c.role, script)
+			supervisor := pidIn(t, await(t, lines, ""))
 			master := pidIn(t, await(t, lines, ""))
 			others := []int{pidIn(t, await(t, lines, "step")), pidIn(t, await(t, lines, "step"))}
 			expect := func(want string) {
@@ -318,6 +342,10 @@ func TestMixedTypedSignalsReachEachProcessOnce(t *testing.T) {
 				}
 			}
 
+			if c.variant == "after a reload" {
+				_ = syscall.Kill(supervisor, syscall.SIGHUP)
+				expect("reloaded")
+			}
 			fmt.Fprint(window, c.key)
 			expect("worker " + c.signal)
 			_ = syscall.Kill(master, syscall.SIGALRM)
@@ -327,7 +355,7 @@ func TestMixedTypedSignalsReachEachProcessOnce(t *testing.T) {
 				expect("SIGPWR")
 				_ = syscall.Kill(pid, syscall.SIGKILL)
 			}
-			expect("code 3, terminal back true")
+			expect("terminal back true")
 			wait()
 		})
 	}

@@ -21,11 +21,27 @@ type process struct {
 	dead               bool // a zombie
 }
 
-// processes lists the processes in /proc.
+// listIDs returns the process or thread IDs that a directory of /proc lists.
+func listIDs(path string) (found []int) {
+	dir, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer dir.Close()
+
+	names, _ := dir.Readdirnames(-1)
+	for _, name := range names {
+		if id, err := strconv.Atoi(name); err == nil {
+			found = append(found, id)
+		}
+	}
+	return found
+}
+
+// processes lists the processes in /proc. It reads a file for each, which can take a second on a busy host.
 func processes() (list []process) {
-	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, path := range stats {
-		raw, _ := os.ReadFile(path) // it may have exited
+	for _, pid := range listIDs("/proc") {
+		raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // it may have exited
 
 		// The line reads "PID (NAME) STATE PARENT GROUP ...". The name may itself contain spaces and parentheses.
 		text := string(raw)
@@ -67,11 +83,13 @@ func describeAlive(groups []int, except int) (found []string) {
 	return found
 }
 
-// members returns the processes in the process groups.
+// members returns the processes in the process groups. It runs just before signals that have a deadline, so it
+// reads no file of any process.
 func members(groups []int) (found []int) {
-	for _, p := range processes() {
-		if slices.Contains(groups, p.group) {
-			found = append(found, p.pid)
+	for _, pid := range listIDs("/proc") {
+		group, err := unix.Getpgid(pid)
+		if err == nil && slices.Contains(groups, group) {
+			found = append(found, pid)
 		}
 	}
 	return found
@@ -107,28 +125,20 @@ func processTree(pid int) []int {
 // findByMark returns the processes that were started with mark (NAME=value) in their environment.
 // It looks only at candidates, because reading the environment of a process that hangs in the kernel can block.
 func findByMark(mark string, candidate func(pid int) bool) (found []int) {
-	for _, p := range processes() {
-		if !candidate(p.pid) {
+	for _, pid := range listIDs("/proc") {
+		if !candidate(pid) {
 			continue
 		}
-		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid)) // fails for other users' processes
+		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // fails for other users' processes
 		if slices.Contains(strings.Split(string(env), "\x00"), mark) {
-			found = append(found, p.pid)
+			found = append(found, pid)
 		}
 	}
 	return found
 }
 
 // threads returns the thread IDs of a process.
-func threads(pid int) (found []int) {
-	entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
-	for _, entry := range entries {
-		if id, err := strconv.Atoi(entry.Name()); err == nil {
-			found = append(found, id)
-		}
-	}
-	return found
-}
+func threads(pid int) []int { return listIDs(fmt.Sprintf("/proc/%d/task", pid)) }
 
 // signalThread signals one thread of this process.
 func signalThread(id int, sig unix.Signal) error { return unix.Tgkill(os.Getpid(), id, sig) }

@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"errors"
+	"os"
 	"syscall"
 	"time"
 
@@ -34,7 +35,10 @@ func (r *run) requestStop(sig syscall.Signal) {
 // sparesGroup reports whether a termination signal goes only to the command's first process. A signal that may have been
 // typed does not: programs expect it to reach the whole group, and a shell that gets SIGINT alone just waits for its child.
 func (r *run) sparesGroup(sig syscall.Signal) bool {
-	mayBeTyped := (sig == unix.SIGINT || sig == unix.SIGQUIT) && r.tty.heldBySupervisor()
+	// An enclosing supervisor may have the foreground, and forwards what is typed.
+	nestedOnTerminal := r.tty != nil && os.Getenv(runVariable) != ""
+	fromKeyboard := sig == unix.SIGINT || sig == unix.SIGQUIT
+	mayBeTyped := fromKeyboard && (r.tty.heldBySupervisor() || nestedOnTerminal)
 	return r.cmd.MixedKill && !r.exited && !mayBeTyped
 }
 
@@ -45,7 +49,8 @@ func (r *run) collectStops() {
 	if sig := PendingStop(r.cmd.Signals); sig != 0 {
 		r.requestStop(sig)
 	}
-	if r.watchdog == nil || r.stopRequested() {
+	mayHaveReloaded := r.groupSpared && r.stopSignal == unix.SIGHUP
+	if r.watchdog == nil || (r.stopRequested() && !mayHaveReloaded) {
 		return
 	}
 
@@ -54,6 +59,10 @@ func (r *run) collectStops() {
 	r.gotCtrlC = r.watchdog.interrupted && r.tty.heldBy(r.watchdog.group())
 	if r.watchdog.sentSIGTERM { // the supervisor was paused until its lease had nearly ended
 		r.stopSignal = unix.SIGTERM
+	}
+	if r.gotCtrlC && r.cmd.MixedKill {
+		r.stopSignal = unix.SIGINT
+		r.groupSpared = false
 	}
 }
 
@@ -65,12 +74,8 @@ func (r *run) passOnStop() {
 		return
 	}
 
-	stop := r.stopSignal
-	if !r.stopRequested() { // Ctrl-C, which the terminal has sent to one group
-		stop = unix.SIGINT
-	}
 	r.scanLeftovers()
-	for _, sig := range []syscall.Signal{stop, unix.SIGCONT} {
+	for _, sig := range []syscall.Signal{r.stopSignal, unix.SIGCONT} {
 		r.child.signalJobs(sig)
 		if r.groupSpared {
 			r.child.signal(sig)
@@ -79,6 +84,4 @@ func (r *run) passOnStop() {
 }
 
 // stoppedInMixedMode reports whether a command with Command.MixedKill was told to stop, by the supervisor or the terminal.
-func (r *run) stoppedInMixedMode() bool {
-	return r.cmd.MixedKill && (r.stopRequested() || r.gotCtrlC)
-}
+func (r *run) stoppedInMixedMode() bool { return r.cmd.MixedKill && r.stopRequested() }

@@ -220,6 +220,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 	mark := markOf(os.Getenv(runVariable))
 	command := groups{initial: unix.Getpgrp(), mark: mark, mixed: os.Getenv(mixedVariable) == "true"}
 	var reportedGroups []int // those in the supervisor's latest message
+	var orphans <-chan []int // see terminateOrphans
 	supervisorGone := false
 	deadline := time.Duration(math.MaxInt64) // of the SIGKILL
 	// terminating means that either process has sent SIGTERM, and the next deadline may reset it. sentSIGTERM means
@@ -266,6 +267,9 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 			}
 		}
 
+		if len(orphans) > 0 {
+			command.jobs = append(command.jobs, <-orphans...)
+		}
 		command.prune()
 		now := sinceBoot()
 		if !terminating && now >= deadline-grace {
@@ -273,8 +277,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 			sentSIGTERM = true
 			command.scan()
 			if command.mixed {
-				command.scanOrphans(mark)
-				command.extendScan() // for the orphans' descendants
+				orphans = command.terminateOrphans(mark)
 			}
 			for _, sig := range []syscall.Signal{unix.SIGTERM, unix.SIGCONT} {
 				command.signalJobs(sig)
@@ -283,7 +286,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 		}
 		if now >= deadline {
 			if command.mixed {
-				command.freeze(os.Getpid()) // no further orphan may appear after this last scan
+				command.freeze(os.Getpid()) // the known processes must not work on during this last scan
 				command.scanOrphans(mark)
 			}
 			command.kill(os.Getpid())

@@ -17,7 +17,7 @@ spec:
         - name: scheduler
           image: billing
           # After 24 h, the longest wait, a waiting pod exits with code 75 and the kubelet restarts it.
-          # If the program stops its own workers, as Celery does, add "--kill-mode, mixed" before the "--".
+          # If the program stops its own workers, as Celery does, add --kill-mode=mixed before the "--".
           command: [holdfast, lock, billing/scheduler, --wait, 24h, --]
           args: [/app/scheduler]
           # Stops a rollout whose replicas cannot reach holdfast, so the old ones keep working. Do not probe the

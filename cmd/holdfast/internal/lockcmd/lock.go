@@ -168,20 +168,23 @@ Child processes:
 With --kill-mode mixed:
   - SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 go only to the
     command's first process, and so does the SIGTERM of --at-most or a lost lock.
-    A script must therefore start the program with "exec".
-  - When the first process exits after one of the first four signals, even with
-    a code, the other processes get that signal, and the lock is held until they
-    have exited. SIGTERM follows after --kill-after, and SIGKILL after as long
-    again. On Linux, this covers the groups that they have created too.
+    A script must therefore start the program with "exec", and not under
+    timeout(1). With nested locks, give the flag to the innermost.
+  - When the first process exits after SIGTERM, SIGINT, SIGHUP or SIGQUIT, even
+    with a code, the other processes get that signal, and the lock is held until
+    they have exited. SIGTERM follows after --kill-after, and SIGKILL after as
+    long again. On Linux, this covers the groups that they have created too.
   - --at-most and a lost lock still lead to SIGKILL at the times given above.
-  - The whole group still gets Ctrl-C, Ctrl-\, Ctrl-Z and SIGKILL, and SIGTERM if
-    holdfast itself is killed or stopped. While holdfast is in a terminal's
-    foreground, every SIGINT or SIGQUIT counts as typed.
+  - The whole group still gets Ctrl-C, Ctrl-\, Ctrl-Z and SIGKILL. On a terminal,
+    a SIGINT or SIGQUIT from elsewhere can count as typed.
+  - If holdfast is killed or stopped before it has sent a SIGTERM of its own,
+    all processes get SIGTERM.
 
 Signals:
   - SIGHUP ends a holdfast that is waiting, with exit code 129. Later it goes to
-    the command's whole group, and --once then records no success. To reload a
-    server, signal only the children of holdfast: pkill -HUP -P PID.
+    the command as a request to stop, by default to its whole group, and --once
+    then records no success. To reload a server, signal only the children of
+    holdfast: pkill -HUP -P PID.
   - In a systemd unit, set KillMode=mixed. Otherwise systemd also signals the
     command, and some programs abort on a second SIGTERM. Also set
     SuccessExitStatus=143, or "systemctl stop" leaves the unit failed.
