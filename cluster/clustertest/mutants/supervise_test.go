@@ -42,6 +42,10 @@ var superviseMutants = []mutant{
 	{"watchdog outlasts the launcher", "cmd/holdfast/supervise/shutdown.go",
 		"\tr.watchdog.close()\n", "",
 		"./cmd/holdfast/supervise", "TestServiceFromATrapSurvivesAKilledSupervisor"},
+	// A holdfast that was stopped and continued reports success, and releases the key beside a launcher's child.
+	{"watchdog's SIGTERM goes unnoticed", "cmd/holdfast/supervise/watchdog.go",
+		"wd.deadline = deadline", "wd.deadline = 0",
+		"./cmd/holdfast/supervise", "TestStopByTheWatchdogIsNoSuccess"},
 	// A pool's workers lose their tasks at a stop.
 	{"mixed mode signals the group", "cmd/holdfast/supervise/stop.go",
 		"r.groupSpared = r.sparesGroup(sig)", "r.groupSpared = false",

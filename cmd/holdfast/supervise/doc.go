@@ -56,7 +56,8 @@
 // deadline after each renewal. It terminates the command when the deadline passes or the supervisor
 // dies. Deadlines use CLOCK_BOOTTIME on Linux. If clock_gettime is denied, both processes fall back
 // to Go's monotonic clock. The watchdog then misses a suspension of the machine, but a running
-// supervisor still detects it through [Lock].
+// supervisor still detects it through [Lock]. A command that exits after the watchdog's SIGTERM counts as
+// terminated, even if the supervisor has resumed in time to renew the lease.
 //
 // # Job control
 //

@@ -26,7 +26,7 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 		r.status = status
 		r.child.firstPID = 0            // it has been reaped, so its PID may be reused
 		r.sentDeadline = resendDeadline // the watchdog must know what is left
-		if r.tracksLeftovers() && !r.terminating {
+		if !r.terminating && (r.tracksLeftovers() || r.watchdog.mayHaveSentSIGTERM()) {
 			r.collectStops()
 		}
 		r.passOnStop()

@@ -174,7 +174,16 @@ func (scriptedLock) Lost() <-chan struct{}      { return nil }
 // The supervisor pauses until the watchdog has stopped the command, and then finds its lease renewed.
 func TestStopByTheWatchdogIsNoSuccess(t *testing.T) {
 	t.Setenv(roleEnv, "watchdog")
-	cmd := Command{Lease: time.Hour, KillAfter: time.Minute, Retried: true, Leash: []string{os.Args[0]}, Log: t.Logf}
+	t.Run("retried", func(t *testing.T) { stopByTheWatchdog(t, Command{Retried: true}, Result{Started: true, Stopped: true}) })
+	t.Run("group", func(t *testing.T) { stopByTheWatchdog(t, Command{}, Result{Started: true, Lost: true}) })
+	t.Run("mixed", func(t *testing.T) { stopByTheWatchdog(t, Command{MixedKill: true}, Result{Started: true, Lost: true}) })
+}
+
+func stopByTheWatchdog(t *testing.T, cmd Command, want Result) {
+	cmd.Lease = time.Hour
+	cmd.KillAfter = time.Minute
+	cmd.Leash = []string{os.Args[0]}
+	cmd.Log = t.Logf
 	lead, _ := Lead(cmd.Lease, cmd.KillAfter)
 	var ready atomic.Bool
 	resume := make(chan struct{})
@@ -195,7 +204,7 @@ func TestStopByTheWatchdogIsNoSuccess(t *testing.T) {
 	ready.Store(true)
 	tr.expect("term")
 	close(resume)
-	if got := tr.finish(); got != (Result{Started: true, Stopped: true}) {
-		t.Errorf("%+v", got)
+	if got := tr.finish(); got != want {
+		t.Errorf("%+v, want %+v", got, want)
 	}
 }

@@ -49,14 +49,18 @@ func (r *run) collectStops() {
 	if sig := PendingStop(r.cmd.Signals); sig != 0 {
 		r.requestStop(sig)
 	}
-	mayHaveReloaded := r.groupSpared && r.stopSignal == unix.SIGHUP
-	if r.watchdog == nil || (r.stopRequested() && !mayHaveReloaded) {
+	if r.watchdog == nil {
 		return
 	}
 
 	// Only the watchdog knows of a Ctrl-C that went to the command's group, and of its own SIGTERM.
 	r.watchdog.query()
-	r.gotCtrlC = r.watchdog.interrupted && r.tty.heldBy(r.watchdog.group())
+	r.sentDeadline = resendDeadline // the watchdog reads only the latest message, so the query may have hidden one
+
+	mayHaveReloaded := r.groupSpared && r.stopSignal == unix.SIGHUP
+	if !r.stopRequested() || mayHaveReloaded {
+		r.gotCtrlC = r.watchdog.interrupted && r.tty.heldBy(r.watchdog.group())
+	}
 	if r.watchdog.sentSIGTERM { // the supervisor was paused until its lease had nearly ended
 		r.stopSignal = unix.SIGTERM
 	}

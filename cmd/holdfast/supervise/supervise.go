@@ -252,6 +252,8 @@ func (r *run) checkLease() (bool, Result) {
 		switch {
 		case r.isLost() || remaining <= 0:
 			r.terminate("the lock was lost before the command exited")
+		case r.watchdog != nil && r.watchdog.sentSIGTERM && !r.cmd.Retried: // a retried run counts as stopped
+			r.terminate("the lease nearly expired while holdfast was paused")
 		case !r.awaitsLeftovers() || r.allGone():
 			return true, Result{Started: true, Code: r.code()}
 		case time.Since(r.exitedAt) >= r.cmd.KillAfter:

@@ -36,6 +36,10 @@ type watchdog struct {
 	onTerminal  bool          // close asks about SIGINT
 	interrupted bool          // set by query: its group has received SIGINT
 	sentSIGTERM bool          // set by query: it has sent SIGTERM to the command
+
+	grace        time.Duration // how long before a deadline it sends SIGTERM
+	deadline     time.Duration // the latest one, on our clock; 0 before the first
+	extendedLate bool          // a deadline was replaced only after its SIGTERM was due
 }
 
 // runVariable gives the watchdog and the command the random ID of their run.
@@ -104,7 +108,7 @@ func startWatchdog(argv []string, grace time.Duration, mixed bool) (*watchdog, e
 		stdoutReader.Close()
 		return nil, err
 	}
-	wd := &watchdog{stdin: stdinWriter, stdout: stdoutReader, cmd: cmd, runID: runID}
+	wd := &watchdog{stdin: stdinWriter, stdout: stdoutReader, cmd: cmd, runID: runID, grace: grace}
 
 	line, readErr := bufio.NewReader(stdoutReader).ReadString('\n')
 	var theirTime time.Duration
@@ -152,6 +156,17 @@ func (wd *watchdog) setDeadline(kind string, deadline time.Duration, command *ch
 	// deadlines.
 	_ = wd.cmd.Process.Signal(unix.SIGCONT)
 	_ = wd.write(10*time.Millisecond, fields...)
+
+	wd.extendedLate = wd.mayHaveSentSIGTERM()
+	wd.deadline = deadline
+}
+
+// mayHaveSentSIGTERM reports whether the watchdog's SIGTERM has ever been due. It is far cheaper than query.
+func (wd *watchdog) mayHaveSentSIGTERM() bool {
+	if wd == nil || wd.deadline == 0 {
+		return false
+	}
+	return wd.extendedLate || sinceBoot() >= wd.deadline-wd.grace
 }
 
 // write sends one line with a timeout: a stopped watchdog reads nothing and must not block the
