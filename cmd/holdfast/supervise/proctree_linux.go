@@ -41,26 +41,35 @@ func listIDs(path string) (found []int) {
 // processes lists the processes in /proc. It reads a file for each, which can take a second on a busy host.
 func processes() (list []process) {
 	for _, pid := range listIDs("/proc") {
-		raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // it may have exited
-
-		// The line reads "PID (NAME) STATE PARENT GROUP ...". The name may itself contain spaces and parentheses.
-		text := string(raw)
-		pidEnd := strings.IndexByte(text, ' ')
-		nameEnd := strings.LastIndexByte(text, ')')
-		if nameEnd < 0 {
-			continue
-		}
-		withoutName := text[:pidEnd] + text[nameEnd+1:]
-
-		var p process
-		var state string
-		if _, err := fmt.Sscan(withoutName, &p.pid, &state, &p.parent, &p.group); err == nil {
-			p.name = text[pidEnd+len(" (") : nameEnd]
-			p.dead = state == "Z" || state == "X"
+		if p, ok := readProcess(pid); ok {
 			list = append(list, p)
 		}
 	}
 	return list
+}
+
+// readProcess returns false if the process no longer exists.
+func readProcess(pid int) (process, bool) {
+	raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+
+	// The line reads "PID (NAME) STATE PARENT GROUP ...". The name may itself contain spaces and parentheses.
+	_, text, _ := strings.Cut(string(raw), " (")
+	nameEnd := strings.LastIndexByte(text, ')')
+	if nameEnd < 0 {
+		return process{}, false
+	}
+
+	p := process{pid: pid, name: text[:nameEnd]}
+	var state string
+	_, err := fmt.Sscan(text[nameEnd+1:], &state, &p.parent, &p.group)
+	p.dead = state == "Z" || state == "X"
+	return p, err == nil
+}
+
+// awaitsReaping reports whether all threads of a process have exited, and its parent has not noticed yet.
+func awaitsReaping(pid int) bool {
+	p, ok := readProcess(pid)
+	return ok && p.dead && len(threads(pid)) == 1
 }
 
 // anyAlive reports whether one of the process groups contains a process other than except. Zombies do

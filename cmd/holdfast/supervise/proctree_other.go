@@ -16,6 +16,9 @@ func anyAlive(groups []int, _ int) bool { return slices.ContainsFunc(groups, gro
 // describeAlive returns nil: a group's processes cannot be listed without /proc.
 func describeAlive([]int, int) []string { return nil }
 
+// awaitsReaping returns false: a zombie cannot be recognized without /proc.
+func awaitsReaping(int) bool { return false }
+
 // members returns nil: a group's processes cannot be listed without /proc.
 func members([]int) []int { return nil }
 

@@ -239,7 +239,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 	supervisorGone := false
 	deadline := time.Duration(math.MaxInt64) // of the SIGKILL
 	// terminating means that either process has sent SIGTERM, and the next deadline may reset it. sentSIGTERM means
-	// that the watchdog has ever sent one.
+	// that the watchdog has ever sent one, unless the command had already exited while the supervisor was stopped.
 	terminating := false
 	sentSIGTERM := false
 
@@ -289,7 +289,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 		now := sinceBoot()
 		if !terminating && now >= deadline-grace {
 			terminating = true
-			sentSIGTERM = true
+			sentSIGTERM = sentSIGTERM || !awaitsReaping(command.firstPID)
 			command.scan()
 			if command.mixed {
 				orphans = command.terminateOrphans(mark)

@@ -6,9 +6,12 @@ import (
 	"bufio"
 	"io"
 	"os"
+	"os/exec"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // startWatched starts a script under a watchdog, without a supervisor, and returns the script's output.
@@ -73,5 +76,26 @@ func TestWatchdogFindsCommandByMark(t *testing.T) {
 	}
 	if !anyAlive([]int{another.pid}, 0) {
 		t.Error("the command of another watchdog was killed")
+	}
+}
+
+// A stopped supervisor does not reap a command that finishes meanwhile. The watchdog's SIGTERM has not cut that command short.
+func TestWatchdogReportsNoSIGTERMAfterTheExit(t *testing.T) {
+	wd, _, leftover := startWatched(t, time.Hour, false, "exec sleep 600")
+	finished := exec.Command("true")
+	finished.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: wd.group()}
+	if err := finished.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer finished.Wait()
+	if err := unix.Waitid(unix.P_PID, finished.Process.Pid, new(unix.Siginfo), unix.WEXITED|unix.WNOWAIT, nil); err != nil {
+		t.Fatal(err)
+	}
+
+	wd.setDeadline(msgHeld, sinceBoot()+time.Hour, &child{groups: groups{firstPID: finished.Process.Pid}})
+	expectEOF(t, leftover)
+	wd.query()
+	if wd.sentSIGTERM {
+		t.Error("the command counts as terminated")
 	}
 }
