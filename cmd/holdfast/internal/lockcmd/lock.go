@@ -212,7 +212,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
   holdfast lock backup --wait 10s --lease 1m --at-least 5m -E 0 -- ./backup.sh
   holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
   holdfast lock db/primary --value 10.0.0.5:5432 -- ./primary.sh
-  holdfast lock mail --wait 24h --kill-mode mixed -- celery -A mail worker
+  holdfast lock mail --wait 24h --kill-mode mixed -- ./worker.sh
   holdfast lock accounts/7 accounts/9 -- ./transfer.sh
   holdfast lock db-migration --wait 0s -- sh -c './migrate --fence $HOLDFAST_TOKEN'`,
 		Args: func(cmd *cobra.Command, args []string) error {
