@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"time"
 
@@ -294,12 +295,17 @@ func (w *world) dataOf(p pod) recovery.Data {
 	if !isNode(p) || !w.runs(p) {
 		return recovery.Data{}
 	}
-	return w.disk(p.Name).data[p.settings().lineage()]
+	return w.disk(p.Name).data[lineageOf(p)]
+}
+
+// lineageOf reads only a pod's data directory. Parsing all settings at each step would take a third of the tests' time.
+func lineageOf(p pod) recovery.Lineage {
+	return nodeSettings{dataDir: path.Clean(p.container().Env.get(dataDirSetting).Value)}.lineage()
 }
 
 // serve lets a recovered node form its cluster, and an empty one join.
 func (w *world) serve(p pod) {
-	l := p.settings().lineage()
+	l := lineageOf(p)
 	d := w.dataOf(p)
 	if d.ClusterID == "" && len(d.Voters) == 1 {
 		d.ClusterID = string(l)
