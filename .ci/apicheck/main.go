@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"golang.org/x/exp/apidiff"
 )
 
 const (
@@ -44,10 +46,15 @@ func checkReleases(root string) error {
 	if err != nil {
 		return err
 	}
+	now, err := load(root)
+	if err != nil {
+		return err
+	}
+
 	var results []error
 	releases := regexp.MustCompile(`(?m)^ *(\w+)`).FindAllStringSubmatch(string(text), -1)
 	for _, release := range releases {
-		results = append(results, checkRelease(root, release[1]))
+		results = append(results, checkRelease(root, release[1], now))
 	}
 	if len(results) == 0 {
 		return errors.New(releasesFile + " lists no release")
@@ -55,7 +62,7 @@ func checkReleases(root string) error {
 	return errors.Join(results...)
 }
 
-func checkRelease(root, commit string) error {
+func checkRelease(root, commit string, now *apidiff.Module) error {
 	dir, err := os.MkdirTemp("", "apicheck-")
 	if err != nil {
 		return err
@@ -68,9 +75,12 @@ func checkRelease(root, commit string) error {
 	if out, err := exec.Command("tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
 		return fmt.Errorf("unpack release %.7s: %w\n%s", commit, err, out)
 	}
-	changes, err := compare(dir, root)
-	if len(changes) > 0 {
+	released, err := load(dir)
+	if err != nil {
+		return err
+	}
+	if changes := compare(released, now); len(changes) > 0 {
 		return fmt.Errorf("incompatible changes of the Go API since release %.7s:\n  %s", commit, strings.Join(changes, "\n  "))
 	}
-	return err
+	return nil
 }

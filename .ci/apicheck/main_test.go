@@ -4,9 +4,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"golang.org/x/exp/apidiff"
 )
 
 // module writes a module in which package a declares T, and package b uses it.
@@ -26,6 +29,15 @@ func module(t *testing.T, a, internal string) string {
 	return dir
 }
 
+func mustLoad(t *testing.T, dir string) *apidiff.Module {
+	t.Helper()
+	m, err := load(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
 func TestIncompatibleChanges(t *testing.T) {
 	const moved = `import "m/internal/x"; type T = x.U; const C = 1`
 	old := module(t, `type T struct{ F int }; func (T) M() {}; const C = 1`, `func Helper() {}`)
@@ -37,15 +49,32 @@ func TestIncompatibleChanges(t *testing.T) {
 		"constant removed":      {`type T struct{ F int }; func (T) M() {}`, ``, "C: removed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			changes, err := compare(old, module(t, tc.a, tc.internal))
-			if err != nil {
-				t.Fatal(err)
-			}
+			changes := compare(mustLoad(t, old), mustLoad(t, module(t, tc.a, tc.internal)))
 			if got := strings.Join(changes, "\n"); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
 				t.Errorf("got %q, want %q", got, tc.want)
 			}
 		})
 	}
+}
+
+// The working tree is loaded once, so a comparison must leave it as it was for the next release.
+func TestReleasesOnBothSidesOfAMove(t *testing.T) {
+	const moved, internal = `import "m/internal/x"; type T = x.U`, `type U struct{ F int }`
+	now := mustLoad(t, module(t, moved, internal))
+	listing := list(now)
+	for _, a := range []string{`type T struct{ F int }`, moved} {
+		if changes := compare(mustLoad(t, module(t, a, internal)), now); len(changes) > 0 {
+			t.Errorf("since %s: %q", a, changes)
+		}
+	}
+	if got := list(now); !slices.Equal(got, listing) {
+		t.Errorf("the comparisons have changed the API from %q to %q", listing, got)
+	}
+}
+
+func TestInvalidDeclaration(t *testing.T) {
+	_, err := load(module(t, `import "m/internal/x"; type T = x.U`, `type U missing`))
+	requireError(t, err, "undefined: missing")
 }
 
 func write(t *testing.T, dir, name, text string) {
@@ -93,9 +122,9 @@ func TestNestedModuleCounts(t *testing.T) {
 		}), "")
 		return dir
 	}
-	changes, err := compare(withNested(`const C = 1`), withNested(``))
-	if err != nil || len(changes) != 1 || !strings.Contains(changes[0], "C: removed") {
-		t.Errorf("got %q and the error %v, want only the removal of C", changes, err)
+	changes := compare(mustLoad(t, withNested(`const C = 1`)), mustLoad(t, withNested(``)))
+	if len(changes) != 1 || !strings.Contains(changes[0], "C: removed") {
+		t.Errorf("got %q, want only the removal of C", changes)
 	}
 }
 
