@@ -142,3 +142,15 @@ func (tn *testNode) proposeUntilFailed(prefix string) {
 		return tn.n.replica.HasFailed()
 	})
 }
+
+// sameState reports whether the nodes have the same table. Tests poll it, so it hashes only tables at the same index.
+func sameState(nodes ...*testNode) bool {
+	first := nodes[0].n.Table()
+	for _, tn := range nodes[1:] {
+		table := tn.n.Table()
+		if table.AppliedIndex() != first.AppliedIndex() || table.Hash() != first.Hash() {
+			return false
+		}
+	}
+	return true
+}

@@ -64,7 +64,7 @@ func TestStaleSnapshotChangesNothing(t *testing.T) {
 			}
 			same := func(what string) {
 				t.Helper()
-				eventually(t, what, func() bool { return tn.n.Table().Hash() == lead.n.Table().Hash() })
+				eventually(t, what, func() bool { return sameState(tn, lead) })
 			}
 			same("the follower has it all")
 			before, _ := tn.n.store.Log.LastIndex()
@@ -336,7 +336,7 @@ func TestResponseLostAfterASnapshot(t *testing.T) {
 			tn.start()
 			eventually(t, "a response to be dropped", dropped)
 			c.voters(c.nodes...)
-			eventually(t, "the same state", func() bool { return tn.n.Table().Hash() == c.leader().n.Table().Hash() })
+			eventually(t, "the same state", func() bool { return sameState(tn, c.leader()) })
 		})
 	}
 }

@@ -77,9 +77,7 @@ func TestNodeCatchesUpFromASnapshot(t *testing.T) {
 			eventually(t, "all grants", func() bool { return tn.n.Table().Len() == keys })
 			c.voters(c.nodes...)
 			eventually(t, "ready", func() bool { return tn.n.Ready() == nil })
-			if got, want := tn.n.Table().Hash(), c.leader().n.Table().Hash(); got != want {
-				eventually(t, "the same state", func() bool { return tn.n.Table().Hash() == c.leader().n.Table().Hash() })
-			}
+			eventually(t, "the same state", func() bool { return sameState(tn, c.leader()) })
 			// It can lead and change the membership with what it learnt from the snapshot.
 			if _, index := tn.n.replica.Applier().CommittedConf(); index == 0 {
 				t.Fatal("the configuration's index is not known")
@@ -116,7 +114,7 @@ func TestCrashBetweenSnapshotAndLogTruncation(t *testing.T) {
 				if tn.n.replica.HasFailed() {
 					t.Fatal(tn.n.replica.Failure())
 				}
-				return tn.n.Table().Hash() == c.leader().n.Table().Hash()
+				return sameState(tn, c.leader())
 			})
 			c.grant("after")
 			eventually(t, "the log to restart after the snapshot", func() bool {

@@ -144,10 +144,6 @@ func (f *faultRun) load() {
 func (f *faultRun) compare() {
 	f.t.Helper()
 	eventually(f.t, "the same state on every node", func() bool {
-		var hashes [3]uint64
-		for i, tn := range f.nodes {
-			hashes[i] = tn.n.Table().Hash()
-		}
-		return hashes[0] == hashes[1] && hashes[1] == hashes[2]
+		return sameState(f.nodes...)
 	})
 }
