@@ -169,7 +169,7 @@ func writeRules(t *testing.T, spec monitoringv1.PrometheusRuleSpec) string {
 }
 
 // The plain rules know a job only for an hour after its last target. The chart knows its job, so its alert lasts, and
-// fires too if there never was a target. alerts_test.yaml evaluates every 5 s, which is too slow for an hour.
+// fires too if there never was a target.
 func TestHowLongNotWatchedLasts(t *testing.T) {
 	t.Parallel()
 	const test = `

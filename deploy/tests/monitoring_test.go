@@ -39,7 +39,13 @@ func promtool(t *testing.T, args ...string) {
 func TestAlerts(t *testing.T) {
 	t.Parallel()
 	promtool(t, "check", "config", "monitoring/prometheus.yaml")
-	promtool(t, "test", "rules", "monitoring/alerts_test.yaml")
+	promtool(t, "test", "rules", "monitoring/alerts_test.yaml", "monitoring/alerts_long_test.yaml")
+}
+
+// alertTests returns the text of the alerts' unit tests.
+func alertTests(t *testing.T) string {
+	t.Helper()
+	return read(t, "monitoring/alerts_test.yaml") + read(t, "monitoring/alerts_long_test.yaml")
 }
 
 func read(t testing.TB, path string) string {
@@ -54,7 +60,7 @@ func read(t testing.TB, path string) string {
 // Each alert has a unit test that fires it, and links to its section of the runbook.
 func TestEveryAlertHasTestAndRunbook(t *testing.T) {
 	t.Parallel()
-	rules, tests, runbook := read(t, "monitoring/alerts.yaml"), read(t, "monitoring/alerts_test.yaml"), read(t, "../docs/alerts.md")
+	rules, tests, runbook := read(t, "monitoring/alerts.yaml"), alertTests(t), read(t, "../docs/alerts.md")
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) == 0 {
 		t.Fatal("no alerts")
@@ -194,7 +200,7 @@ func TestDashboardQueriesReturnData(t *testing.T) {
 func TestMetricsExist(t *testing.T) {
 	t.Parallel()
 	_, page := scrape(t)
-	series := strings.ReplaceAll(read(t, "monitoring/dashboard.json"), `\"`, `"`) + read(t, "monitoring/alerts.yaml") + read(t, "monitoring/alerts_test.yaml") + read(t, "../docs/alerts.md")
+	series := strings.ReplaceAll(read(t, "monitoring/dashboard.json"), `\"`, `"`) + read(t, "monitoring/alerts.yaml") + alertTests(t) + read(t, "../docs/alerts.md")
 	names := regexp.MustCompile(`\b(holdfast|process|go)_[a-z_]+\b`).FindAllString(series, -1)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
