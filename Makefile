@@ -84,10 +84,14 @@ test-typescript: build ## the TypeScript client's tests
 test-java: build ## the tests of the Java client and its adapters
 	$(MVN) verify
 test-client-conformance: test-python-conformance test-typescript-conformance test-java-conformance ## the conformance suite for all three
+# Each case starts an adapter. Half of that start would go to a version manager's shim, such as pyenv's, and
+# under PYTHONDONTWRITEBYTECODE to compiling the client.
+INTERPRETER = $$($(PYTHON) -c 'import shlex, sys; print(shlex.quote(sys.executable))')
 test-python-conformance: build ## only for Python, with threads and with asyncio
 	$(PYTHON) --version
-	$(CONFORMANCE) '$(PYTHON) client/python/conformance/adapter.py'
-	$(CONFORMANCE) '$(PYTHON) client/python/conformance/adapter_aio.py'
+	$(PYTHON) -m compileall -q client/python/src client/python/conformance
+	$(CONFORMANCE) "$(INTERPRETER) client/python/conformance/adapter.py"
+	$(CONFORMANCE) "$(INTERPRETER) client/python/conformance/adapter_aio.py"
 test-typescript-conformance: build ## only for TypeScript
 	node --version
 	client/typescript/build
