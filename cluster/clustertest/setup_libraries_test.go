@@ -39,7 +39,8 @@ holdfast install "$DIR/nodes/n1" --to "$DIR/etc" --user "$(id -un)"`, testport.A
 		{"go", "go", "go run lock.go"},
 		{"python", "python3", "PYTHONPATH=$client/python/src python3 lock.py"},
 		{"typescript", "node", "$client/typescript/build; node lock.mjs"},
-		{"java", "javac", `javac -encoding UTF-8 -d "$DIR/java" Main.java $(find $client/java/src/main/java/io -name '*.java'); java -cp "$DIR/java" Main`},
+		{"java", "javac", `javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -encoding UTF-8 -d "$DIR/java" Main.java \
+			$(find $client/java/src/main/java/io -name '*.java'); java -cp "$DIR/java" Main`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if _, err := exec.LookPath(c.tool); err != nil && os.Getenv("CI") != "true" {
