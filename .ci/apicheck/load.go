@@ -39,7 +39,7 @@ func load(dir string) (*apidiff.Module, error) {
 }
 
 // loadModule returns the packages of the module in dir that other modules can import. It reads their declarations from
-// source, because package packages would get the types by compiling each release, which takes several times as long.
+// source, because go/packages would get the types by compiling each release, which takes several times as long.
 func loadModule(dir string) (*apidiff.Module, error) {
 	mode := packages.NeedName | packages.NeedFiles | packages.NeedImports | packages.NeedDeps | packages.NeedModule
 	pkgs, err := packages.Load(&packages.Config{
@@ -50,7 +50,7 @@ func loadModule(dir string) (*apidiff.Module, error) {
 		return nil, fmt.Errorf("load %s: %w", dir, err)
 	}
 	if packages.PrintErrors(pkgs) > 0 || len(pkgs) == 0 {
-		return nil, errors.New("load " + dir + ": no packages, or they do not compile")
+		return nil, errors.New("load " + dir + ": no packages, or their files or imports are invalid")
 	}
 
 	public := slices.DeleteFunc(slices.Clone(pkgs), func(p *packages.Package) bool {
@@ -82,6 +82,7 @@ func declarations(p *packages.Package) (*types.Package, error) {
 		return checkDeclarations(p)
 	}
 
+	// The directory identifies the library's version, and the addresses of its imports identify theirs.
 	key := p.Dir
 	for _, path := range slices.Sorted(maps.Keys(p.Imports)) {
 		key += fmt.Sprintf(" %p", p.Imports[path].Types)

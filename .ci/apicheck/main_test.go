@@ -72,9 +72,18 @@ func TestReleasesOnBothSidesOfAMove(t *testing.T) {
 	}
 }
 
-func TestInvalidDeclaration(t *testing.T) {
-	_, err := load(module(t, `import "m/internal/x"; type T = x.U`, `type U missing`))
-	requireError(t, err, "undefined: missing")
+func TestTwoTypesThatWereMergedAreRestored(t *testing.T) {
+	inBoth := func(source string) *apidiff.Module {
+		dir := module(t, source, `type U int`)
+		write(t, dir, "b/b.go", "package b\n"+source)
+		return mustLoad(t, dir)
+	}
+	now := inBoth(`import "m/internal/x"; type T = x.U`)
+	listing := list(now)
+	compare(inBoth(`type T int`), now)
+	if got := list(now); !slices.Equal(got, listing) {
+		t.Errorf("the comparison has changed the API from %q to %q", listing, got)
+	}
 }
 
 func write(t *testing.T, dir, name, text string) {
