@@ -129,7 +129,7 @@ tests:
       - {series: 'holdfast_start_time_seconds{job="none", instance="n1"}', values: '0x60'}
       - {series: 'holdfast_backup_saved_timestamp_seconds{job="none", instance="n1"}', values: '0 60x59'}
     alert_rule_test:
-      - eval_time: 24m
+      - eval_time: 25m
         alertname: HoldfastBackupOverdue
       - eval_time: 45m
         alertname: HoldfastBackupOverdue
