@@ -84,9 +84,9 @@ test-typescript: build ## the TypeScript client's tests
 test-java: build ## the tests of the Java client and its adapters
 	$(MVN) verify
 test-client-conformance: test-python-conformance test-typescript-conformance test-java-conformance ## the conformance suite for all three
-# Each case starts an adapter. Half of that start would go to a version manager's shim, such as pyenv's, and
-# under PYTHONDONTWRITEBYTECODE to compiling the client.
-INTERPRETER = $$($(PYTHON) -c 'import shlex, sys; print(shlex.quote(sys.executable))')
+# Each case starts an adapter, so its start must be cheap. The default interpreter is named by its path, which bypasses a
+# shim such as pyenv's. The client is compiled first, because PYTHONDONTWRITEBYTECODE would have each adapter compile it.
+INTERPRETER = $(if $(filter file,$(origin PYTHON)),$$($(PYTHON) -c 'import shlex, sys; print(shlex.quote(sys.executable))'),$(PYTHON))
 test-python-conformance: build ## only for Python, with threads and with asyncio
 	$(PYTHON) --version
 	$(PYTHON) -m compileall -q client/python/src client/python/conformance
