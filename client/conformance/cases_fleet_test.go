@@ -176,6 +176,8 @@ var fleetCases = []testCase{
 		c.none(f.next, "A", "the acquire was given up although its node still answers")
 		f.first.Move(f.next.Addr)
 		second := f.movesTo(f.next)
+		// If a follower kept naming a node that does not lead, the client would have to dial (rule balancer).
+		f.old.Set(leaderless)
 		f.next.Set(leaderless)
 		second.Move("")
 		settle()
