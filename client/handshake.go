@@ -84,8 +84,8 @@ func (h handshaker) attempt(ctx context.Context, version uint8) (*nodeConn, erro
 	stopClosing := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stopClosing()
 
-	conn := raw
-	in := &headConn{Conn: raw}
+	conn := limit.watch(raw)
+	in := &headConn{Conn: conn}
 	var kept *clientconf.KeptFiles
 	if h.cfg.tls != nil {
 		conn, kept, err = h.startTLS(ctx, in, t.Name)

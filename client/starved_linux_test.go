@@ -53,7 +53,8 @@ func TestWriterYieldsOnlyForCallsThatCanWait(t *testing.T) {
 	wantYields(true, "a release")
 }
 
-func TestUnreadRepliesDoNotCountAgainstTheNode(t *testing.T) {
+// withUnreadData calls check with a TCP connection that has a byte waiting, and again once that byte has been read.
+func withUnreadData(t *testing.T, check func(conn net.Conn, unread bool)) {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
@@ -74,7 +75,12 @@ func TestUnreadRepliesDoNotCountAgainstTheNode(t *testing.T) {
 	for _, unread := range []bool{true, false} {
 		_, err = io.ReadFull(conn, make([]byte, 1))
 		must(err)
+		check(conn, unread)
+	}
+}
 
+func TestUnreadRepliesDoNotCountAgainstTheNode(t *testing.T) {
+	withUnreadData(t, func(conn net.Conn, unread bool) {
 		s := unservedSession(conn)
 		s.load = 1
 		for now := time.Hour; now < time.Hour+2*deadTimeout && s.err == nil; now = s.timer.at {
@@ -83,5 +89,26 @@ func TestUnreadRepliesDoNotCountAgainstTheNode(t *testing.T) {
 		if s.usable() != unread {
 			t.Errorf("with unread data: %v; the session's error is %v", unread, s.err)
 		}
-	}
+	})
+}
+
+func TestUnreadRepliesProlongAHandshake(t *testing.T) {
+	withUnreadData(t, func(conn net.Conn, unread bool) {
+		bubble(t, func(t *testing.T) {
+			expired := make(chan time.Time)
+			s := stepTimer{expire: func() { expired <- time.Now() }}
+			s.watch(conn)
+			s.conn.inIO.Store(true) // the handshake is in Read, and does not get the CPU
+			began := time.Now()
+			s.start(time.Second)
+
+			want := time.Second
+			if unread {
+				want = maxClientDelay
+			}
+			if got := (<-expired).Sub(began); got != want {
+				t.Errorf("with unread data: %v; expired after %v, want %v", unread, got, want)
+			}
+		})
+	})
 }

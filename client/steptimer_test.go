@@ -2,10 +2,15 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
+	"io"
 	"net"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 )
 
 func TestStepTimerAllowsOnceForALateProcess(t *testing.T) {
@@ -58,4 +63,153 @@ func TestStepTimerLimitsConnecting(t *testing.T) {
 			}
 		})
 	}
+}
+
+// timeHandshake performs one handshake, and returns how long it took without the network's latency.
+func timeHandshake(t *testing.T, opts ...Option) (time.Duration, error) {
+	c, err := newClient([]string{"127.0.0.1:1"}, append(opts, withClock(testClock())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	began := time.Now()
+	nc, err := c.connector.handshake(t.Context(), target{Name: "127.0.0.1:1"})
+	if err == nil {
+		reset(nc.raw)
+	}
+	return time.Since(began).Round(10 * time.Millisecond), err
+}
+
+// withNode makes the client reach serve, which has the node's end of each connection.
+func withNode(t *testing.T, serve func(net.Conn)) Option {
+	network := memnet.New(1)
+	ln, err := network.Host("server").Listen("server:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			conn, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			running.Go(func() {
+				defer conn.Close()
+				serve(conn)
+			})
+		}
+	})
+	t.Cleanup(func() {
+		_ = ln.Close()
+		running.Wait()
+	})
+	return WithDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return network.Host("client").Dial(ctx, "tcp", "server:1")
+	})
+}
+
+func ignoreInput(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
+
+// slowClients stand in for a process that is short of CPU. Each calls delay at another point of its TLS handshake.
+var slowClients = map[string]func(conf *tls.Config, delay func()) Option{
+	"before the ClientHello": func(conf *tls.Config, delay func()) Option {
+		return WithTLSFrom(func() (*tls.Config, error) {
+			delay()
+			return conf, nil
+		})
+	},
+	"while verifying the node": func(conf *tls.Config, delay func()) Option {
+		conf.VerifyConnection = func(tls.ConnectionState) error {
+			delay()
+			return nil
+		}
+		return WithTLS(conf)
+	},
+	"before its certificate": func(conf *tls.Config, delay func()) Option {
+		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			delay()
+			return &tls.Certificate{}, nil
+		}
+		return WithTLS(conf)
+	},
+}
+
+func TestSlowClientFinishesItsHandshake(t *testing.T) {
+	certs, pool := testCertificate()
+	const slow = 3500 * time.Millisecond
+	for name, slowClient := range slowClients {
+		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+			t.Run(name+", "+tls.VersionName(version), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					node := &tls.Config{Certificates: certs, ClientAuth: tls.RequestClientCert, MaxVersion: version}
+					grants := withNode(t, func(conn net.Conn) { new(granter).serve(tls.Server(conn, node)) })
+					delay := sync.OnceFunc(func() { time.Sleep(slow) })
+					took, err := timeHandshake(t, grants, slowClient(&tls.Config{RootCAs: pool}, delay))
+					if err != nil || took != slow {
+						t.Errorf("got %v after %v", err, took)
+					}
+				})
+			})
+		}
+	}
+}
+
+// The allowance for a slow client must not keep it with a node that does not finish its part.
+func TestHandshakeWithASlowNodeIsBounded(t *testing.T) {
+	certs, pool := testCertificate()
+	secure := WithTLS(&tls.Config{RootCAs: pool})
+	trickle := func(conn net.Conn) {
+		_, err := conn.Write([]byte{22, 3, 3, 1, 0}) // the header of a handshake record of 256 bytes
+		for err == nil {
+			time.Sleep(300 * time.Millisecond)
+			_, err = conn.Write([]byte{0})
+		}
+	}
+	silentAfterTLS := func(conn net.Conn) { ignoreInput(tls.Server(conn, &tls.Config{Certificates: certs})) }
+	readsNothing := WithDialer(func(context.Context, string, string) (net.Conn, error) {
+		conn, _ := net.Pipe()
+		return conn, nil
+	})
+	slowClient := slowClients["before the ClientHello"](&tls.Config{RootCAs: pool}, func() { time.Sleep(2500 * time.Millisecond) })
+
+	for name, c := range map[string]struct {
+		serve func(net.Conn)
+		opts  []Option
+		want  time.Duration
+	}{
+		"silent":                   {ignoreInput, nil, time.Second},
+		"silent in TLS":            {ignoreInput, []Option{secure}, time.Second},
+		"silent after TLS":         {silentAfterTLS, []Option{secure}, time.Second},
+		"trickling":                {trickle, []Option{secure}, time.Second},
+		"reading nothing":          {nil, []Option{readsNothing}, time.Second},
+		"reading nothing in TLS":   {nil, []Option{readsNothing, secure}, time.Second},
+		"silent for a slow client": {ignoreInput, []Option{slowClient}, 3 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				took, err := timeHandshake(t, append([]Option{withNode(t, c.serve)}, c.opts...)...)
+				if !isTimeout(err) || took != c.want {
+					t.Errorf("got %v after %v, want a timeout after %v", err, took, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestHangingTLSCallbackIsBounded(t *testing.T) {
+	certs, pool := testCertificate()
+	bubble(t, func(t *testing.T) {
+		node := &tls.Config{Certificates: certs, ClientAuth: tls.RequestClientCert}
+		conf := &tls.Config{RootCAs: pool}
+		conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			<-request.Context().Done()
+			return nil, request.Context().Err()
+		}
+		took, err := timeHandshake(t, withNode(t, func(conn net.Conn) { ignoreInput(tls.Server(conn, node)) }), WithTLS(conf))
+		if !isTimeout(err) || took != maxClientDelay {
+			t.Errorf("got %v after %v", err, took)
+		}
+	})
 }
