@@ -172,9 +172,13 @@ func (w *Worker) Configure(share FleetShare, _ *int) (err error) {
 	return err
 }
 
+// parallelDials returns how many connections a worker opens at once before the events. That is only enough to keep the
+// servers' core busy: an overloaded holdfast node serves the newest handshakes, so a steady surplus starves the oldest.
+func (w *Worker) parallelDials() int { return max(w.Parallel/16, 1) }
+
 // Handshakes makes one TLS handshake per client with a server.
 func (w *Worker) Handshakes(server int, _ *int) error {
-	return w.each(max(w.Parallel/4, 1), func(ctx context.Context, _ int) error {
+	return w.each(w.parallelDials(), func(ctx context.Context, _ int) error {
 		conn, err := (&tls.Dialer{Config: w.tls}).DialContext(ctx, "tcp", w.Endpoints[server])
 		if err != nil {
 			return err
@@ -185,7 +189,7 @@ func (w *Worker) Handshakes(server int, _ *int) error {
 
 // Hold opens the clients, and has each acquire a key of its own.
 func (w *Worker) Hold(int, *int) error {
-	return w.each(w.Parallel, func(ctx context.Context, i int) (err error) {
+	return w.each(w.parallelDials(), func(ctx context.Context, i int) (err error) {
 		if w.clients[i], err = w.open(ctx); err == nil {
 			w.lost[i], _, err = w.clients[i].lock(ctx, workerKey("own", i))
 		}
