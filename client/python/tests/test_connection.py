@@ -6,12 +6,13 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 from conftest import until
 
 from holdfast._connection import Connection
+from holdfast._network import Network
 
 
 def start_tls(connection: Connection, peer: socket.socket, secured: dict[str, str]) -> ssl.SSLSocket:
@@ -64,3 +65,30 @@ def test_keepalive_is_on() -> None:
         Connection(sock).connect(server.getsockname())
         assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 5
+
+
+@pytest.mark.parametrize("own_delay", [0, 0.4, 0.9, 3])
+@pytest.mark.parametrize(("round_trip", "in_time"), [(0.2, True), (0.9, True), (60, False)])
+def test_only_the_node_is_timed_while_connecting(monkeypatch: pytest.MonkeyPatch, own_delay: float, round_trip: float,
+                                                 in_time: bool) -> None:
+    """Each attempt reads the socket and then waits for the GIL. The first one sends the request after that."""
+    clock = SimpleNamespace(now=0.0)
+    monkeypatch.setattr("holdfast._network.now", lambda: clock.now)
+    reply_at = own_delay + round_trip
+
+    def attempt() -> bool:
+        answered = clock.now >= reply_at
+        clock.now += own_delay
+        return answered
+
+    def connect() -> None:
+        for deadline in Network._await(MagicMock(), Mock(error=None), attempt, writing=False, timeout=1):
+            clock.now = max(clock.now, min(deadline, clock.now + 0.1))  # woken early, as by a part of the reply
+
+    if in_time:
+        connect()
+        assert clock.now >= reply_at
+    else:
+        with pytest.raises(TimeoutError, match="the TLS handshake timed out"):
+            connect()
+        assert own_delay + 1 <= clock.now <= 3 * own_delay + 1.01

@@ -237,28 +237,37 @@ class Network:
             connection = Connection(_socket.socket(family, _socket.SOCK_STREAM))
             self._connections[session] = connection
             connection.connect(address)
-            yield from self._await(session, connection.connected, writing=True, until=now() + timeout)
+            yield from self._await(session, connection.connected, writing=True, timeout=timeout)
             reached = True
             if tls:
                 connection.kept_files = tls.kept_files
                 host, _ = options.split_address(session.address)
                 connection.start_tls(tls.context, host)
-                yield from self._await(session, connection.shake_hands, writing=False, until=now() + timeout)
+                yield from self._await(session, connection.shake_hands, writing=False, timeout=timeout)
         except (OSError, ValueError) as error:
             session.close(_failure(error, connection) if reached else Unreachable(str(error)))
         else:
             self.attach(session, connection)
 
-    def _await(self, session: Session, done: Callable[[], bool], writing: bool, until: float) -> Steps[None]:
-        """Wait for a step of connecting, and raise OSError if it fails or the session is closed."""
+    def _await(self, session: Session, done: Callable[[], bool], writing: bool, timeout: float) -> Steps[None]:
+        """Wait for a step of connecting, and raise OSError if it fails or the session is closed.
+
+        Beside CPU-bound threads, a call of `done` can take seconds. So the time starts after the first call, which sends
+        the request, and only a call that began after the deadline shows that the node is late.
+        """
         fd = self._connections[session].fd
         self._watch(fd, writing, partial(self.engine.wake, self.engine.task))
-        while not done():
-            if now() >= until:
-                raise TimeoutError("timed out" if writing else "connected, but the TLS handshake timed out")
+        finished = done()
+        until = now() + timeout
+        while not finished:
             yield until
             if session.error:
                 raise ConnectionAbortedError
+
+            overdue = now() >= until
+            finished = done()
+            if overdue and not finished:
+                raise TimeoutError("timed out" if writing else "connected, but the TLS handshake timed out")
         self._unwatch(fd)
 
     def attach(self, session: Session, connection: Connection) -> None:
