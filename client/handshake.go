@@ -84,11 +84,12 @@ func (h handshaker) attempt(ctx context.Context, version uint8) (*nodeConn, erro
 	stopClosing := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stopClosing()
 
-	conn := limit.watch(raw)
+	watched := limit.watch(raw)
+	var conn net.Conn = watched
 	in := &headConn{Conn: conn}
 	var kept *clientconf.KeptFiles
 	if h.cfg.tls != nil {
-		conn, kept, err = h.startTLS(ctx, in, t.Name)
+		conn, kept, err = h.startTLS(ctx, in, t.Name, watched)
 		if err != nil {
 			_ = raw.Close()
 			err = cmp.Or(context.Cause(ctx), err)
@@ -133,7 +134,7 @@ func withKeptFiles(err error, kept *clientconf.KeptFiles) error {
 
 // startTLS runs the TLS handshake. By default the certificate must be valid for the host in name, whichever
 // of its addresses was dialed. It also reports whether it has used the last valid version of a TLS file.
-func (h handshaker) startTLS(ctx context.Context, raw net.Conn, name string) (net.Conn, *clientconf.KeptFiles, error) {
+func (h handshaker) startTLS(ctx context.Context, raw net.Conn, name string, watched *stepConn) (net.Conn, *clientconf.KeptFiles, error) {
 	conf, err := h.cfg.tls()
 	kept, _ := errors.AsType[*clientconf.KeptFiles](err)
 	if kept != nil {
@@ -149,6 +150,7 @@ func (h handshaker) startTLS(ctx context.Context, raw net.Conn, name string) (ne
 	if conf.ServerName == "" {
 		conf.ServerName, _, _ = net.SplitHostPort(name)
 	}
+	ctx = watched.watchCallback(ctx, conf)
 	conn := tls.Client(raw, conf)
 	return conn, kept, conn.HandshakeContext(ctx)
 }

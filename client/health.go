@@ -119,7 +119,7 @@ func (s *session) onTimer(now time.Duration) {
 		s.pingAll(now)
 	case hasUnreadData(s.raw):
 		// The server has responded, but the reader waits for the CPU. Beside a CPU-bound job that can outlast
-		// deadTimeout, and a new handshake would time out for the same reason.
+		// deadTimeout, and a new handshake would be even slower.
 		s.recordResponse(now)
 		s.c.timers.schedule(&s.timer, now+pingAfter)
 		s.c.assignCalls(now)

@@ -97,12 +97,11 @@ func TestUnreadRepliesProlongAHandshake(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			expired := make(chan time.Time)
 			s := stepTimer{expire: func() { expired <- time.Now() }}
-			s.watch(conn)
-			s.conn.inIO.Store(true) // the handshake is in Read, and does not get the CPU
+			s.watch(conn).inIO.Store(true) // the handshake is in Read, and does not get the CPU
 			began := time.Now()
-			s.start(time.Second)
+			s.start(3 * time.Second) // does not divide maxClientDelay
 
-			want := time.Second
+			want := 3 * time.Second
 			if unread {
 				want = maxClientDelay
 			}

@@ -1,20 +1,24 @@
 package client
 
 import (
+	"context"
+	"crypto/tls"
 	"net"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 )
 
-// maxClientDelay is how long a step may be prolonged because of this process. By then a node with the default
-// --first-frame-timeout has closed the connection. It also bounds a TLS callback that hangs until its context ends.
+// maxClientDelay is the length to which a step may be prolonged because of this process. By then a node with the default
+// --first-frame-timeout has closed the connection.
 const maxClientDelay = 10 * time.Second
 
-// A stepTimer limits how long each round trip of a handshake waits for the node. A process that was paused or is short
-// of CPU can need longer than that for its own part. Giving up then would discard the work of both sides, and the
-// repeated handshakes would keep the process short of CPU.
+// A stepTimer limits each round trip of a handshake. A process that was paused or is short of CPU can need longer than
+// that for its own part. Giving up would discard the work of both sides, and the repeated handshakes would keep the
+// process short of CPU. So a step that is waiting for this process when its time is up gets that time again.
 type stepTimer struct {
 	expire func()
 
@@ -30,7 +34,8 @@ type stepTimer struct {
 // A stepConn shows whether a handshake is waiting for the node. A handshake reads and writes on one goroutine.
 type stepConn struct {
 	net.Conn
-	inIO atomic.Bool
+	inIO       atomic.Bool
+	inCallback atomic.Bool
 }
 
 func (c *stepConn) Read(b []byte) (int, error) {
@@ -45,14 +50,35 @@ func (c *stepConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+// watchCallback keeps a program's own GetClientCertificate within the plain limit, and returns the handshake's context.
+// That callback may wait for a key store until its context ends, and a lost call must not delay the next attempt. No other
+// callback can be interrupted. Reading the certificate's files counts as computing, because that waits for the CPU too.
+func (c *stepConn) watchCallback(ctx context.Context, conf *tls.Config) context.Context {
+	get := conf.GetClientCertificate
+	if get == nil {
+		return ctx
+	}
+
+	leave := func() { c.inCallback.Store(false) }
+	conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		c.inCallback.Store(true)
+		defer leave()
+		return get(request)
+	}
+	return clientconf.OnFileCallback(ctx, leave)
+}
+
 // waitsForClient reports whether the handshake is computing, or has yet to read what the node has sent.
 func (c *stepConn) waitsForClient() bool {
+	if c.inCallback.Load() {
+		return false
+	}
 	// The socket comes first, because the handshake may empty it and leave Read between the two checks.
 	return hasUnreadData(c.Conn) || !c.inIO.Load()
 }
 
 // watch returns the connection that the handshake must use in place of conn.
-func (s *stepTimer) watch(conn net.Conn) net.Conn {
+func (s *stepTimer) watch(conn net.Conn) *stepConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.conn = &stepConn{Conn: conn}
@@ -66,17 +92,17 @@ func (s *stepTimer) start(limit time.Duration) {
 
 	s.limit = limit
 	s.began = time.Now()
-	s.renew()
+	s.allow(limit)
 }
 
-// renew gives the step its whole limit from now on. Requires s.mu.
-func (s *stepTimer) renew() {
-	s.due = time.Now().Add(s.limit)
+// allow makes the step due after d. Requires s.mu.
+func (s *stepTimer) allow(d time.Duration) {
+	s.due = time.Now().Add(d)
 	s.postponed = false
 	if s.timer == nil {
-		s.timer = time.AfterFunc(s.limit, s.fire)
+		s.timer = time.AfterFunc(d, s.fire)
 	} else {
-		s.timer.Reset(s.limit)
+		s.timer.Reset(d)
 	}
 }
 
@@ -96,11 +122,11 @@ func (s *stepTimer) fire() {
 	late := time.Since(s.due)
 	stopped := s.due.IsZero()
 	restarted := late < 0
-	mayProlong := s.conn != nil && time.Since(s.began) < maxClientDelay
+	left := maxClientDelay - time.Since(s.began)
 	switch {
 	case stopped || restarted: // the step has ended meanwhile
-	case mayProlong && s.conn.waitsForClient():
-		s.renew()
+	case left > 0 && s.conn != nil && s.conn.waitsForClient():
+		s.allow(min(s.limit, left))
 	case late > pauseTolerance && !s.postponed:
 		// A reply may be waiting where it cannot be seen, as while connecting or with a custom dialer.
 		s.postponed = true

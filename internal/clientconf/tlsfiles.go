@@ -2,6 +2,7 @@ package clientconf
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -96,6 +97,7 @@ func TLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 
 	f.roots.paths = nil // a tls.Config cannot change its CAs
 	conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		reportFileCallback(request)
 		current, err := f.Config()
 		if kept, ok := errors.AsType[*KeptFiles](err); ok {
 			kept.WarnOnce(func(text string) { go slog.Warn("holdfast client: " + text) }) // stderr may block
@@ -103,6 +105,23 @@ func TLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 		return current.GetClientCertificate(request)
 	}
 	return conf, nil
+}
+
+type fileCallbackKey struct{}
+
+// OnFileCallback returns a context for a TLS handshake. If the handshake has a configuration from [TLS], its
+// GetClientCertificate first calls report. That tells it from a program's own callback, which may wait for a remote service.
+func OnFileCallback(ctx context.Context, report func()) context.Context {
+	return context.WithValue(ctx, fileCallbackKey{}, report)
+}
+
+func reportFileCallback(request *tls.CertificateRequestInfo) {
+	if request == nil || request.Context() == nil { // a program has called the callback itself
+		return
+	}
+	if report, ok := request.Context().Value(fileCallbackKey{}).(func()); ok {
+		report()
+	}
 }
 
 // KeptFiles reports that TLS files are unusable, and that their last valid version stands in for them.
