@@ -172,8 +172,8 @@ func (w *Worker) Configure(share FleetShare, _ *int) (err error) {
 	return err
 }
 
-// parallelDials returns how many connections a worker opens at once before the events. That is only enough to keep the
-// servers' core busy: an overloaded holdfast node serves the newest handshakes, so a steady surplus starves the oldest.
+// parallelDials returns how many connections a worker opens at once before the events. Four in all workers together keep
+// the servers' core busy. More can overload a holdfast node, which then serves the newest handshakes and starves the oldest.
 func (w *Worker) parallelDials() int { return max(w.Parallel/16, 1) }
 
 // Handshakes makes one TLS handshake per client with a server.
