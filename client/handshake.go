@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -150,9 +149,8 @@ func (h handshaker) startTLS(ctx context.Context, raw net.Conn, name string, wat
 	if conf.ServerName == "" {
 		conf.ServerName, _, _ = net.SplitHostPort(name)
 	}
-	ctx = watched.watchCallback(ctx, conf)
-	conn := tls.Client(raw, conf)
-	return conn, kept, conn.HandshakeContext(ctx)
+	conn, err := watched.handshakeTLS(ctx, raw, conf)
+	return conn, kept, err
 }
 
 // reset closes a connection with a TCP RST, discarding unsent data. A normal close would leave the port in

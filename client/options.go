@@ -64,8 +64,8 @@ func WithSessions(n int) Option { return func(c *config) { c.sessions = n } }
 // WithDialTimeout limits each step of a connection attempt: connecting, the TLS handshake, the hello, and the
 // authentication. Each takes one round trip. The DNS lookup does not count. The default is 1 s.
 //
-// A step that this process delays, for example by a lack of CPU, can go on for 10 s. The program's own
-// GetClientCertificate callback gets no such extension.
+// A step that this process delays, for example by a lack of CPU, can last 10 s in total, even if d is shorter.
+// A wait for the program's own GetClientCertificate callback, or for the key that it returns, gets no such extension.
 func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTimeout = d } }
 
 // WithLazyConnect makes [Open], [OpenFromEnv] and [OpenSharded] return without connecting, so that a program can start

@@ -3,10 +3,15 @@ package client
 // Beside CPU-bound goroutines, one that yields or is woken by its socket waits seconds for its turn.
 
 import (
+	"crypto/tls"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"runtime"
+	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -110,4 +115,36 @@ func TestUnreadRepliesProlongAHandshake(t *testing.T) {
 			}
 		})
 	})
+}
+
+// A FIFO in place of the certificate's file holds the handshake in the read, as a lack of CPU does.
+func TestReadingCertificateFilesProlongsAHandshake(t *testing.T) {
+	certs, pool := testCertificate()
+	conf, file := configFromFiles(t, certs[0])
+	conf.RootCAs = pool
+	conf.ServerName = "127.0.0.1"
+	if err := errors.Join(os.Remove(file), syscall.Mkfifo(file, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
+	client, node := net.Pipe()
+	watched := &stepConn{Conn: client}
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer client.Close()
+	running.Go(func() {
+		ignoreInput(tls.Server(node, &tls.Config{Certificates: certs, ClientAuth: tls.RequestClientCert}))
+	})
+	running.Go(func() { _, _ = watched.handshakeTLS(t.Context(), watched, conf) })
+
+	fifo, err := os.OpenFile(file, os.O_WRONLY, 0) // returns once the handshake has opened it
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !watched.waitsForClient() {
+		t.Error("reading the files counts against the node")
+	}
+	if err := errors.Join(os.Remove(file), fifo.Close()); err != nil {
+		t.Fatal(err)
+	}
 }

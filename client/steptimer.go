@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
 )
 
-// maxClientDelay is the length to which a step may be prolonged because of this process. By then a node with the default
+// maxClientDelay is the longest that a prolonged step lasts. By then a node with the default
 // --first-frame-timeout has closed the connection.
 const maxClientDelay = 10 * time.Second
 
@@ -34,8 +34,10 @@ type stepTimer struct {
 // A stepConn shows whether a handshake is waiting for the node. A handshake reads and writes on one goroutine.
 type stepConn struct {
 	net.Conn
-	inIO       atomic.Bool
-	inCallback atomic.Bool
+	inIO atomic.Bool
+	// mayAwaitKeyStore is set once GetClientCertificate has been given the handshake's context. The callback, or the key
+	// that it returns, may wait for a key store until that context ends. A lost call must not delay the next attempt.
+	mayAwaitKeyStore atomic.Bool
 }
 
 func (c *stepConn) Read(b []byte) (int, error) {
@@ -50,27 +52,25 @@ func (c *stepConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// watchCallback keeps a program's own GetClientCertificate within the plain limit, and returns the handshake's context.
-// That callback may wait for a key store until its context ends, and a lost call must not delay the next attempt. No other
-// callback can be interrupted. Reading the certificate's files counts as computing, because that waits for the CPU too.
-func (c *stepConn) watchCallback(ctx context.Context, conf *tls.Config) context.Context {
-	get := conf.GetClientCertificate
-	if get == nil {
-		return ctx
+// handshakeTLS runs a TLS handshake on conn, which reads and writes through c. It replaces conf's GetClientCertificate.
+func (c *stepConn) handshakeTLS(ctx context.Context, conn net.Conn, conf *tls.Config) (*tls.Conn, error) {
+	if get := conf.GetClientCertificate; get != nil {
+		conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			c.mayAwaitKeyStore.Store(true)
+			return get(request)
+		}
 	}
+	defer c.mayAwaitKeyStore.Store(false)
 
-	leave := func() { c.inCallback.Store(false) }
-	conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		c.inCallback.Store(true)
-		defer leave()
-		return get(request)
-	}
-	return clientconf.OnFileCallback(ctx, leave)
+	// Handshakes that share certificate files read them in turn, so a process that is short of CPU mostly waits there.
+	ctx = clientconf.WithFileReporter(ctx, func(reading bool) { c.mayAwaitKeyStore.Store(!reading) })
+	secured := tls.Client(conn, conf)
+	return secured, secured.HandshakeContext(ctx)
 }
 
 // waitsForClient reports whether the handshake is computing, or has yet to read what the node has sent.
 func (c *stepConn) waitsForClient() bool {
-	if c.inCallback.Load() {
+	if c.mayAwaitKeyStore.Load() {
 		return false
 	}
 	// The socket comes first, because the handshake may empty it and leave Read between the two checks.

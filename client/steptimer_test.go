@@ -120,52 +120,44 @@ func withNode(t *testing.T, serve func(net.Conn)) Option {
 func ignoreInput(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
 
 // slowClients stand in for a process that is short of CPU. Each calls delay at another point of its TLS handshake.
-var slowClients = map[string]func(t *testing.T, conf *tls.Config, delay func()) Option{
-	"before the ClientHello": func(_ *testing.T, conf *tls.Config, delay func()) Option {
+var slowClients = map[string]func(conf *tls.Config, delay func()) Option{
+	"before the ClientHello": func(conf *tls.Config, delay func()) Option {
 		return WithTLSFrom(func() (*tls.Config, error) {
 			delay()
 			return conf, nil
 		})
 	},
-	"while verifying the node": func(_ *testing.T, conf *tls.Config, delay func()) Option {
+	"while verifying the node": func(conf *tls.Config, delay func()) Option {
 		conf.VerifyConnection = func(tls.ConnectionState) error {
 			delay()
 			return nil
 		}
 		return WithTLS(conf)
 	},
-	"while reading its certificate": func(t *testing.T, conf *tls.Config, delay func()) Option {
-		files := configFromFiles(t, conf.Certificates[0])
-		conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			defer delay()
-			return files.GetClientCertificate(request)
-		}
-		return WithTLS(conf)
-	},
-	"while signing": func(_ *testing.T, conf *tls.Config, delay func()) Option {
+	"while signing": func(conf *tls.Config, delay func()) Option {
 		cert := conf.Certificates[0]
 		cert.PrivateKey = slowSigner{cert.PrivateKey.(crypto.Signer), delay}
-		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
+		conf.Certificates = []tls.Certificate{cert}
 		return WithTLS(conf)
 	},
 }
 
 // configFromFiles returns a configuration that reads cert from a file in each handshake.
-func configFromFiles(t *testing.T, cert tls.Certificate) *tls.Config {
+func configFromFiles(t *testing.T, cert tls.Certificate) (conf *tls.Config, file string) {
 	key, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(t.TempDir(), "client.pem")
+	file = filepath.Join(t.TempDir(), "client.pem")
 	text := append(script.PEM(&cert), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	conf, err := clientconf.TLS(file, file, file)
+	conf, err = clientconf.TLS(file, file, file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return conf
+	return conf, file
 }
 
 type slowSigner struct {
@@ -188,7 +180,7 @@ func TestSlowClientFinishesItsHandshake(t *testing.T) {
 					node := &tls.Config{Certificates: certs, ClientAuth: tls.RequestClientCert, MaxVersion: version}
 					grants := withNode(t, func(conn net.Conn) { new(granter).serve(tls.Server(conn, node)) })
 					delay := sync.OnceFunc(func() { time.Sleep(slow) })
-					took, err := timeHandshake(t, grants, slowClient(t, &tls.Config{RootCAs: pool, Certificates: certs}, delay))
+					took, err := timeHandshake(t, grants, slowClient(&tls.Config{RootCAs: pool, Certificates: certs}, delay))
 					if err != nil || took != slow {
 						t.Errorf("got %v after %v", err, took)
 					}
@@ -214,7 +206,7 @@ func TestHandshakeWithASlowNodeIsBounded(t *testing.T) {
 		conn, _ := net.Pipe()
 		return conn, nil
 	})
-	slowClient := slowClients["before the ClientHello"](t, &tls.Config{RootCAs: pool}, func() { time.Sleep(2500 * time.Millisecond) })
+	slowClient := slowClients["before the ClientHello"](&tls.Config{RootCAs: pool}, func() { time.Sleep(2500 * time.Millisecond) })
 
 	for name, c := range map[string]struct {
 		serve func(net.Conn)
@@ -241,18 +233,33 @@ func TestHandshakeWithASlowNodeIsBounded(t *testing.T) {
 }
 
 // A lost call to a key store must not delay the next attempt, which a renewal may be waiting for.
-func TestHangingTLSCallbackIsBounded(t *testing.T) {
+func TestHangingKeyStoreIsBounded(t *testing.T) {
 	certs, pool := testCertificate()
-	bubble(t, func(t *testing.T) {
-		node := &tls.Config{Certificates: certs, ClientAuth: tls.RequestClientCert}
-		conf := &tls.Config{RootCAs: pool}
-		conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	files, _ := configFromFiles(t, certs[0])
+	for name, callback := range map[string]func(*tls.CertificateRequestInfo) (*tls.Certificate, error){
+		"in the callback": func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			<-request.Context().Done()
 			return nil, request.Context().Err()
-		}
-		took, err := timeHandshake(t, withNode(t, func(conn net.Conn) { ignoreInput(tls.Server(conn, node)) }), WithTLS(conf))
-		if !isTimeout(err) || took != time.Second {
-			t.Errorf("got %v after %v", err, took)
-		}
-	})
+		},
+		"after reading the files": func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			defer func() { <-request.Context().Done() }()
+			return files.GetClientCertificate(request)
+		},
+		"while signing": func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			cert := certs[0]
+			cert.PrivateKey = slowSigner{cert.PrivateKey.(crypto.Signer), func() { <-request.Context().Done() }}
+			return &cert, nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				conf := &tls.Config{Certificates: certs, ClientAuth: tls.RequestClientCert}
+				node := withNode(t, func(conn net.Conn) { ignoreInput(tls.Server(conn, conf)) })
+				took, err := timeHandshake(t, node, WithTLS(&tls.Config{RootCAs: pool, GetClientCertificate: callback}))
+				if !isTimeout(err) || took != time.Second {
+					t.Errorf("got %v after %v", err, took)
+				}
+			})
+		})
+	}
 }

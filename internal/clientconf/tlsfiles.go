@@ -97,8 +97,10 @@ func TLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 
 	f.roots.paths = nil // a tls.Config cannot change its CAs
 	conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		reportFileCallback(request)
+		report := fileReporter(request)
+		report(true)
 		current, err := f.Config()
+		report(false)
 		if kept, ok := errors.AsType[*KeptFiles](err); ok {
 			kept.WarnOnce(func(text string) { go slog.Warn("holdfast client: " + text) }) // stderr may block
 		}
@@ -107,21 +109,23 @@ func TLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 	return conf, nil
 }
 
-type fileCallbackKey struct{}
+type fileReporterKey struct{}
 
-// OnFileCallback returns a context for a TLS handshake. If the handshake has a configuration from [TLS], its
-// GetClientCertificate first calls report. That tells it from a program's own callback, which may wait for a remote service.
-func OnFileCallback(ctx context.Context, report func()) context.Context {
-	return context.WithValue(ctx, fileCallbackKey{}, report)
+// WithFileReporter returns a context for a TLS handshake. The GetClientCertificate of [TLS] calls report before and after
+// it reads the files. The calls let a client distinguish that work from a program's callback, which may wait for a service.
+func WithFileReporter(ctx context.Context, report func(reading bool)) context.Context {
+	return context.WithValue(ctx, fileReporterKey{}, report)
 }
 
-func reportFileCallback(request *tls.CertificateRequestInfo) {
-	if request == nil || request.Context() == nil { // a program has called the callback itself
-		return
+// fileReporter returns the function that was given to WithFileReporter, or one that does nothing.
+func fileReporter(request *tls.CertificateRequestInfo) func(reading bool) {
+	fromHandshake := request != nil && request.Context() != nil // a program may call the callback itself
+	if fromHandshake {
+		if report, ok := request.Context().Value(fileReporterKey{}).(func(bool)); ok {
+			return report
+		}
 	}
-	if report, ok := request.Context().Value(fileCallbackKey{}).(func()); ok {
-		report()
-	}
+	return func(bool) {}
 }
 
 // KeptFiles reports that TLS files are unusable, and that their last valid version stands in for them.

@@ -252,8 +252,8 @@ class Network:
     def _await(self, session: Session, done: Callable[[], bool], writing: bool, timeout: float) -> Steps[None]:
         """Wait for a step of connecting, and raise OSError if it fails or the session is closed.
 
-        Beside CPU-bound threads, a call of `done` can take seconds. So the time starts after the first call, which sends
-        the request, and only a call that began after the deadline shows that the node is late.
+        Beside CPU-bound threads, a call of `done` can take seconds. So the time starts after the first call, which
+        sends the request, and only a call that began after the deadline shows that the node is late.
         """
         fd = self._connections[session].fd
         self._watch(fd, writing, partial(self.engine.wake, self.engine.task))
