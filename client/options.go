@@ -64,8 +64,9 @@ func WithSessions(n int) Option { return func(c *config) { c.sessions = n } }
 // WithDialTimeout limits each step of a connection attempt: connecting, the TLS handshake, the hello, and the
 // authentication. Each takes one round trip. The DNS lookup does not count. The default is 1 s.
 //
-// A step that this process delays, for example by a lack of CPU, can last 10 s in total, even if d is shorter.
-// A wait for the program's own GetClientCertificate callback, or for the key that it returns, gets no such extension.
+// A step after connecting is prolonged, to at most 10 s, while this process delays it, for example by a lack of CPU.
+// Once a TLS handshake has called GetClientCertificate, which may wait for a key store, it is prolonged only while
+// holdfast reads its certificate files.
 func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTimeout = d } }
 
 // WithLazyConnect makes [Open], [OpenFromEnv] and [OpenSharded] return without connecting, so that a program can start
@@ -81,6 +82,9 @@ func WithLazyConnect() Option { return func(c *config) { c.lazyConnect = true } 
 // WithDialer sets the function that opens connections. It is called with network "tcp" and the unresolved
 // host:port, and must honor ctx. Its connections must honor their deadlines; their Close may block. Any
 // lookup that it makes counts towards the dial timeout.
+//
+// In a process that is short of CPU, prefer a dialer that returns a [*net.TCPConn]. Only in those, and only on Unix,
+// can the client see a reply that it has yet to read. Otherwise it takes its own delay for the node's, and reconnects.
 func WithDialer(dial func(ctx context.Context, network, addr string) (net.Conn, error)) Option {
 	return func(c *config) { c.dial = dial }
 }

@@ -18,7 +18,7 @@ const maxClientDelay = 10 * time.Second
 
 // A stepTimer limits each round trip of a handshake. A process that was paused or is short of CPU can need longer than
 // that for its own part. Giving up would discard the work of both sides, and the repeated handshakes would keep the
-// process short of CPU. So a step that is waiting for this process when its time is up gets that time again.
+// process short of CPU. So a step that is waiting for this process when its time is up is prolonged.
 type stepTimer struct {
 	expire func()
 
@@ -35,8 +35,9 @@ type stepTimer struct {
 type stepConn struct {
 	net.Conn
 	inIO atomic.Bool
-	// mayAwaitKeyStore is set once GetClientCertificate has been given the handshake's context. The callback, or the key
-	// that it returns, may wait for a key store until that context ends. A lost call must not delay the next attempt.
+	// mayAwaitKeyStore is set from the call of GetClientCertificate to the end of the TLS handshake, except while
+	// certificate files are read. The callback, or the key that it returns, may wait for a key store until the handshake's
+	// context ends. If the store does not answer, prolonging the step would only delay the next attempt.
 	mayAwaitKeyStore atomic.Bool
 }
 
@@ -62,7 +63,8 @@ func (c *stepConn) handshakeTLS(ctx context.Context, conn net.Conn, conf *tls.Co
 	}
 	defer c.mayAwaitKeyStore.Store(false)
 
-	// Handshakes that share certificate files read them in turn, so a process that is short of CPU mostly waits there.
+	// Reading certificate files prolongs the step. Handshakes that share the files read them in turn, so a process that
+	// is short of CPU mostly waits there.
 	ctx = clientconf.WithFileReporter(ctx, func(reading bool) { c.mayAwaitKeyStore.Store(!reading) })
 	secured := tls.Client(conn, conf)
 	return secured, secured.HandshakeContext(ctx)
