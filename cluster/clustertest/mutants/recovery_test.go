@@ -42,8 +42,16 @@ var recoveryMutants = []mutant{
 		"./cmd/holdfast/internal/podrecovery", "TestRepeatCompletes"},
 	// An empty pod takes the survivor's machine, and the holders' leases run out during the wait.
 	{"an outage of admission passes for a denial", "cmd/holdfast/internal/podrecovery/placeholder.go",
-		"errWorker != nil", "errWorker != nil && false",
+		"s.checkAdmission(id)", "error(nil)",
 		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsAtTheStart"},
+	// After an outage of admission, the placeholder takes the room of the survivor, which stays Pending.
+	{"the first placeholder may have a node's size", "cmd/holdfast/internal/podrecovery/placeholder.go",
+		"[]podSize{smallSize, nodeSize}", "[]podSize{nodeSize}",
+		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsAtTheStart"},
+	// Under a limit range, an outage uses up the only real attempt, and an empty pod takes the survivor's machine.
+	{"only one placeholder has a node's size", "cmd/holdfast/internal/podrecovery/placeholder.go",
+		"[]podSize{smallSize, nodeSize}", "[]podSize{smallSize}",
+		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsWhereOnlyANodesSizeIsAllowed"},
 	// The key of a lost grant is granted.
 	{"a pod without the pause keeps running", "cmd/holdfast/internal/podrecovery/start.go",
 		"s.apply(s.set.stopped(len(s.ids)))", "error(nil)",

@@ -91,10 +91,18 @@ func (inv inventory) idlePods(role, id string) (found []pod) {
 	return found
 }
 
+// podSize is the size of the last attempt to create an idle pod.
+type podSize int
+
+const (
+	smallSize podSize = iota // fits beside a node
+	nodeSize                 // passes any rule on sizes that the nodes pass
+)
+
 // createIdle first tries a pod with the labels that it has inherited from the nodes, because a policy may require them.
 // Another policy may select pods by such a label, and demand what only a node has, such as a readiness probe.
-func (s *site) createIdle(p pod) (metadata, error) {
-	created, err := s.createInAnySize(p)
+func (s *site) createIdle(p pod, largest podSize) (metadata, error) {
+	created, err := s.createInAnySize(p, largest)
 
 	own := maps.Clone(p.Labels)
 	maps.DeleteFunc(own, func(key, value string) bool {
@@ -104,7 +112,7 @@ func (s *site) createIdle(p pod) (metadata, error) {
 	if err != nil && len(own) < len(p.Labels) {
 		errInherited := err
 		p.Labels = own
-		created, err = s.createInAnySize(p)
+		created, err = s.createInAnySize(p, largest)
 		if err != nil && err.Error() != errInherited.Error() { // either error may be the one that shows a quota
 			err = fmt.Errorf("%w; without the nodes' labels: %w", errInherited, err)
 		}
@@ -117,9 +125,9 @@ func (s *site) createIdle(p pod) (metadata, error) {
 }
 
 // createInAnySize tries ever larger requests, because a small pod fits beside a node, but a limit range or a policy may forbid it.
-// The last attempt is as similar to a node as possible. Any error leads to the next attempt, because webhooks word their
+// The last attempt is as similar to a node as largest allows. Any error leads to the next attempt, because webhooks word their
 // denials differently. So an attempt that only seemed to fail can leave a second pod.
-func (s *site) createInAnySize(p pod) (metadata, error) {
+func (s *site) createInAnySize(p pod, largest podSize) (metadata, error) {
 	p.Spec.Containers = slices.Clone(p.Spec.Containers) // the caller may use its pod again
 	c := &p.Spec.Containers[0]
 	for _, requests := range []map[string]string{{"cpu": "0", "memory": "0"}, smallResources()} {
@@ -130,9 +138,11 @@ func (s *site) createInAnySize(p pod) (metadata, error) {
 		}
 	}
 
-	node := s.set.container()
-	c.limitLike(node, 1)
-	c.Resources.Requests = node.Resources.Requests
+	if largest == nodeSize {
+		node := s.set.container()
+		c.limitLike(node, 1)
+		c.Resources.Requests = node.Resources.Requests
+	}
 	p.Annotations = s.set.Spec.Template.Annotations
 	return s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
 }

@@ -95,9 +95,12 @@ func TestPolicies(t *testing.T) {
 		}},
 		"limit range and a quota for three more nodes": {lost, recovered, addQuota},
 		"only a node's requests":                       {lost, recovered, denying(func(p pod) bool { return !requestsCPU("1")(p) })},
-		"forbidden annotation":                         {lost, recovered, denying(func(p pod) bool { return p.Annotations[doNotDisrupt] != "" })},
 		"lost answers":                                 {lost, recovered, func(f *fake) { f.losesAnswer = requestsCPU("0") }},
 		"policy by label":                              {lost, recovered, selectedByLabel},
+		"forbidden annotation": {lost, recovered, func(f *fake) {
+			denying(func(p pod) bool { return p.Annotations[doNotDisrupt] != "" })(f)
+			forbidLargePlaceholders(f)
+		}},
 		"policy by label, and a quota for three more nodes": {lost, recovered, func(f *fake) {
 			selectedByLabel(f)
 			addQuota(f)

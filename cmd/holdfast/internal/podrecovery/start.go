@@ -79,16 +79,18 @@ func (s *site) notReadyVoter(n recovery.Node) string {
 }
 
 // describeStarted says why a node's pod does not run although the StatefulSet is scaled up. The placeholder counts toward
-// a quota, and only the StatefulSet's events show that a pod was denied.
+// a quota, and only the StatefulSet's events show that a pod was denied. The controller doubles its delay at each retry. A raised
+// quota does not end that delay, but any change of the StatefulSet does.
 func (s *site) describeStarted(id string) string {
 	p := s.pods[id]
 	if p.exists() {
 		return s.describe(p)
 	}
 
-	advice := fmt.Sprintf(`if "%s describe statefulset/%s" shows an exceeded quota, raise it by one pod`, s.kubectlLine(), s.name)
+	advice := fmt.Sprintf(`if "%[1]s describe statefulset/%[2]s" shows an exceeded quota, raise it by one pod, and wake the controller with `+
+		`"%[1]s annotate statefulset/%[2]s --overwrite holdfast/retry=$(date +%%s)"`, s.kubectlLine(), s.name)
 	if len(s.idlePods(placeholderRole, id)) > 0 {
-		advice += ", and do not delete the placeholder pod, which reserves the node's machine"
+		advice += "; do not delete the placeholder pod, which reserves the node's machine"
 	}
 	return fmt.Sprintf("%s (%s)", s.describe(p), advice)
 }
