@@ -46,6 +46,10 @@ var superviseMutants = []mutant{
 	{"watchdog's SIGTERM goes unnoticed", "cmd/holdfast/supervise/watchdog.go",
 		"wd.deadline = deadline", "wd.deadline = 0",
 		"./cmd/holdfast/supervise", "TestStopByTheWatchdogIsNoSuccess"},
+	// The same after the watchdog's own SIGKILL, and --once records a job that was cut short.
+	{"a silent watchdog has sent no SIGTERM", "cmd/holdfast/supervise/watchdog.go",
+		"wd.sentSIGTERM = wd.mayHaveSentSIGTERM()", "wd.sentSIGTERM = false",
+		"./cmd/holdfast/supervise", "TestStopByTheWatchdogIsNoSuccess"},
 	// A pool's workers lose their tasks at a stop.
 	{"mixed mode signals the group", "cmd/holdfast/supervise/stop.go",
 		"r.groupSpared = r.sparesGroup(sig)", "r.groupSpared = false",

@@ -57,7 +57,8 @@
 // dies. Deadlines use CLOCK_BOOTTIME on Linux. If clock_gettime is denied, both processes fall back
 // to Go's monotonic clock. The watchdog then misses a suspension of the machine, but a running
 // supervisor still detects it through [Lock]. A command that exits after the watchdog's SIGTERM counts as
-// terminated, even if the supervisor has resumed in time to renew the lease.
+// terminated, even if the supervisor has resumed in time to renew the lease. If the watchdog is gone by then, the
+// command counts as terminated if that SIGTERM was due, although it may have completed.
 //
 // # Job control
 //

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // endlessStep prints its PID, and ends only with SIGKILL.
@@ -171,20 +173,66 @@ type scriptedLock func() time.Duration
 func (l scriptedLock) Remaining() time.Duration { return l() }
 func (scriptedLock) Lost() <-chan struct{}      { return nil }
 
-// The supervisor pauses until the watchdog has stopped the command, and then finds its lease renewed.
+// The supervisor pauses until the watchdog has stopped the command, and then finds its lease renewed. If the pause lasts
+// longer, the watchdog has died of its own SIGKILL by then.
 func TestStopByTheWatchdogIsNoSuccess(t *testing.T) {
 	t.Setenv(roleEnv, "watchdog")
-	t.Run("retried", func(t *testing.T) { stopByTheWatchdog(t, Command{Retried: true}, Result{Started: true, Stopped: true}) })
-	t.Run("group", func(t *testing.T) { stopByTheWatchdog(t, Command{}, Result{Started: true, Lost: true}) })
-	t.Run("mixed", func(t *testing.T) { stopByTheWatchdog(t, Command{MixedKill: true}, Result{Started: true, Lost: true}) })
+	for name, tc := range map[string]struct {
+		cmd  Command
+		want Result
+	}{
+		"retried": {Command{Retried: true}, Result{Started: true, Stopped: true}},
+		"group":   {Command{}, Result{Started: true, Lost: true}},
+		"mixed":   {Command{MixedKill: true}, Result{Started: true, Lost: true}},
+	} {
+		t.Run(name, func(t *testing.T) { stopByTheWatchdog(t, tc.cmd, tc.want, func(int) {}) })
+		t.Run(name+" without an answer", func(t *testing.T) { stopByTheWatchdog(t, tc.cmd, tc.want, killWatchdog) })
+	}
 }
 
-func stopByTheWatchdog(t *testing.T, cmd Command, want Result) {
-	cmd.Lease = time.Hour
-	cmd.KillAfter = time.Minute
+// The watchdog is gone, but no SIGTERM has ever been due.
+func TestSuccessWithoutAWatchdog(t *testing.T) {
+	t.Setenv(roleEnv, "watchdog")
+	for name, cmd := range map[string]Command{"retried": {Retried: true}, "group": {}, "mixed": {MixedKill: true}} {
+		t.Run(name, func(t *testing.T) {
+			tr, watchdogPID := startUnderWatchdog(t, newFakeLock(time.Hour), cmd, `trap "exit 0" USR1`)
+			killWatchdog(watchdogPID)
+			_ = syscall.Kill(-watchdogPID, syscall.SIGUSR1)
+			if got, want := tr.finish(), (Result{Started: true}); got != want {
+				t.Errorf("%+v, want %+v", got, want)
+			}
+		})
+	}
+}
+
+const watchedLease, watchedKillAfter = time.Hour, time.Minute
+
+// startUnderWatchdog starts a script that sets a trap and then idles.
+func startUnderWatchdog(t *testing.T, lock Lock, cmd Command, trap string) (tr *trial, watchdogPID int) {
+	cmd.Lease = watchedLease
+	cmd.KillAfter = watchedKillAfter
 	cmd.Leash = []string{os.Args[0]}
 	cmd.Log = t.Logf
-	lead, _ := Lead(cmd.Lease, cmd.KillAfter)
+	tr = startWith(t, lock, cmd, `exec 2>/dev/null; `+trap+`; echo $$; while :; do sleep 0.01; done`)
+	pid, err := strconv.Atoi(tr.line())
+	if err != nil {
+		t.Fatal(err)
+	}
+	watchdogPID, err = syscall.Getpgid(pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tr, watchdogPID
+}
+
+// killWatchdog returns when the watchdog has exited, and leaves it for the supervisor to reap.
+func killWatchdog(pid int) {
+	_ = syscall.Kill(pid, syscall.SIGKILL)
+	_ = unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WEXITED|unix.WNOWAIT, nil)
+}
+
+func stopByTheWatchdog(t *testing.T, cmd Command, want Result, beforeResume func(watchdogPID int)) {
+	lead, _ := Lead(watchedLease, watchedKillAfter)
 	var ready atomic.Bool
 	resume := make(chan struct{})
 	checks := 0
@@ -199,10 +247,10 @@ func stopByTheWatchdog(t *testing.T, cmd Command, want Result) {
 		<-resume
 		return time.Hour
 	})
-	tr := startWith(t, lock, cmd, `trap "echo term; exit 0" TERM; echo ready; while :; do sleep 0.01; done`)
-	tr.expect("ready")
+	tr, watchdogPID := startUnderWatchdog(t, lock, cmd, `trap "echo term; exit 0" TERM`)
 	ready.Store(true)
 	tr.expect("term")
+	beforeResume(watchdogPID)
 	close(resume)
 	if got := tr.finish(); got != want {
 		t.Errorf("%+v, want %+v", got, want)

@@ -189,7 +189,8 @@ func (wd *watchdog) write(timeout time.Duration, fields ...any) error {
 	return err
 }
 
-// query updates interrupted and sentSIGTERM. It leaves them unchanged if the watchdog is gone.
+// query updates interrupted and sentSIGTERM. The watchdog dies of its own SIGKILL, so one that does not answer counts
+// as having sent its SIGTERM if that was ever due.
 func (wd *watchdog) query() {
 	if wd == nil || wd.stdin == nil {
 		return
@@ -197,7 +198,10 @@ func (wd *watchdog) query() {
 	_ = wd.cmd.Process.Signal(unix.SIGCONT) // it may have been stopped with its group
 	err := wd.write(time.Second, msgReport)
 	if err == nil {
-		_, _ = fmt.Fscanf(wd.stdout, msgReport+" %t %t\n", &wd.interrupted, &wd.sentSIGTERM)
+		_, err = fmt.Fscanf(wd.stdout, msgReport+" %t %t\n", &wd.interrupted, &wd.sentSIGTERM)
+	}
+	if err != nil {
+		wd.sentSIGTERM = wd.mayHaveSentSIGTERM()
 	}
 }
 
