@@ -25,22 +25,33 @@ type leaderWatch struct {
 	cpu       health.CPU
 }
 
-// watchProgress applies failover's rules "check quorum", "stalled", "cut off" and "stranded". It runs from the election
-// until the end of Raft's term, because the Takeover can stall too.
-func (w *leaderWatch) watchProgress(term uint64, clients *audience.Tracker) {
-	watch := failover.NewProgressWatch(w.env.Config, clients)
-	quorum := failover.NewQuorumWatch(w.env, term)
-	for sleep.For(w.ctx, health.StallStep) && !w.replica.Deposed(term) && !w.replica.HasFailed() {
-		ended := quorum.Step()
+// watchQuorum applies failover's rule "check quorum". It needs its own goroutine, because a handover to a silent successor
+// blocks watchProgress for up to three election timeouts.
+func (w *leaderWatch) watchQuorum(term uint64) {
+	watch := failover.NewQuorumWatch(w.env, term)
+	for w.awaitStep(term) {
+		ended := watch.Step()
 		if ended {
 			return
 		}
+	}
+}
 
+// watchProgress applies failover's rules "stalled", "cut off" and "stranded". It runs from the election until the end of
+// Raft's term, because the Takeover can stall too.
+func (w *leaderWatch) watchProgress(term uint64, clients *audience.Tracker) {
+	watch := failover.NewProgressWatch(w.env.Config, clients)
+	for w.awaitStep(term) {
 		verdict := watch.Step(w.sample(term))
 		if verdict != nil {
 			w.handovers.ForProgress(w.ctx, term, verdict)
 		}
 	}
+}
+
+// awaitStep sleeps for one step, and reports whether this node then still leads in the term.
+func (w *leaderWatch) awaitStep(term uint64) bool {
+	return sleep.For(w.ctx, health.StallStep) && !w.replica.Deposed(term) && !w.replica.HasFailed()
 }
 
 func (w *leaderWatch) sample(term uint64) failover.Sample {

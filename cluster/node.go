@@ -258,6 +258,7 @@ func (n *Node) sendTimeoutNow(to raft.Server) error {
 // elected implements termHost.
 func (n *Node) elected(term uint64) {
 	n.monitor.connect() // a new cluster has no links yet
+	n.spawn(func() { n.watch.watchQuorum(term) })
 	n.spawn(func() { n.watch.watchProgress(term, n.clients) })
 }
 

@@ -74,6 +74,26 @@ func TestIsolatedLeaderWithALongHeartbeatTimeout(t *testing.T) {
 	})
 }
 
+// The leader begins a handover because of its disk, and waits for a successor that it no longer reaches.
+func TestIsolatedLeaderDuringAHandover(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Tune: func(c *node.Config) {
+		onBolt(c)
+		c.Cluster.ElectionTimeout = 5 * time.Second
+	}}
+	for _, delay := range []time.Duration{2400 * time.Millisecond, 2500 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			checkJobsOfIsolatedLeader(t, cfg, 30*time.Second, func(c *Cluster, leader *Node) {
+				time.Sleep(delay)
+				for _, n := range c.Others(leader) {
+					c.Net.Cut(leader.Host, n.Host)
+					c.Net.Cut(n.Host, leader.Host)
+				}
+			})
+		})
+	}
+}
+
 func TestIsolatedLeaderBehindAOneWayCut(t *testing.T) {
 	t.Parallel()
 	for name, cut := range map[string]func(c *Cluster, leader, other *Node){

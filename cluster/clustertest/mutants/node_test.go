@@ -33,7 +33,7 @@ var nodeMutants = []mutant{
 
 	// A leader without its disk and its peers keeps its clients, whose leases expire at its successor.
 	{"only Raft checks the leader lease", "cluster/leaderwatch.go",
-		"ended := quorum.Step()", "ended := quorum == nil",
+		"ended := watch.Step()", "ended := watch == nil",
 		"./cluster/systemtest", "TestNemesisJobs"},
 	// Brief faults of the links add up over a term, until one of them deposes a healthy leader.
 	{"the cut off rule never resets", "cluster/internal/failover/progress.go",

@@ -28,7 +28,7 @@ func NewQuorumWatch(env *Env, term uint64) *QuorumWatch {
 	return &QuorumWatch{env: env, term: term, elected: now, previousStep: now}
 }
 
-// Step must be called once per step of the [ProgressWatch]. It reports whether it has ended the term.
+// Step must be called once per health.StallStep, even during a handover. It reports whether it has ended the term.
 func (w *QuorumWatch) Step() (ended bool) {
 	// No answer is read while this process is paused, so the time since the previous step does not count against a voter.
 	since := w.previousStep.Add(-w.env.HeartbeatTimeout)
