@@ -27,7 +27,10 @@ func checkRedacted(t *testing.T, err error, want string) {
 
 func TestErrorsOmitContentsInPlaceOfAPath(t *testing.T) {
 	for _, name := range []string{"SECRET_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY"} {
-		for _, value := range []string{pastedSecret, pastedSecret + " \r\n", "x\n-----BEGIN KEY-----\nSECRET-", strings.Repeat("SECRET-/", 32)} {
+		for _, value := range []string{
+			pastedSecret, pastedSecret + " \r\n", `"` + pastedSecret + `"`, "'" + pastedSecret + "' # prod", "/run/" + pastedSecret,
+			"x\n-----BEGIN KEY-----\nSECRET-", strings.Repeat("SECRET-/", 32),
+		} {
 			setEnv(t, "ENDPOINTS=unused", name+"="+value)
 			_, _, err := readEnv(os.Getenv, nil)
 			checkRedacted(t, err, "give the path of a file")
@@ -49,7 +52,8 @@ func TestPathsThatResembleSecrets(t *testing.T) {
 	}
 	t.Chdir(dir)
 
-	for _, missing := range []string{"hf_missing", "hf_" + strings.Repeat("a", 44), strings.Repeat("a", 255)} {
+	lookalike := "hf_" + strings.Repeat("a", 43)
+	for _, missing := range []string{"hf_missing", lookalike + "a", lookalike + "-1", "pdf" + lookalike, "my-" + lookalike, strings.Repeat("a", 255)} {
 		setEnv(t, "ENDPOINTS=unused", "SECRET_FILE="+missing)
 		_, _, err := readEnv(os.Getenv, nil)
 		checkRedacted(t, err, missing)

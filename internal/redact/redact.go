@@ -15,8 +15,9 @@ import (
 // maxQuotedPath is the length in bytes above which a value is more likely a key in base64 than a path.
 const maxQuotedPath = 255
 
-// secretOrPEM matches what secure.NewSecret returns, and any text with a PEM block.
-var secretOrPEM = regexp.MustCompile(`^\s*hf_[\w-]{43}\s*$|-----BEGIN`)
+// secretOrPEM matches any text with a PEM block, or with a result of secure.NewSecret, as in the quotes that
+// "docker --env-file" keeps. A part of a longer name does not count, or ordinary paths would match.
+var secretOrPEM = regexp.MustCompile(`(^|[^\w-])hf_[\w-]{43}($|[^\w-])|-----BEGIN`)
 
 // CheckPaths returns an error without the value if one of the values may be a secret and names no file. Call it before
 // the files are first read, and before their paths are made absolute. Later errors may then quote the paths.

@@ -28,7 +28,8 @@ def complaint(name: str, value: str) -> str:
 
 @pytest.mark.parametrize("name", ["SECRET_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY"])
 def test_contents_in_place_of_a_path(name: str) -> None:
-    for value in SECRET, SECRET + " \r\n", "x\n-----BEGIN KEY-----\nSECRET-", "SECRET-/" * 32, "é" * 128:
+    secrets = SECRET, SECRET + " \r\n", f'"{SECRET}"', f"'{SECRET}' # prod", f"/run/{SECRET}"
+    for value in *secrets, "x\n-----BEGIN KEY-----\nSECRET-", "SECRET-/" * 32, "é" * 128:
         assert "give the path of a file" in complaint(name, value)
         Client.from_env(variables(name, value), secret=None, tls=False)
 
@@ -38,7 +39,8 @@ def test_paths_that_resemble_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyP
     directory.mkdir()
     monkeypatch.chdir(directory)
 
-    for missing in "hf_missing", "hf_" + "a" * 44, "a" * 255:
+    lookalike = "hf_" + "a" * 43
+    for missing in "hf_missing", lookalike + "a", lookalike + "-1", "pdf" + lookalike, "my-" + lookalike, "a" * 255:
         assert missing in complaint("SECRET_FILE", missing)
     for existing in Path(SECRET), directory / "secret":
         existing.write_text("s")

@@ -66,8 +66,9 @@ function refuses(values, text) {
 }
 
 test("an error omits contents in place of a path", () => {
+  const secrets = [SECRET, `${SECRET} \r\n`, `"${SECRET}"`, `'${SECRET}' # prod`, `/run/${SECRET}`];
   for (const name of ["SECRET_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY"]) {
-    for (const value of [SECRET, `${SECRET} \r\n`, "x\n-----BEGIN KEY-----\nSECRET-", "SECRET-/".repeat(32), "é".repeat(128)]) {
+    for (const value of [...secrets, "x\n-----BEGIN KEY-----\nSECRET-", "SECRET-/".repeat(32), "é".repeat(128)]) {
       refuses({ [name]: value }, "give the path of a file");
       readEnv(variables({ [name]: value }), { secret: "s", tls: false });
     }
@@ -82,7 +83,10 @@ test("a path that only resembles a secret is read, or quoted", (t) => {
   mkdirSync(directory);
   process.chdir(directory);
 
-  for (const missing of ["hf_missing", `hf_${"a".repeat(44)}`, "a".repeat(255)]) refuses({ SECRET_FILE: missing }, missing);
+  const lookalike = `hf_${"a".repeat(43)}`;
+  for (const missing of ["hf_missing", `${lookalike}a`, `${lookalike}-1`, `pdf${lookalike}`, `my-${lookalike}`, "a".repeat(255)]) {
+    refuses({ SECRET_FILE: missing }, missing);
+  }
   for (const existing of [SECRET, join(directory, "secret")]) {
     writeFileSync(existing, "s");
     assert.equal(readEnv(variables({ SECRET_FILE: existing }), {}).credentials.secret(), "s");

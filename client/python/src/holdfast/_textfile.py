@@ -7,7 +7,8 @@ from contextlib import contextmanager
 
 MAX_FILE = 1 << 20
 _MAX_QUOTED_PATH = 255  # bytes; a longer value is more likely a key in base64
-_SECRET_OR_PEM = re.compile(r"^\s*hf_[\w-]{43}\s*$|-----BEGIN", re.ASCII)
+# A generated secret may stand in the quotes that "docker --env-file" keeps. A part of a longer name does not count.
+_SECRET_OR_PEM = re.compile(r"(?<![\w-])hf_[\w-]{43}(?![\w-])|-----BEGIN", re.ASCII)
 
 
 @contextmanager

@@ -44,6 +44,8 @@ final class Credentials {
 
     private static final int MAX_FILE = 1 << 20;
     private static final int MAX_QUOTED_PATH = 255; // bytes; a longer value is more likely a key in base64
+    /** A secret may stand in the quotes that "docker --env-file" keeps. A part of a longer name does not count. */
+    private static final Pattern GENERATED_SECRET = Pattern.compile("(?<![\\w-])hf_[\\w-]{43}(?![\\w-])");
     private static final String REST_OF_BLOCK = "(?<body>[\\w+/=\\s]+)-----END";
 
     // The tags of DER.
@@ -89,7 +91,7 @@ final class Credentials {
 
     /** Reports whether a value that should be a path may be the contents of its file, which errors must not quote. */
     static boolean mayBeSecret(String value) {
-        boolean generatedSecret = value.strip().matches("hf_[\\w-]{43}");
+        boolean generatedSecret = GENERATED_SECRET.matcher(value).find();
         return generatedSecret || value.contains("-----BEGIN") || value.getBytes(UTF_8).length > MAX_QUOTED_PATH;
     }
 

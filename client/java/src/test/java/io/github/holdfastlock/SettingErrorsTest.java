@@ -34,7 +34,8 @@ class SettingErrorsTest {
     void contentsInPlaceOfAPathAreOmitted() {
         String pem = "x\n-----BEGIN KEY-----\nSECRET-";
         String invalidPath = pem + "\0";
-        for (String value : List.of(SECRET, SECRET + " \r\n", pem, invalidPath, "SECRET-a".repeat(32))) {
+        for (String value : List.of(SECRET, SECRET + " \r\n", '"' + SECRET + '"', "'" + SECRET + "' # prod",
+                "/run/" + SECRET, pem, invalidPath, "SECRET-a".repeat(32))) {
             for (String name : List.of("HOLDFAST_SECRET_FILE", "HOLDFAST_TLS_CA")) {
                 refuses(name + ": cannot open the file", builder().fromEnvironment(Map.of(name, value)));
             }
@@ -45,7 +46,9 @@ class SettingErrorsTest {
 
     @Test
     void pathsThatResembleSecretsAreReadOrQuoted() throws IOException {
-        for (String missing : List.of("hf_missing", "hf_" + "a".repeat(44), "a".repeat(255))) {
+        String lookalike = "hf_" + "a".repeat(43);
+        for (String missing : List.of("hf_missing", lookalike + "a", lookalike + "-1", "pdf" + lookalike,
+                "my-" + lookalike, "a".repeat(255))) {
             refuses(missing, builder().secretFile(Path.of(missing)));
         }
         Path existing = Files.writeString(dir.resolve("a".repeat(255)), "s");
