@@ -25,7 +25,7 @@ func Secret(file string) (string, error) {
 	}
 	secret := strings.TrimSpace(string(text))
 	if secret == "" {
-		return "", fmt.Errorf("%s is empty", file)
+		return "", fmt.Errorf("%s %s", file, textfile.DescribeEmpty(file))
 	}
 	if strings.Contains(secret, "\n") {
 		return "", fmt.Errorf("%s has more than one line", file)

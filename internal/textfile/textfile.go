@@ -83,7 +83,7 @@ func fromUTF16(data []byte, order binary.ByteOrder) ([]byte, error) {
 // Diagnose describes the first problem in text that saving or pasting it may have caused, or returns "" if
 // there is none. It explains a YAML or PEM parser's error and never quotes the text, which may be secret.
 func Diagnose(text []byte) string {
-	if len(bytes.TrimSpace(text)) == 0 {
+	if isBlank(text) {
 		return "the file is empty"
 	}
 	if problem := diagnoseDER(text); problem != "" {
@@ -103,11 +103,27 @@ func Explain(err error, paths []string, files [][]byte) error {
 		return nil
 	}
 	for i, text := range files {
-		if problem := Diagnose(text); problem != "" && paths[i] != "" {
+		problem := Diagnose(text)
+		if isBlank(text) {
+			problem = "the file " + DescribeEmpty(paths[i])
+		}
+		if problem != "" && paths[i] != "" {
 			return fmt.Errorf("%w (%s: %s)", err, paths[i], problem)
 		}
 	}
 	return err
+}
+
+func isBlank(text []byte) bool { return len(bytes.TrimSpace(text)) == 0 }
+
+// DescribeEmpty completes a sentence about a file of credentials that had no text. A pipe, such as that of <(...), has
+// its text only at the first read.
+func DescribeEmpty(path string) string {
+	info, err := os.Stat(path)
+	if err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+		return "is a pipe, and has no more data; use a regular file, because holdfast reads its credentials again"
+	}
+	return "is empty"
 }
 
 func diagnoseLine(line string) string {
