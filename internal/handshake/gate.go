@@ -33,6 +33,13 @@ const (
 	logInterval = 10 * time.Second
 )
 
+// The warnings about shed handshakes. A longer queue helps only if handshakes are displaced from it.
+const (
+	overloadWarning  = "too many TLS handshakes; closing some new connections. If this lasts, add cores or use an ECDSA certificate"
+	fullQueueWarning = "too many TLS handshakes; closing some new connections, because their queue is full. If this lasts, " +
+		"set --max-sessions to 20000 plus twice the number of clients, and raise the open-file limit to match"
+)
+
 var shedTotal atomic.Uint64
 
 // Shed returns the number of connections that the gates of this process have closed.
@@ -46,9 +53,11 @@ type Gate struct {
 	mu           sync.Mutex
 	free         int
 	moreWaiting  int           // beyond maxWaiting
+	isResizable  bool          // --max-sessions sets moreWaiting, unlike on the admin port or at the Redis gateway
 	begun, fresh list.List     // of waiter, oldest first
 	rest         time.Duration // that the slots still owe
-	loggedAt     time.Time
+
+	overloadLoggedAt, fullQueueLoggedAt time.Time
 }
 
 type waiter struct {
@@ -69,6 +78,7 @@ func (g *Gate) SetConnectionLimit(limit int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.moreWaiting = max(limit-smallPort, 0) / 2
+	g.isResizable = true
 }
 
 // OverloadedAt returns when the gate last shed a handshake, or kept one waiting for so long that a caller that
@@ -104,11 +114,12 @@ func (g *Gate) enter(begun bool, abandoned func() bool) bool {
 
 	check := time.NewTicker(longWait)
 	defer check.Stop()
+	withdrawn := false
 	for {
 		select {
 		case admitted := <-w.turn:
 			if !admitted {
-				g.noteShed()
+				g.noteShed(!withdrawn)
 			}
 			return admitted
 		case <-check.C:
@@ -116,6 +127,7 @@ func (g *Gate) enter(begun bool, abandoned func() bool) bool {
 				g.noteOverload()
 			}
 			if abandoned() {
+				withdrawn = true
 				g.withdraw(entry)
 			}
 		}
@@ -136,20 +148,25 @@ func (g *Gate) withdraw(entry *list.Element) {
 	}
 }
 
-// noteShed counts a handshake that has waited in vain.
-func (g *Gate) noteShed() {
+// noteShed counts a handshake that has waited in vain. Each warning has its own interval, so that one does not hide the other.
+func (g *Gate) noteShed(displaced bool) {
 	g.noteOverload()
 	total := shedTotal.Add(1)
+
 	g.mu.Lock()
 	waiting := g.fresh.Len()
-	warn := time.Since(g.loggedAt) >= logInterval
-	if warn {
-		g.loggedAt = time.Now()
+	warning, loggedAt := overloadWarning, &g.overloadLoggedAt
+	if displaced && g.isResizable {
+		warning, loggedAt = fullQueueWarning, &g.fullQueueLoggedAt
+	}
+	isDue := time.Since(*loggedAt) >= logInterval
+	if isDue {
+		*loggedAt = time.Now()
 	}
 	g.mu.Unlock()
-	if warn {
-		g.log.Warn("too many TLS handshakes; closing some new connections. If this lasts, add cores or use an ECDSA certificate",
-			"waiting", waiting, "closed_total", total)
+
+	if isDue {
+		g.log.Warn(warning, "waiting", waiting, "closed_total", total)
 	}
 }
 

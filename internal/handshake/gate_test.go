@@ -193,6 +193,41 @@ func TestFullQueueDisplacesTheOldest(t *testing.T) {
 	})
 }
 
+func TestWarningNamesMaxSessionsOnlyIfThatHelps(t *testing.T) {
+	for name, tc := range map[string]struct {
+		limit, callers int // limit 0 is a port that --max-sessions does not apply to
+		want           int
+	}{
+		"displaced":         {smallPort, maxWaiting + 3, 1},
+		"only overdue":      {smallPort, maxWaiting, 0},
+		"in a longer queue": {smallPort + 6, maxWaiting + 3, 0},
+		"on the admin port": {0, maxWaiting + 3, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
+			g := &Gate{log: slog.New(slog.NewTextHandler(&log, nil))}
+			if tc.limit > 0 {
+				g.SetConnectionLimit(tc.limit)
+			}
+			storm := func(size int) {
+				var callers sync.WaitGroup
+				for range size {
+					callers.Go(func() { g.enter(false, func() bool { return true }) })
+				}
+				callers.Wait()
+			}
+
+			storm(1) // its warning must not hide the next
+			storm(tc.callers)
+			time.Sleep(logInterval)
+			storm(1)
+			if strings.Count(log.String(), "--max-sessions") != tc.want || strings.Count(log.String(), "add cores") != 2 {
+				t.Errorf("%s: the log is %q", name, &log)
+			}
+		})
+	}
+}
+
 // Under lasting overload the oldest never gets a turn, and must not keep its socket meanwhile.
 func TestAbandonedHandshakeLeavesTheQueue(t *testing.T) {
 	cases := map[string]func(caller, accepted net.Conn){
