@@ -52,6 +52,10 @@ var recoveryMutants = []mutant{
 	{"only one placeholder has a node's size", "cmd/holdfast/internal/podrecovery/placeholder.go",
 		"[]podSize{smallSize, nodeSize}", "[]podSize{smallSize}",
 		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsWhereOnlyANodesSizeIsAllowed"},
+	// The kubelet rejects the placeholder, and an empty pod takes the machine of the restarting node.
+	{"a change of the pause keeps a large placeholder", "cmd/holdfast/internal/podrecovery/resume.go",
+		"s.reserveBesideNode(id)", "s.reserveMachine(id, nodeSize)",
+		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsAtAChangeOfThePause"},
 	// The key of a lost grant is granted.
 	{"a pod without the pause keeps running", "cmd/holdfast/internal/podrecovery/start.go",
 		"s.apply(s.set.stopped(len(s.ids)))", "error(nil)",

@@ -46,6 +46,20 @@ func (s *site) checkAdmission(id string) error {
 	return nil
 }
 
+// reserveBesideNode is reserveMachine for a node that runs, and so has no worker with which to check admission. A placeholder
+// of a node's size serves as that check. It may have been admitted only because an outage has just ended, and the kubelet
+// of a full machine rejects it. So a small one is tried again.
+func (s *site) reserveBesideNode(id string) error {
+	if s.reserveMachine(id, smallSize) == nil {
+		return nil
+	}
+	if err := s.reserveMachine(id, nodeSize); err != nil {
+		return err
+	}
+	_ = s.reserveMachine(id, smallSize) // a policy may allow only the large one
+	return nil
+}
+
 // reserveMachine keeps the other nodes' pods off a node's machine while its own pod is gone. Under hard anti-affinity, a pod
 // without a volume would take that machine, and the node could not return to its local volume.
 func (s *site) reserveMachine(id string, largest podSize) error {

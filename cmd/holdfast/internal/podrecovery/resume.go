@@ -94,7 +94,7 @@ func (s *site) changePause(settings recovery.Settings) error {
 		}
 	}
 	for _, id := range running { // before the patch, after which the controller may delete a pod at once
-		if err := s.reserveMachine(id, nodeSize); err != nil {
+		if err := s.reserveBesideNode(id); err != nil {
 			return err
 		}
 	}

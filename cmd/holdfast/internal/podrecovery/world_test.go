@@ -241,7 +241,7 @@ func repels(a, b pod) bool {
 
 func (w *world) fits(p pod, m machine) bool {
 	for _, other := range w.pods {
-		if other.Spec.NodeName == m.Name && (repels(p, other) || repels(other, p)) {
+		if other.Spec.NodeName == m.Name && !other.hasEnded() && (repels(p, other) || repels(other, p)) {
 			return false
 		}
 	}
