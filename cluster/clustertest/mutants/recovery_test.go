@@ -53,8 +53,8 @@ var recoveryMutants = []mutant{
 		"[]podSize{smallSize, nodeSize}", "[]podSize{smallSize}",
 		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsWhereOnlyANodesSizeIsAllowed"},
 	// The kubelet rejects the placeholder, and an empty pod takes the machine of the restarting node.
-	{"a change of the pause keeps a large placeholder", "cmd/holdfast/internal/podrecovery/resume.go",
-		"s.reserveBesideNode(id)", "s.reserveMachine(id, nodeSize)",
+	{"a change of the pause keeps a large placeholder", "cmd/holdfast/internal/podrecovery/placeholder.go",
+		"placeholder.size == nodeSize", "placeholder.size > nodeSize",
 		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsAtAChangeOfThePause"},
 	// The key of a lost grant is granted.
 	{"a pod without the pause keeps running", "cmd/holdfast/internal/podrecovery/start.go",

@@ -91,7 +91,7 @@ func (inv inventory) idlePods(role, id string) (found []pod) {
 	return found
 }
 
-// podSize is the size of the last attempt to create an idle pod.
+// podSize classifies the resources that an idle pod requests.
 type podSize int
 
 const (
@@ -99,9 +99,15 @@ const (
 	nodeSize                 // passes any rule on sizes that the nodes pass
 )
 
+// createdPod is an idle pod that was admitted.
+type createdPod struct {
+	name string
+	size podSize
+}
+
 // createIdle first tries a pod with the labels that it has inherited from the nodes, because a policy may require them.
 // Another policy may select pods by such a label, and demand what only a node has, such as a readiness probe.
-func (s *site) createIdle(p pod, largest podSize) (metadata, error) {
+func (s *site) createIdle(p pod, largest podSize) (createdPod, error) {
 	created, err := s.createInAnySize(p, largest)
 
 	own := maps.Clone(p.Labels)
@@ -127,14 +133,14 @@ func (s *site) createIdle(p pod, largest podSize) (metadata, error) {
 // createInAnySize tries ever larger requests, because a small pod fits beside a node, but a limit range or a policy may forbid it.
 // The last attempt is as similar to a node as largest allows. Any error leads to the next attempt, because webhooks word their
 // denials differently. So an attempt that only seemed to fail can leave a second pod.
-func (s *site) createInAnySize(p pod, largest podSize) (metadata, error) {
+func (s *site) createInAnySize(p pod, largest podSize) (createdPod, error) {
 	p.Spec.Containers = slices.Clone(p.Spec.Containers) // the caller may use its pod again
 	c := &p.Spec.Containers[0]
 	for _, requests := range []map[string]string{{"cpu": "0", "memory": "0"}, smallResources()} {
 		c.Resources.Requests = requests
 		created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
 		if err == nil {
-			return created, nil
+			return createdPod{created.Name, smallSize}, nil
 		}
 	}
 
@@ -144,7 +150,8 @@ func (s *site) createInAnySize(p pod, largest podSize) (metadata, error) {
 		c.Resources.Requests = node.Resources.Requests
 	}
 	p.Annotations = s.set.Spec.Template.Annotations
-	return s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+	created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
+	return createdPod{created.Name, largest}, err
 }
 
 func exceedsQuota(err error) bool {

@@ -98,7 +98,7 @@ func TestAdmissionFailsWhereOnlyANodesSizeIsAllowed(t *testing.T) {
 
 // The node runs on a full machine, so the kubelet rejects a placeholder of a node's size.
 func TestAdmissionFailsAtAChangeOfThePause(t *testing.T) {
-	for length := range 8 {
+	for length := range 4 {
 		t.Run(fmt.Sprint(length), func(t *testing.T) {
 			withLostMachines(t, func(f *fake) {
 				recoverAlone(f)

@@ -146,7 +146,7 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 // createWorker records even a failure, which may have left a pod for deleteWorkers.
 func (s *site) createWorker(id string, p pod) error {
 	created, err := s.createIdle(p, nodeSize)
-	s.workers[id] = created.Name
+	s.workers[id] = created.name
 	return err
 }
 
