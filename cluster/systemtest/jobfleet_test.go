@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -17,15 +18,25 @@ import (
 
 const (
 	balancerAddr   = "lb:1"
+	aliasPrefix    = "alias."
 	clientsPerHost = 100
 	// longestOutage bounds the waits for a fleet to reconnect. It exceeds the pause of lease expiry.
 	longestOutage = 5 * time.Minute
 )
 
+// advisedSessions is the --max-sessions that "Sizing" in docs/performance.md advises for a number of TLS clients.
+func advisedSessions(clients int) int {
+	const defaultSessions, clientsAtDefault = 20_000, 2000
+	if clients <= clientsAtDefault {
+		return defaultSessions
+	}
+	return defaultSessions + 2*clients
+}
+
 // fleetCluster configures nodes with modelled handshakes, and room for a fleet.
-func fleetCluster(size int, model HandshakeModel) Config {
+func fleetCluster(size, maxSessions int, model HandshakeModel) Config {
 	return Config{Handshakes: &model, Tune: func(c *node.Config) {
-		c.FrontEnd.MaxSessions = max(c.FrontEnd.MaxSessions, 2*size)
+		c.FrontEnd.MaxSessions = maxSessions
 		c.FrontEnd.MaxWaiters = max(c.FrontEnd.MaxWaiters, 2*size)
 	}}
 }
@@ -117,14 +128,27 @@ func (f *jobFleet) open(ctx context.Context, number int) (*client.Client, error)
 	host := number / clientsPerHost
 	dial := f.c.ModelledDialer(fmt.Sprintf("10.1.%d.%d", host/256, host%256))
 	endpoints := f.c.Endpoints()
-	if f.balanced {
+	switch {
+	case f.balanced:
 		endpoints = []string{balancerAddr}
 		dial = f.throughBalancer(dial)
+	case *fleetAliases:
+		for i := range endpoints {
+			endpoints[i] = aliasPrefix + endpoints[i]
+		}
+		dial = resolvingAliases(dial)
 	}
 	return client.Open(ctx, endpoints, f.c.Options(client.WithDialer(dial), client.WithLabel(fmt.Sprint("job", number)))...)
 }
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// resolvingAliases gives each node a second name, which it does not advertise.
+func resolvingAliases(dial dialFunc) dialFunc {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		return dial(ctx, network, strings.TrimPrefix(addr, aliasPrefix))
+	}
+}
 
 // throughBalancer tries the nodes in turn, from a random one. Clients follow redirects directly.
 func (f *jobFleet) throughBalancer(dial dialFunc) dialFunc {
@@ -169,10 +193,19 @@ func (f *jobFleet) deadlines() []time.Duration {
 	return deadlines
 }
 
-// awaitRenewals waits until every job's lease has been renewed, or has expired, since the given deadlines were read.
+// awaitRenewals waits until every job's lease has been renewed, or has expired, since the given deadlines were read. It
+// logs the progress, because a fleet that does not come back can take hours to simulate.
 func (f *jobFleet) awaitRenewals(t *testing.T, before []time.Duration) {
+	const logInterval = 10 * time.Second
+	began := time.Now()
+	nextLog := logInterval
 	next := 0
 	Within(t, longestOutage, func() error {
+		if time.Since(began) >= nextLog {
+			t.Logf("%d jobs have renewed in %v", f.countRenewed(before), nextLog)
+			nextLog += logInterval
+		}
+
 		table := f.c.WaitLeader().Parts().Cluster.Table()
 		for ; next < len(f.jobs); next++ {
 			job := f.jobs[next]
@@ -182,6 +215,15 @@ func (f *jobFleet) awaitRenewals(t *testing.T, before []time.Duration) {
 		}
 		return nil
 	})
+}
+
+func (f *jobFleet) countRenewed(before []time.Duration) (renewed int) {
+	for i, deadline := range f.deadlines() {
+		if deadline > before[i] {
+			renewed++
+		}
+	}
+	return renewed
 }
 
 // losses counts the jobs that were told to stop, the locks that were then reported as lost, and the grants that have

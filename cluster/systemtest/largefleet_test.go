@@ -19,6 +19,7 @@ import (
 var (
 	fleetSize     = flag.Int("fleet", 60, "clients in TestLargeFleet")
 	fleetCores    = flag.Int("fleet.cores", 0, "cores of each node; 0 = as the manual advises")
+	fleetSessions = flag.Int("fleet.max-sessions", 0, "--max-sessions of each node; 0 = as the manual advises")
 	fleetShared   = flag.Bool("fleet.shared-core", false, "all nodes compute their handshakes on one core")
 	handshakeCost = flag.Duration("fleet.handshake", 2*slowHandshake, "a node's CPU time per handshake")
 	rejectionCost = flag.Duration("fleet.rejection", ecdsaRejection, "a node's CPU time per rejected connection")
@@ -26,6 +27,7 @@ var (
 	fleetDowntime = flag.Duration("fleet.downtime", systemdDowntime, "how long all nodes are down; the default is RestartSec of the systemd unit")
 	fleetLease    = flag.Duration("fleet.lease", client.DefaultLease, "lease of each job")
 	fleetWaits    = flag.Bool("fleet.waiters", false, "each client also waits for another job's key")
+	fleetAliases  = flag.Bool("fleet.aliases", false, "the endpoints differ from the names that the nodes advertise")
 )
 
 const (
@@ -42,9 +44,9 @@ const (
 
 // followsSizingAdvice reports whether the flags describe a fleet for which the manual promises that no job stops.
 func followsSizingAdvice() bool {
-	hasCores := *fleetCores == 0 && !*fleetShared
+	hasAdvisedNodes := *fleetCores == 0 && !*fleetShared && *fleetSessions == 0
 	hasUsualCosts := *handshakeCost <= ecdsaHandshake && *rejectionCost <= ecdsaRejection
-	return hasCores && hasUsualCosts && *fleetLease >= advisedLease && *fleetDowntime <= systemdDowntime
+	return hasAdvisedNodes && hasUsualCosts && *fleetLease >= advisedLease && *fleetDowntime <= systemdDowntime
 }
 
 // restartInTurn follows "Rolling restart" in docs/operations.md. The wait for each node is fixed, as with --ready-delay,
@@ -110,9 +112,14 @@ func TestLargeFleet(t *testing.T) {
 			continue // TestRollingRestartCostsOneHandshakePerNode also restarts each node under a fleet
 		}
 		t.Run(tc.name, func(t *testing.T) {
-			advisedCores := 2 * ((*fleetSize + clientsPerTwoCores - 1) / clientsPerTwoCores)
+			sizedFor := *fleetSize
+			if *fleetAliases && !tc.balanced {
+				sizedFor *= 2 // such a client dials both names
+			}
+			advisedCores := 2 * ((sizedFor + clientsPerTwoCores - 1) / clientsPerTwoCores)
 			model := HandshakeModel{Cores: cmp.Or(*fleetCores, advisedCores), SharedCore: *fleetShared, Rejection: *rejectionCost}
-			Run(t, fleetCluster(*fleetSize, model), func(t *testing.T, c *Cluster) {
+			maxSessions := cmp.Or(*fleetSessions, advisedSessions(sizedFor))
+			Run(t, fleetCluster(*fleetSize, maxSessions, model), func(t *testing.T, c *Cluster) {
 				f := startJobFleet(t, c, *fleetSize, *fleetLease, tc.balanced)
 				if *fleetWaits {
 					f.startWaiters(t)
@@ -139,8 +146,8 @@ func TestLargeFleet(t *testing.T) {
 				after := measureUsage(t, c)
 				stopped, lost, expired := f.losses()
 				gap := caller.LongestGap(began)
-				t.Logf("%d clients, %d cores: %d jobs stopped, %d locks lost, %d grants expired, %d elections, no grant for %v",
-					*fleetSize, model.Cores, stopped, lost, expired, c.Term()-term, gap.Round(time.Millisecond))
+				t.Logf("%d clients, %d cores, %d sessions: %d jobs stopped, %d locks lost, %d grants expired, %d elections, no grant for %v",
+					*fleetSize, model.Cores, maxSessions, stopped, lost, expired, c.Term()-term, gap.Round(time.Millisecond))
 				t.Logf("all jobs had renewed by %.1f s, and the dead holder's key was free by %.1f s", renewed.Seconds(), freed.Seconds())
 				t.Logf("per client, in %v: %s", time.Since(began).Round(time.Second), after.perClient(before, *fleetSize))
 				t.Logf("the process has used %.1f GiB and %v of CPU", float64(after.peakMemory)/(1<<30), after.cpu.Round(time.Second))

@@ -33,7 +33,7 @@ func TestFleetWithoutSessions(t *testing.T) {
 			continue // TestLargeFleet has the other events, with fewer clients
 		}
 		t.Run(name, func(t *testing.T) {
-			Run(t, fleetCluster(size, HandshakeModel{Cores: 2}), func(t *testing.T, c *Cluster) {
+			Run(t, fleetCluster(size, advisedSessions(size), HandshakeModel{Cores: 2}), func(t *testing.T, c *Cluster) {
 				f := startJobFleet(t, c, size, client.DefaultLease, tc.balanced)
 				_, err := f.clients[0].Acquire(t.Context(), "contended", client.WithLease(time.Minute))
 				check(t, err)
