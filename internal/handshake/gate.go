@@ -68,7 +68,7 @@ type waiter struct {
 // NewGate returns a gate with a slot for every second core.
 func NewGate(log *slog.Logger, cores int) *Gate { return &Gate{log: log, free: max(cores/2, 1)} }
 
-// SetConnectionLimit lengthens the queue of a port that admits many connections. The queue must hold most of a fleet,
+// SetConnectionLimit lengthens the queue of a port that admits many connections. The queue must hold the whole fleet,
 // because a displaced client dials again three times as often as one that waits. Waiting handshakes count against the
 // limit too, so they get only half of the further connections. A nil gate ignores the call.
 func (g *Gate) SetConnectionLimit(limit int) {
