@@ -202,7 +202,7 @@ func (f *jobFleet) awaitRenewals(t *testing.T, before []time.Duration) {
 	next := 0
 	Within(t, longestOutage, func() error {
 		if time.Since(began) >= nextLog {
-			t.Logf("%d jobs have renewed in %v", f.countRenewed(before), nextLog)
+			t.Logf("waiting since %s: %d jobs have renewed in %v", began.Format(time.TimeOnly), f.countRenewed(before), nextLog)
 			nextLog += logInterval
 		}
 
