@@ -205,6 +205,9 @@ func TestApplication(t *testing.T) {
 	a.checkReadiness(a.replicas[2], replica.Containers[0])
 	docker(t, "stop", a.replicas[0])
 	events := a.awaitEvents(3, a.replicas...)
+	if logs := docker(t, "logs", a.replicas[0]); !strings.Contains(logs, "the task has finished") {
+		t.Errorf("the program could not drain its child:\n%s", logs)
+	}
 	gap := events[2].at.Sub(events[1].at)
 	note("%s: the successor started %v after the program had stopped", t.Name(), gap.Round(time.Millisecond))
 	if gap > client.DefaultLease/2 {

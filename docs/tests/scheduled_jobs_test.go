@@ -7,17 +7,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
 
 const scheduledJobsPage = "docs/scheduled-jobs.md"
 
-// TestPrimaryUnit runs the command of the guide's systemd unit, as TestScheduledJobs does.
+// TestPrimaryUnit runs the command of the guide's systemd unit, as TestScheduledJobs does, with a server that drains a child.
 func TestPrimaryUnit(t *testing.T) {
 	page := read(t, "docs/guide.md")
 	setting := func(name string) string { return strings.Join(matches("(?m)^"+name+"=(.*)$", page), "\n") }
@@ -25,15 +28,54 @@ func TestPrimaryUnit(t *testing.T) {
 		t.Error("systemd would give up on the unit")
 	}
 
-	script := fmt.Sprintf("PATH=%s:$PATH; . %s; exec %s",
-		filepath.Dir(clustertest.Binary(t)), setting("EnvironmentFile"), setting("ExecStart"))
+	// The server's child dies of SIGTERM, and otherwise finishes its task once the server has been told to stop.
+	const drainingServer = `#!/bin/sh
+trap 'touch "$0.drain"; wait; exit' TERM INT
+sh -c 'echo elected; until [ -e "$0.drain" ]; do sleep 0.05; done; rm "$0.drain"; echo drained' "$0" &
+wait
+`
+	server := filepath.Join(t.TempDir(), "primary.sh")
+	if err := os.WriteFile(server, []byte(drainingServer), 0o700); err != nil {
+		t.Fatal(err)
+	}
 	names := strings.NewReplacer("/etc/holdfast/clients/db", startSecured(t)+"/clients/billing",
-		"db/primary", "billing/primary", "/app/primary.sh", "/bin/echo elected")
+		"db/primary", "billing/primary", "/app/primary.sh", server)
+	start := func(command string) *clustertest.Process { // the tests may run with SIGINT ignored
+		script := fmt.Sprintf("PATH=%s:$PATH; . %s; exec %s", filepath.Dir(clustertest.Binary(t)), setting("EnvironmentFile"), command)
+		return clustertest.StartProcess(t, nil, "env", "-i", "--default-signal=INT", "sh", "-c", names.Replace(script))
+	}
+	awaitOutput := func(p func() *clustertest.Process, want string) {
+		t.Helper()
+		clustertest.Eventually(t, func() error {
+			if got := p(); !strings.Contains(got.Out.String(), want) {
+				return fmt.Errorf("want %q, got output %q and errors %q", want, got.Out, got.Err)
+			}
+			return nil
+		})
+	}
+	query := func() *clustertest.Process {
+		p := start("holdfast query db/primary -o json")
+		p.Wait(clustertest.Patience)
+		return p
+	}
 
-	p := clustertest.StartProcess(t, nil, "env", "-i", "sh", "-c", names.Replace(script))
-	code := p.Wait(clustertest.Patience)
-	if code != 0 || p.Out.String() != "elected\n" {
-		t.Fatalf("got exit code %d, output %q and errors %q", code, p.Out, p.Err)
+	// The second signal is the one that the guide gives for PostgreSQL.
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, unix.SignalNum(setting("KillSignal"))} {
+		primary := start(setting("ExecStart"))
+		awaitOutput(func() *clustertest.Process { return primary }, "elected")
+		standby := start(setting("ExecStart"))
+		awaitOutput(query, `"waiters": 1`)
+
+		standby.Signal(sig)
+		code := standby.Wait(clustertest.Patience)
+		if !slices.Contains(strings.Fields(setting("SuccessExitStatus")), strconv.Itoa(code)) {
+			t.Errorf("%v: the standby's unit fails with exit code %d", sig, code)
+		}
+		primary.Signal(sig)
+		primary.Wait(clustertest.Patience)
+		if primary.Out.String() != "elected\ndrained\n" {
+			t.Fatalf("%v: got output %q and errors %q", sig, primary.Out, primary.Err)
+		}
 	}
 }
 

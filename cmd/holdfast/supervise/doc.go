@@ -51,7 +51,7 @@
 //
 // # Watchdog
 //
-// A supervisor that is killed or stopped can neither renew the lock nor terminate the command. A
+// A supervisor that is killed or suspended can neither renew the lock nor terminate the command. A
 // second process, the watchdog ([Leash]), therefore leads the command's group and receives the
 // deadline after each renewal. It terminates the command when the deadline passes or the supervisor
 // dies. Deadlines use CLOCK_BOOTTIME on Linux. If clock_gettime is denied, both processes fall back

@@ -26,7 +26,8 @@ spec:
           containers:
             - name: invoices
               image: billing
-              # If the program stops its own workers, add --kill-mode=mixed before the "--".
+              # For a program that handles SIGTERM and has child processes, or a launcher such as "uv run",
+              # add --kill-mode=mixed before the "--".
               command: [holdfast, lock, billing/invoices, --wait, 10s, --lease, 10m, --at-least, 10m, --conflict-exit-code, "0", --]
               args: [/app/invoices]
               envFrom:

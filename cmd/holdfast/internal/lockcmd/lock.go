@@ -60,7 +60,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
   holdfast lock digest --once 10m --at-most 15m -- ./digest.sh
   holdfast lock backup --wait 10s --lease 1m --at-least 5m -E 0 -- ./backup.sh
   holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
-  holdfast lock db/primary --value 10.0.0.5:5432 -- ./primary.sh
+  holdfast lock db/primary --value 10.0.0.5:5432 --kill-mode mixed -- ./primary.sh
   holdfast lock mail --wait 24h --kill-mode mixed -- ./worker.sh
   holdfast lock accounts/7 accounts/9 -- ./transfer.sh
   holdfast lock db-migration --wait 0s -- sh -c './migrate --fence $HOLDFAST_TOKEN'`,
@@ -87,7 +87,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	flags.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
 	flags.WholeSeconds(&cfg.once, "once", "Skip the command if it has succeeded under this key within this period; 1s to 24h")
 	flags.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
-	flags.Choice(&cfg.killMode, "kill-mode", "Signal the command's whole group, or with mixed let its first process stop the others", killGroup, killMixed)
+	flags.Choice(&cfg.killMode, "kill-mode", "Signal the command's whole group, or with mixed only its first process: use that for a program that handles SIGTERM and has child processes, and for a launcher such as \"uv run\"", killGroup, killMixed)
 	// --key needs no variable, because RunE takes its values from the command line.
 	flags.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag or as part of a flag's value; may be repeated")
 
@@ -291,7 +291,7 @@ func lockArgs(cmd *cobra.Command, args []string) (keys, argv []string, err error
 }
 
 // newWatchdog returns the hidden command that "holdfast lock" runs next to its child. It kills the
-// child if "holdfast lock" itself is killed or stopped.
+// child if "holdfast lock" itself is killed or suspended.
 func newWatchdog(env *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:    "leash GRACE",

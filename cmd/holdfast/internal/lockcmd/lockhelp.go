@@ -75,9 +75,10 @@ the rest of --wait. It exits with code 76 only if it cannot confirm by then that
 the interrupted attempt does not hold the lock.
 
 The command runs in its own process group, and signals are forwarded to the
-whole group. If the command stops its own child processes, as a Celery worker or
-OpenTofu does, add --kill-mode mixed. If an interrupt arrives before the command
-has started, it is not started.
+whole group. That suits a script, or a program that simply dies at SIGTERM. Add
+--kill-mode mixed for a program that handles SIGTERM and has child processes,
+such as Celery or OpenTofu, and for any launcher, such as "uv run" or npm. If an
+interrupt arrives before the command has started, it is not started.
 
 The command's environment:
   HOLDFAST_KEY    the key
@@ -107,12 +108,6 @@ Child processes:
     and SIGKILL. With --once, this applies to every run that does not succeed.
     On Linux, it then covers the groups that the command has created too, and
     holdfast logs which processes it terminates.
-  - If the command exits with a code after SIGTERM, SIGINT, SIGHUP or SIGQUIT,
-    as yarn 1 does before its child, the lock is held until its other processes
-    have exited. Without --once, they get no further signal, and the wait ends
-    half of --kill-after after the signal, or after the exit if you typed
-    Ctrl-C. Another such signal after the first 500 ms, --at-most or a lost lock
-    (exit code 74) ends it sooner. holdfast warns of the processes that remain.
   - Signals cannot reach a daemon, which has a session of its own and has left
     its parent. They do reach a helper that it has left behind, such as the
     ProxyJump of an ssh ControlPersist connection. Open a connection that other
@@ -121,6 +116,25 @@ Child processes:
     "holdfast lock", not in the command.
   - Signals end ssh, "docker exec" or "kubectl exec", but not the job behind
     it, which then runs without the lock. Run "holdfast lock" on the far side.
+
+Launchers in the default kill mode:
+  - If the command exits with a code after SIGTERM, SIGINT, SIGHUP or SIGQUIT,
+    as yarn 1 does before its child, the lock is held until its other processes
+    have exited. Without --once, they get no further signal, and the wait ends
+    half of --kill-after after the signal, or after the exit if you typed
+    Ctrl-C. --at-most or a lost lock (exit code 74) ends it sooner. So does
+    another such signal, except within 500 ms, as from timeout(1).
+  - A longer shutdown goes on without the lock, and holdfast warns of it. Use
+    --kill-mode mixed, start the program without its launcher, or raise
+    --kill-after to twice the longest shutdown.
+  - SIGKILL during the wait leaves the key taken until its lease ends. Keep the
+    wait below your service manager's stop timeout, such as the 10 s of
+    "docker stop". Under "timeout -k 5", a daemon that the job leaves behind
+    uses up the whole wait, so holdfast is killed. Start it with "setsid -f", or
+    pass --kill-after 8s if the launcher's child shuts down within 4 s.
+  - After a typed Ctrl-C, holdfast misses children in process groups of their
+    own, such as Ansible's workers. After a typed Ctrl-\, it waits for none of
+    the launcher's children. They go on without the lock.
 
 With --kill-mode mixed:
   - SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 go only to the
@@ -134,8 +148,12 @@ With --kill-mode mixed:
   - --at-most and a lost lock still lead to SIGKILL at the times given above.
   - The whole group still gets Ctrl-C, Ctrl-\, Ctrl-Z and SIGKILL. On a terminal,
     a SIGINT or SIGQUIT from elsewhere can count as typed.
-  - If holdfast is killed or stopped before it has sent a SIGTERM of its own,
-    all processes get SIGTERM.
+  - If holdfast is killed, or suspended until its lease nearly ends, before it
+    has sent a SIGTERM of its own, all processes get SIGTERM.
+  - If the first process exits with a code by itself, its workers count as
+    background processes, and can run beside the next holder.
+  - After the first process was killed, holdfast finds a worker in another group
+    only by its environment. If the program uses setproctitle, set SPT_NOENV=1.
 
 Signals:
   - SIGHUP ends a holdfast that is waiting, with exit code 129. Later it goes to
@@ -149,5 +167,8 @@ Signals:
     with signals from elsewhere. The lease is not renewed while it is suspended.
   - Ctrl-Z on a holdfast that is waiting keeps its place in the queue. When its
     turn comes, it blocks the queue for a lease. Use Ctrl-C to leave the queue.
+  - In a Makefile's recipe on a terminal, end the command with </dev/null.
+    Otherwise Ctrl-C reaches "make -j" only after that recipe has ended, so other
+    recipes can still start.
   - To ignore a signal, do so inside the command:
     -- sh -c 'trap "" TERM; exec ./migrate'`
