@@ -82,8 +82,9 @@ func WithValue(v string) AcquireOption {
 // released. The release is delayed for what remains of d; see [Lock.ReleaseAfter]. Outages and stalls of the cluster
 // prolong the hold, so keep d well below a scheduled job's interval, or its next run may be skipped.
 //
-// A job that several machines start with [Client.Do] then runs only once, also through a failover. Give it a wait of
-// 10 s, or a third of d if that is less, and a lease of a minute, or d if that is less, but at least 15 s.
+// A job that several machines start with [Client.Do] then runs only once, also through a failover. If it runs every
+// 10 minutes or less often, give it a wait of 10 s, a lease of a minute and a d of 5 minutes. For another interval, take
+// all three from "Minimum hold" in docs/clients.md.
 // Both d and the lease must exceed the wait plus the difference between the machines' start times: a machine that is
 // cut off just after its grant keeps the key only for its lease.
 //

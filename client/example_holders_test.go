@@ -42,7 +42,8 @@ func ExampleWithAtLeast() {
 	defer cl.Close()
 
 	// Several machines start this job at about the same time. The wait outlasts a failover.
-	// With a shorter hold, keep the wait to a third of the hold, and the lease no longer than the hold.
+	// These values suit a job that runs every 10 minutes or less often. For another interval, take all three from
+	// "Minimum hold" in docs/clients.md.
 	err = cl.Do(ctx, "send-invoices", func(context.Context) error {
 		fmt.Println("sending the invoices")
 		return nil

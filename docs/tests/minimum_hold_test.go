@@ -1,12 +1,19 @@
 package tests
 
 import (
+	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+)
+
+const (
+	cronJob       = "deploy/kubernetes/application/cronjob.yaml"
+	holdTablePage = "docs/clients.md"
 )
 
 // A holdSyntax has, for one language, a pattern for each option of a recipe with a minimum hold.
@@ -56,7 +63,6 @@ func latestStart(manifest string, wait time.Duration) time.Duration {
 }
 
 func TestRecipesWithAMinimumHoldFitTheirWaitAndLeaseToIt(t *testing.T) {
-	const cronJob = "deploy/kubernetes/application/cronjob.yaml"
 	const shortestLease = 15 * time.Second // with which docs/guarantees.md promises that no job is stopped
 	// Other lines only name the option. "Change X to Y" quotes a faulty recipe before the right one.
 	isRecipe := regexp.MustCompile(`(?i)holdfast,? lock|wait(ing\(|\(|=|Ms)|--wait \d`)
@@ -95,25 +101,54 @@ func TestRecipesWithAMinimumHoldFitTheirWaitAndLeaseToIt(t *testing.T) {
 	}
 }
 
-// Readers change a recipe's hold and keep its other values, so the values for a short hold must stand beside each.
-func TestAdviceOnAMinimumHoldCoversAShortOne(t *testing.T) {
+// Readers change a recipe's schedule and keep its values, so each says which intervals it suits, and where the others are.
+// Copies of the table's formula would drift apart.
+func TestAdviceOnAMinimumHoldLeadsToTheTable(t *testing.T) {
 	advisesWait := regexp.MustCompile(`wait of 10 s|--wait,? 10s|WithWait\(10\*|wait=10\b|waitMs: 10_000|waiting\(Duration.ofSeconds\(10\)`)
 	namesHold := regexp.MustCompile(`(?i)minimum hold|at[-_]?least`)
-	for _, name := range append(files(t, ".md"), "client/acquireoptions.go") {
+	linksToTable := regexp.MustCompile(`clients\.md#minimum-hold|"Minimum hold" in `)
+	formula := regexp.MustCompile(`a third of (the hold|it|d|--at-least)\b`)
+	// The first has the table, and the others have tests of their own or quote an old recipe.
+	exempt := []string{holdTablePage, "docs/reference/cli.md", "docs/reference/earlier-releases.md"}
+
+	for _, name := range append(files(t, ".md"), cronJob, "client/acquireoptions.go", "client/example_holders_test.go") {
 		sections := []string{read(t, name)}
 		if path.Ext(name) == ".md" {
 			sections = strings.Split(sections[0], "\n##")
 		}
 		for _, section := range sections {
-			text := strings.Join(strings.Fields(strings.ReplaceAll(section, "//", "")), " ")
-			if !advisesWait.MatchString(text) || !namesHold.MatchString(text) {
+			text := strings.Join(strings.Fields(strings.NewReplacer("//", "", " # ", " ").Replace(section)), " ")
+			if name != holdTablePage && formula.MatchString(text) {
+				t.Errorf("%s: the section %.40q repeats the formula", name, text)
+			}
+			if slices.Contains(exempt, name) || !advisesWait.MatchString(text) || !namesHold.MatchString(text) {
 				continue
 			}
-			for _, rule := range []string{`a third of \S+( hold)? if that is less`, `lease of a minute, or \S+( hold)? if that is less, but at least 15 s`} {
-				if !regexp.MustCompile(rule).MatchString(text) {
-					t.Errorf("%s: the section %.40q lacks %q", name, text, rule)
-				}
+
+			if !linksToTable.MatchString(text) {
+				t.Errorf("%s: the section %.40q does not lead to the table", name, text)
 			}
+			hold := 60 * optionDuration(`a d of (\d+) minutes`, text) // in the comment of WithAtLeast
+			for _, syntax := range holdSyntaxes {
+				hold = max(hold, optionDuration(syntax.hold, text))
+			}
+			if want := fmt.Sprintf("every %.0f minutes or less often", 2*hold.Minutes()); !strings.Contains(text, want) {
+				t.Errorf("%s: the section %.40q lacks %q", name, text, want)
+			}
+		}
+	}
+}
+
+func TestHelpHasTheFirstRowsOfTheMinimumHoldTable(t *testing.T) {
+	squeeze := strings.NewReplacer(" ", "", "|", "", "min", "m").Replace
+	help := squeeze(read(t, "docs/reference/cli.md"))
+	rows := matches(`(?m)^(\| every .*)$`, read(t, holdTablePage))
+	if len(rows) != 2 {
+		t.Fatalf("the table's rows are %q", rows)
+	}
+	for _, row := range rows {
+		if !strings.Contains(help, squeeze(row)+"\n") {
+			t.Errorf("holdfast lock --help lacks the row %s", row)
 		}
 	}
 }

@@ -6,7 +6,8 @@ metadata:
 spec:
   schedule: "0 * * * *"
   # With the retries and their --wait, a pod can ask for the key 410 s late. Keep that time below both --at-least and
-  # --lease, or a late pod can repeat the run. Keep --lease equal to --at-least, and --wait to at most a third of it.
+  # --lease, or a late pod can repeat the run. The values below suit a job that runs every 20 minutes or less often.
+  # For another interval, take --at-least, --lease and --wait from "Minimum hold" in docs/clients.md.
   startingDeadlineSeconds: 300
   jobTemplate:
     spec:

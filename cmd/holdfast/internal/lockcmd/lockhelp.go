@@ -23,15 +23,20 @@ enough for three earlier attempts of --at-most if that is longer, up to 24h.
 --once takes one exclusive key, and cannot be combined with --at-least or
 --conflict-exit-code 0.
 
-If a failed job must not be repeated, use --at-least. Add --wait 10s, or a third
-of --at-least if that is less. The others then skip the job (exit code 75), and
-a failover does not make all of them miss it. Use a lease of a minute, or
---at-least if that is less, but at least 15 s. Both --at-least and --lease must
-exceed the wait plus the difference between the machines' start times: a machine
-that is cut off just after its grant keeps the key only for its lease. Without
---at-least, use --wait 0s, or a waiting machine repeats the job. Add
---conflict-exit-code 0 to skip it silently, as suits cron; every other failure
-is still reported.
+If a failed job must not be repeated, use --at-least with these values. The
+others then skip the job (exit code 75), and a failover does not make all of
+them miss it:
+
+  the job runs                   --at-least                      --lease  --wait
+  every minute                   30s                             30s      10s
+  every 2 minutes or less often  half the interval, at most 10m  1m       10s
+
+"Minimum hold" in the manual covers faster jobs and CronJobs. Both --at-least
+and --lease must exceed the wait plus the difference between the machines' start
+times: a machine that is cut off just after its grant keeps the key only for its
+lease. Without --at-least, use --wait 0s, or a waiting machine repeats the job.
+Add --conflict-exit-code 0 to skip it silently, as suits cron; every other
+failure is still reported.
 
 --at-least keeps the key taken until that long after the grant, however the
 command ends. holdfast does not wait for that time. If the command could not be
