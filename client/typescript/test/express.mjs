@@ -13,7 +13,7 @@ export async function startApp(t, project, cluster, waitMs) {
     import { setTimeout as sleep } from "node:timers/promises";
     server.on("listening", () => console.log("port " + server.address().port));
     server.on("request", (req, res) => res.on("close", () => res.writableEnded || console.log("left")));
-    process.once("SIGTERM", () => console.log("stopping"));
+    for (const name of ["SIGTERM", "SIGINT"]) process.once(name, () => console.log("stopping"));
     let inputEnded;
     async function charge(id, { key, token, signal }) {
       console.log("start " + id);

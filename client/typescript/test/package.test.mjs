@@ -132,6 +132,14 @@ describe("the manual's recipe", () => {
     });
   }
 
+  it("for SIGINT, which PM2 sends, frees the key too", async (t) => {
+    const leader = campaign(t, "sleep(10)");
+    await leader.prints(/leading/);
+    leader.child.kill("SIGINT");
+    assert.equal(await leader.exited, 0, leader.output());
+    assert.deepEqual(await tokens(cluster.client(t), "scheduler"), []);
+  });
+
   it("for SIGTERM stops a candidate, and hides no earlier failure", async (t) => {
     const client = cluster.client(t);
     await client.withLock("scheduler", async () => {
@@ -158,23 +166,25 @@ describe("the manual's Express handler", () => {
     assert.equal((await pay("inner")).status, 500);
   });
 
-  it("leaves the queue with its caller, and finishes a payment through a disconnect and SIGTERM", async (t) => {
-    const app = await startApp(t, project, cluster, 3_600_000);
-    const client = cluster.client(t);
-    const callers = new AbortController();
-    const paying = assert.rejects(app.pay("slow", callers.signal));
-    await app.prints(/start slow/);
-    const waiting = assert.rejects(app.pay("slow", callers.signal));
-    await waiters(client, "order/slow", 1);
-    callers.abort();
-    await Promise.all([paying, waiting, waiters(client, "order/slow", 0), app.prints(/left\nleft/)]);
+  for (const signal of ["SIGTERM", "SIGINT"]) {
+    it(`leaves the queue with its caller, and finishes a payment through a disconnect and ${signal}`, async (t) => {
+      const app = await startApp(t, project, cluster, 3_600_000);
+      const client = cluster.client(t);
+      const callers = new AbortController();
+      const paying = assert.rejects(app.pay("slow", callers.signal));
+      await app.prints(/start slow/);
+      const waiting = assert.rejects(app.pay("slow", callers.signal));
+      await waiters(client, "order/slow", 1);
+      callers.abort();
+      await Promise.all([paying, waiting, waiters(client, "order/slow", 0), app.prints(/left\nleft/)]);
 
-    app.child.kill();
-    await app.prints(/stopping/);
-    assert.equal((await tokens(client, "order/slow")).length, 1);
-    app.child.stdin.end();
-    assert.equal(await app.exited, 0);
-    assert.match(app.output(), /^port \d+\nstart slow\nleft\nleft\nstopping\nend slow\n$/);
-    assert.deepEqual(await tokens(client, "order/slow"), []);
-  });
+      app.child.kill(signal);
+      await app.prints(/stopping/);
+      assert.equal((await tokens(client, "order/slow")).length, 1);
+      app.child.stdin.end();
+      assert.equal(await app.exited, 0);
+      assert.match(app.output(), /^port \d+\nstart slow\nleft\nleft\nstopping\nend slow\n$/);
+      assert.deepEqual(await tokens(client, "order/slow"), []);
+    });
+  }
 });
