@@ -22,9 +22,9 @@ func newBreak(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "break KEY",
 		Short: "Force-release a lock, or all locks with a prefix or identity",
-		Long: `Force-release the current grant of KEY; the next waiter gets the lock. The
-command looks up the grant's token first and ends only that grant, never a later
-one. Pass --token, or a repeat of the command can end the next holder's grant.
+		Long: `Force-release the current grant of KEY; the next waiter gets the lock. Pass
+--token to end only that grant. Without it, each run of the command looks up the
+key's current token and ends that grant, so a repeat can end the next holder's.
 
 Prefer --graceful if the holder may be alive. Its renewals are refused from now
 on, and the key passes on when its lease ends, including any --at-least. By then
