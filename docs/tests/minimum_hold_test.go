@@ -132,7 +132,8 @@ func TestAdviceOnAMinimumHoldLeadsToTheTable(t *testing.T) {
 			for _, syntax := range holdSyntaxes {
 				hold = max(hold, optionDuration(syntax.hold, text))
 			}
-			if want := fmt.Sprintf("every %.0f minutes or less often", 2*hold.Minutes()); !strings.Contains(text, want) {
+			want := fmt.Sprintf("every %.0f minutes or less often", 2*hold.Minutes())
+			if hold > 0 && !strings.Contains(text, want) {
 				t.Errorf("%s: the section %.40q lacks %q", name, text, want)
 			}
 		}

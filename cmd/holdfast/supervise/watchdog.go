@@ -22,7 +22,7 @@ import (
 
 // watchdog is the supervisor's handle on the watchdog process, which exported names call the leash.
 // That process terminates the command when the supervisor cannot: because it was killed, or because it
-// is stopped and no longer renews the lock. The watchdog reads deadlines from a pipe. Each one replaces
+// is suspended and no longer renews the lock. The watchdog reads deadlines from a pipe. Each one replaces
 // the previous one and says when the command must be gone.
 //
 // The watchdog is the leader of the process group that the command joins. The command therefore never
@@ -49,7 +49,7 @@ const runVariable = "_HOLDFAST_LEASH"
 const mixedVariable = "_HOLDFAST_MIXED_KILL"
 
 // markOf returns the environment entry that the processes of a run inherit. The command may leave the group,
-// and the supervisor be killed or stopped, before the watchdog has learned the command's PID. The watchdog
+// and the supervisor be killed or suspended, before the watchdog has learned the command's PID. The watchdog
 // then finds the command by this entry. The ID is part of the name, so that a nested supervisor adds its
 // mark to those of the enclosing runs instead of replacing them.
 func markOf(run string) string { return runVariable + "_" + run + "=1" }
@@ -243,7 +243,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 	supervisorGone := false
 	deadline := time.Duration(math.MaxInt64) // of the SIGKILL
 	// terminating means that either process has sent SIGTERM, and the next deadline may reset it. sentSIGTERM means
-	// that the watchdog has ever sent one, unless the command had already exited while the supervisor was stopped.
+	// that the watchdog has ever sent one, unless the command had already exited while the supervisor was suspended.
 	terminating := false
 	sentSIGTERM := false
 

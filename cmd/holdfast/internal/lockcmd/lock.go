@@ -58,12 +58,13 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		Long:  lockHelp,
 		Example: `  holdfast lock nightly-report -- ./report.sh
   holdfast lock digest --once 10m --at-most 15m -- ./digest.sh
-  holdfast lock backup --wait 10s --lease 1m --at-least 5m -E 0 -- ./backup.sh
   holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
   holdfast lock db/primary --value 10.0.0.5:5432 --kill-mode mixed -- ./primary.sh
   holdfast lock mail --wait 24h --kill-mode mixed -- ./worker.sh
   holdfast lock accounts/7 accounts/9 -- ./transfer.sh
-  holdfast lock db-migration --wait 0s -- sh -c './migrate --fence $HOLDFAST_TOKEN'`,
+  holdfast lock db-migration --wait 0s -- sh -c './migrate --fence $HOLDFAST_TOKEN'
+  # for a job that runs every 10 minutes or less often
+  holdfast lock backup --wait 10s --lease 1m --at-least 5m -E 0 -- ./backup.sh`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			_, _, err := lockArgs(cmd, args)
 			return err

@@ -31,12 +31,13 @@ them miss it:
   every minute                   30s                             30s      10s
   every 2 minutes or less often  half the interval, at most 10m  1m       10s
 
-"Minimum hold" in the manual covers faster jobs and CronJobs. Both --at-least
-and --lease must exceed the wait plus the difference between the machines' start
-times: a machine that is cut off just after its grant keeps the key only for its
-lease. Without --at-least, use --wait 0s, or a waiting machine repeats the job.
-Add --conflict-exit-code 0 to skip it silently, as suits cron; every other
-failure is still reported.
+Between one and two minutes, use the first row. For a faster job or a Kubernetes
+CronJob, see "Minimum hold" in the manual. Both --at-least and --lease must
+exceed the wait plus the difference between the machines' start times: a machine
+that is cut off just after its grant keeps the key only for its lease. Without
+--at-least, use --wait 0s, or a waiting machine repeats the job. Add
+--conflict-exit-code 0 to skip it silently, as suits cron; every other failure
+is still reported.
 
 --at-least keeps the key taken until that long after the grant, however the
 command ends. holdfast does not wait for that time. If the command could not be
@@ -128,15 +129,17 @@ Launchers in the default kill mode:
     have exited. Without --once, they get no further signal, and the wait ends
     half of --kill-after after the signal, or after the exit if you typed
     Ctrl-C. --at-most or a lost lock (exit code 74) ends it sooner. So does
-    another such signal, except within 500 ms, as from timeout(1).
-  - A longer shutdown goes on without the lock, and holdfast warns of it. Use
-    --kill-mode mixed, start the program without its launcher, or raise
-    --kill-after to twice the longest shutdown.
+    another such signal, except in the wait's first 500 ms, because timeout(1)
+    sends two.
+  - A longer shutdown goes on without the lock, and holdfast warns of it. Raise
+    --kill-after to twice the longest shutdown, or start the program without its
+    launcher. With --kill-mode mixed, holdfast terminates the child instead.
   - SIGKILL during the wait leaves the key taken until its lease ends. Keep the
     wait below your service manager's stop timeout, such as the 10 s of
     "docker stop". Under "timeout -k 5", a daemon that the job leaves behind
-    uses up the whole wait, so holdfast is killed. Start it with "setsid -f", or
-    pass --kill-after 8s if the launcher's child shuts down within 4 s.
+    uses up the whole wait, so holdfast is killed. Start the daemon with
+    "setsid -f", or pass --kill-after 8s if the launcher's child shuts down
+    within 4 s.
   - After a typed Ctrl-C, holdfast misses children in process groups of their
     own, such as Ansible's workers. After a typed Ctrl-\, it waits for none of
     the launcher's children. They go on without the lock.
@@ -153,12 +156,14 @@ With --kill-mode mixed:
   - --at-most and a lost lock still lead to SIGKILL at the times given above.
   - The whole group still gets Ctrl-C, Ctrl-\, Ctrl-Z and SIGKILL. On a terminal,
     a SIGINT or SIGQUIT from elsewhere can count as typed.
-  - If holdfast is killed, or suspended until its lease nearly ends, before it
-    has sent a SIGTERM of its own, all processes get SIGTERM.
+  - If holdfast has sent no SIGTERM yet, and is killed or is suspended until its
+    lease nearly ends, all processes get SIGTERM.
   - If the first process exits with a code by itself, its workers count as
-    background processes, and can run beside the next holder.
+    background processes. They run beside the next holder, except after a failed
+    run with --once.
   - After the first process was killed, holdfast finds a worker in another group
-    only by its environment. If the program uses setproctitle, set SPT_NOENV=1.
+    only on Linux, and only by its environment. If the program uses setproctitle,
+    set SPT_NOENV=1.
 
 Signals:
   - SIGHUP ends a holdfast that is waiting, with exit code 129. Later it goes to
