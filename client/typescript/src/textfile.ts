@@ -5,7 +5,7 @@ import { fs, os, path } from "./node";
 const MAX_FILE_BYTES = 1 << 20;
 /** A longer value is more likely a key in base64 than a path. */
 const MAX_QUOTED_PATH_BYTES = 255;
-/** A generated secret may stand in the quotes that "docker --env-file" keeps. A part of a longer name does not count. */
+/** A secret may stand in the quotes that "docker --env-file" keeps. A part of a longer name does not count. */
 const SECRET_OR_PEM = /(?<![\w-])hf_[\w-]{43}(?![\w-])|-----BEGIN/;
 
 /** The tag and the length of an ASN.1 sequence, in hexadecimal. */
