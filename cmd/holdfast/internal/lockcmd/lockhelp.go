@@ -149,6 +149,7 @@ With --kill-mode mixed:
     command's first process, and so does the SIGTERM of --at-most or a lost lock.
     A script must therefore start the program with "exec", and not under
     timeout(1). With nested locks, give the flag to the innermost.
+  - npm, just and make may not pass on a SIGINT, so stop them with SIGTERM.
   - When the first process exits after SIGTERM, SIGINT, SIGHUP or SIGQUIT, even
     with a code, the other processes get that signal, and the lock is held until
     they have exited. SIGTERM follows after --kill-after, and SIGKILL after as
