@@ -62,6 +62,7 @@ const setupPage = "docs/setup.md"
 func lockRecipes(t *testing.T) (all []example) {
 	for _, e := range shellExamples(t) {
 		lines := slices.Collect(strings.Lines(e.code))
+		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(strings.TrimSpace(line), "#") })
 		if slices.ContainsFunc(lines, func(line string) bool {
 			return !strings.HasPrefix(strings.TrimSpace(line), "holdfast ") || strings.Contains(line, "holdfast acquire")
 		}) {
