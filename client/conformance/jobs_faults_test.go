@@ -117,13 +117,22 @@ func starveJobs(b *testbed) {
 	var limits []*cpuLimit
 	for _, h := range b.holders() {
 		limits = append(limits, limitCPU(h, 100))
-		h.send("spin", command{Threads: 32, WaitMS: int(busyTime.Milliseconds())}).optional().succeeds()
+		h.send("spin", command{Threads: busyThreads(h), WaitMS: int(busyTime.Milliseconds())}).optional().succeeds()
 	}
 	time.Sleep(busyTime)
 
 	for _, limit := range limits {
 		limit.requireThrottled(busyTime / 2)
 	}
+}
+
+// busyThreads returns the number of busy threads beside which a host's client must keep its key. A renewal in Python waits
+// behind those threads for the GIL several times, so that client's README says that dozens of them can lose the lock.
+func busyThreads(h *host) int {
+	if h.hasGIL {
+		return 8
+	}
+	return 32
 }
 
 // delayReplies delays all that the nodes send to the jobs. No new handshake succeeds meanwhile.

@@ -19,6 +19,7 @@ type host struct {
 	files   *tlsFiles
 	routes  map[*clustertest.Node]*route
 	granted time.Time // when its job started; zero for a rival
+	hasGIL  bool      // see jobClient
 }
 
 // connections returns the number of the client's open connections.

@@ -28,6 +28,7 @@ type jobClient struct {
 	name, adapter string
 	holderOnly    bool // its adapter cannot wait for a key
 	terminates    bool // it ends a job whose lock is lost, where a library can only tell it to stop
+	hasGIL        bool // its renewals and its job's threads take turns at one interpreter lock
 }
 
 // jobClients returns the clients that the flags select, and whose toolchain is installed.
@@ -39,8 +40,8 @@ func jobClients(t *testing.T) []jobClient {
 	binary := " " + quote(clustertest.Binary(t))
 	official := []jobClient{
 		{name: "go", adapter: self(t, "adapter")},
-		{name: "python", adapter: python + "adapter.py"},
-		{name: "asyncio", adapter: python + "adapter_aio.py"},
+		{name: "python", adapter: python + "adapter.py", hasGIL: true},
+		{name: "asyncio", adapter: python + "adapter_aio.py", hasGIL: true},
 		{name: "node", adapter: "exec client/typescript/conformance/adapter"},
 		{name: "lock", adapter: self(t, "lock") + binary, holderOnly: true, terminates: true},
 		{name: "gateway", adapter: self(t, "gateway") + binary, holderOnly: true},
@@ -164,6 +165,7 @@ func startContests(b *testbed, clients []jobClient) (contests []*contest) {
 	open(b.witness)
 	for _, c := range clients {
 		k := &contest{key: c.name, terminates: c.terminates, holder: b.addHost("the job of "+c.name, c.adapter), others: []*host{b.witness}}
+		k.holder.hasGIL = c.hasGIL
 		if !c.holderOnly {
 			rival := b.addHost("the rival of "+c.name, c.adapter)
 			open(rival)
