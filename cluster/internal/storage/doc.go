@@ -53,7 +53,13 @@
 //
 // Zeros are written 256 KiB ahead of the batches, so that the fdatasync rarely has file system metadata to
 // wait for. Each byte of the log is therefore written twice. The zeros also erase the remains of a torn
-// batch. Entries are read through the page cache, which the kernel keeps coherent with direct writes.
+// batch.
+//
+// Entries are read through the page cache, whose pages the kernel invalidates at a direct write. On btrfs with
+// Linux 6.1, a read beside that write can instead make the next fdatasync fail with EIO, which stops the node.
+// The reader may be another process. ext4 and XFS are not affected. O_DIRECT is used on btrfs all the same: a
+// check of the file system's type would miss an overlay on btrfs, and without O_DIRECT a failed fsync can leave
+// a log on ext4 with which the node refuses to start.
 //
 // On a follower, all this happens before StoreLogs returns. On a leader, StoreLogs returns once the batch is
 // buffered, and the write and fdatasync run while raft replicates it (Raft thesis, 10.2.1). The transport
