@@ -89,6 +89,9 @@ func reference(env *cli.Env, root *cobra.Command) []byte {
 	shared := func(s *settings.Setting) bool { return uses[keyOf(s)] >= minSharedUses }
 	for _, cmd := range commands {
 		writeCommand(&b, cmd, env.Tables()[cmd], shared)
+		for _, topic := range topicsOf(cmd) {
+			fmt.Fprintf(&b, "#### %s help %s\n\n```text\n%s```\n\n", root.Name(), topic.Name(), topic.Long)
+		}
 	}
 
 	b.WriteString("## Shared flags\n\nEach command lists the ones it accepts.\n\n")

@@ -72,6 +72,16 @@ func flagHelp(tables []*settings.Table) (text string) {
 	return text
 }
 
+// topicsOf returns the help topics that are named after a command, as "lock-signals" is after "lock".
+func topicsOf(cmd *cobra.Command) (topics []*cobra.Command) {
+	for _, topic := range cmd.Root().Commands() {
+		if topic.IsAdditionalHelpTopicCommand() && strings.HasPrefix(topic.CommandPath(), cmd.CommandPath()+"-") {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
+}
+
 func helpConfiguration() *cobra.Command {
 	return &cobra.Command{
 		Use:   "configuration",

@@ -30,6 +30,10 @@ func renderManPage(env *cli.Env, root *cobra.Command) []byte {
 	p.WriteString(".SH COMMANDS\n")
 	for _, cmd := range commands {
 		p.command(cmd, env.Tables()[cmd])
+		for _, topic := range topicsOf(cmd) {
+			fmt.Fprintf(&p, ".SS %s\n", roff(root.Name()+" help "+topic.Name()))
+			p.help(topic.Long)
+		}
 	}
 	p.WriteString(".SH CONFIGURATION\n")
 	p.help(helpConfiguration().Long)

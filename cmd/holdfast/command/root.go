@@ -48,6 +48,7 @@ of a cluster agree on who holds each key; clients may connect to any node.
 	root.SuggestionsMinimumDistance = 2
 	root.CompletionOptions.DisableDefaultCmd = true
 	commands := []*cobra.Command{newVersion(env), newCompletion(env), newDocs(env), helpExitCodes(), helpConfiguration()}
+	commands = append(commands, lockcmd.Topics()...)
 	group := func(title string, lists ...[]*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title})
 		for _, cmd := range slices.Concat(lists...) {

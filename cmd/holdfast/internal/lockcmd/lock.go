@@ -88,7 +88,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	flags.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
 	flags.WholeSeconds(&cfg.once, "once", "Skip the command if it has succeeded under this key within this period; 1s to 24h")
 	flags.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
-	flags.Choice(&cfg.killMode, "kill-mode", "Signal the command's whole group, or with mixed only its first process: use that for a program that handles SIGTERM and has child processes, and for a launcher such as \"uv run\"", killGroup, killMixed)
+	flags.Choice(&cfg.killMode, "kill-mode", "Signal the command's whole group, or with mixed only its first process", killGroup, killMixed)
 	// --key needs no variable, because RunE takes its values from the command line.
 	flags.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag or as part of a flag's value; may be repeated")
 
