@@ -153,6 +153,8 @@ var recipes = map[string]func(r recipe){
 		freeze.finish()
 		r.await("production", 0, 0)
 	},
+	"Choose the kill mode":          testScriptsInTheirKillModes,
+	"Stop a program in mixed mode":  testEntrypointWithAKilledServer,
 	"Hold a lock between CI stages": testCIStages,
 	"Scheduled jobs": func(r recipe) {
 		const key = "billing/report"

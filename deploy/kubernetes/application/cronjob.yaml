@@ -27,8 +27,8 @@ spec:
           containers:
             - name: invoices
               image: billing
-              # For a program that handles SIGTERM and has child processes, or a launcher such as "uv run",
-              # add --kill-mode=mixed before the "--".
+              # A launcher such as "uv run", or a program or script that handles SIGTERM, may need --kill-mode=mixed
+              # before the "--". See "Choose the kill mode" in docs/guide.md.
               command: [holdfast, lock, billing/invoices, --wait, 10s, --lease, 10m, --at-least, 10m, --conflict-exit-code, "0", --]
               args: [/app/invoices]
               envFrom:
