@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// stepScript is a task that runs until the test creates the file "done".
-	stepScript = `echo started; until rm done 2>/dev/null; do sleep 0.01; done; echo finished`
+	// stepScript is a task that runs until the test creates the file "done". After a failure, it ends with the test's directory.
+	stepScript = `echo started; until rm done 2>/dev/null; do [ -e step.sh ] || exit; sleep 0.01; done; echo finished`
 	// loopScript lets its running step finish at SIGTERM.
 	loopScript = `trap 'stop=1' TERM; while [ -z "$stop" ]; do sh step.sh; done`
 	// masterScript stands in for gunicorn. It begins only when its parent has set the trap and sleeps in "wait".
