@@ -24,6 +24,9 @@ const (
 	signalTime = 200 * time.Millisecond
 )
 
+// shells run each script. Many entrypoints begin with "set -e".
+var shells = []string{"sh", "bash", "sh -e", "bash -e"}
+
 // A trappingJob is a script that runs under the key "mail", and is in the middle of a step.
 type trappingJob struct {
 	script
@@ -39,7 +42,7 @@ func startTrappingJob(r recipe, shell, code, flags string) trappingJob {
 		r.check(os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+text+"\n"), 0o700))
 	}
 
-	s := r.start(fmt.Sprintf(`cd '%s'; PATH=$PWD:$PATH; exec holdfast lock mail %s -- %s job.sh`, dir, flags, shell))
+	s := r.start(fmt.Sprintf(`cd '%s'; PATH=$PWD:$PATH; exec env --default-signal holdfast lock mail %s -- %s job.sh`, dir, flags, shell))
 	s.prints("started")
 	return trappingJob{s, r, dir}
 }
@@ -106,9 +109,9 @@ func testScriptsInTheirKillModes(r recipe) {
 	}{
 		{"passes SIGTERM on", entrypoint(r.T), true, 143},
 		{"sets a flag", loopScript + "; ./clean-up.sh", true, 0},
-		{"only cleans up", "trap './clean-up.sh; exit 1' TERM; sh step.sh", false, 1},
+		{"only cleans up", "trap './clean-up.sh; exit 1' TERM; sh step.sh || true", false, 1},
 	} {
-		for _, shell := range []string{"sh", "bash"} {
+		for _, shell := range shells {
 			r.Logf("%s, with a trap that %s", shell, c.trap)
 			job := startTrappingJob(r, shell, c.code, advisedFlags(r.T, c.trap))
 			r.check(job.cmd.Process.Signal(syscall.SIGTERM))
@@ -121,10 +124,23 @@ func testScriptsInTheirKillModes(r recipe) {
 	}
 }
 
-// testEntrypointWithAKilledServer checks that the workers of a killed server keep the key.
-func testEntrypointWithAKilledServer(r recipe) {
-	for _, shell := range []string{"sh", "bash"} {
-		job := startTrappingJob(r, shell, r.blocks[0], "--kill-mode mixed --kill-after 10m")
+// testEntrypoint checks that the running step keeps the key at each kind of stop, and if the server is killed.
+func testEntrypoint(r recipe) {
+	const flags = "--kill-mode mixed --kill-after 10m"
+	for _, shell := range shells {
+		for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
+			r.Logf("%s, %v twice", shell, signal)
+			job := startTrappingJob(r, shell, r.blocks[0], flags)
+			r.check(job.cmd.Process.Signal(signal))
+			time.Sleep(signalTime)
+			r.check(job.cmd.Process.Signal(signal))
+			job.finishSteps()
+			job.prints("cleaned up")
+			job.exits(128 + int(signal))
+		}
+
+		r.Logf("%s, with a killed server", shell)
+		job := startTrappingJob(r, shell, r.blocks[0], flags)
 		r.start(fmt.Sprintf(`kill -KILL "$(cat '%s/master.pid')"`, job.dir)).finish()
 		job.prints("cleaned up")
 		job.finishStep()

@@ -154,7 +154,7 @@ var recipes = map[string]func(r recipe){
 		r.await("production", 0, 0)
 	},
 	"Choose the kill mode":          testScriptsInTheirKillModes,
-	"Stop a program in mixed mode":  testEntrypointWithAKilledServer,
+	"Stop a program in mixed mode":  testEntrypoint,
 	"Hold a lock between CI stages": testCIStages,
 	"Scheduled jobs": func(r recipe) {
 		const key = "billing/report"

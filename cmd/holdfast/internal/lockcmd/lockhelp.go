@@ -14,7 +14,8 @@ as does any caller for the given period. Keep that above the lease and above the
 difference between the machines' start times, and well below the schedule's
 interval minus the job's duration: for an hourly job, use 10m, not 1h. Every
 caller of the key must use --once, or the job runs twice. Use one key per job: a
-different job with the same key would be skipped too.
+different job with the same key would be skipped too. Limit the run time with
+--at-most: behind timeout(1), an interrupted job can count as a success.
 
 If a failed job must not be repeated, use --at-least with these values. The
 others then skip the job (exit code 75), and a failover does not make all of
@@ -55,16 +56,16 @@ These can run without the lock, beside the next holder:
   - A background process that outlives the command. Have the script wait for it.
   - A daemon, or a process of another user. Put sudo before "holdfast lock".
   - The job behind ssh, docker or kubectl. Run "holdfast lock" on the far side.
-  - The child of a launcher that has exited. Add --kill-mode mixed, and limit
-    the run time with --at-most, not with timeout(1).
-  - The workers of a master process that exits by itself.
+  - The child of a launcher that exits at a signal. Add --kill-mode mixed, and
+    do not run the launcher under timeout(1).
+  - The workers of a master process or a launcher that exits by itself.
 
 By default, signals go to the command's whole process group. Add --kill-mode
 mixed for a program that handles SIGTERM and has child processes, such as Celery
 or OpenTofu, and for a launcher, such as "uv run" or npm. A script in front of
 them must use "exec", or pass SIGTERM on and wait. Also add the flag for a
-script whose trap lets the running step finish, but not if the trap only cleans
-up. In a systemd unit, set KillMode=mixed, whatever the --kill-mode.
+script that traps SIGTERM and waits for a background program, or whose trap lets
+a loop finish its item. In a systemd unit, always set KillMode=mixed.
 
 More help:
   holdfast help lock-details  scheduled jobs, shared locks and several keys

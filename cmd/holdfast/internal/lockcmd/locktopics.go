@@ -67,10 +67,12 @@ the interrupted attempt does not hold the lock.
 
 const signalsTopic = `"holdfast lock" runs its command in a new process group. By default, it forwards
 signals to the whole group. That suits a program that simply dies at SIGTERM,
-and a script that has no trap or whose trap only cleans up. If an interrupt
-arrives before the command has started, it is not started.
+and a script that runs its steps in the foreground, and has no trap or one that
+only cleans up. If an interrupt arrives before the command has started, it is
+not started.
 
-Where "holdfast lock --help" leaves the kill mode in doubt, this test decides:
+If in doubt about the kill mode, run this test. It overrides the advice in
+"holdfast lock --help":
 
   Run the command without holdfast, and send SIGTERM to its first process
   (kill PID) during its longest step. Use the default if that process does not
@@ -78,7 +80,7 @@ Where "holdfast lock --help" leaves the kill mode in doubt, this test decides:
   Otherwise use mixed, even if child processes remain.
 
 The test also applies to a launcher. With mixed, make or npm in front of a
-script that only cleans up does not stop until the script's step has ended.
+script that only cleans up may not stop until the script's step has ended.
 
 Child processes:
   - A background process that outlives the command runs without the lock, so
@@ -129,7 +131,8 @@ With --kill-mode mixed:
     with a code, the other processes get that signal, and the lock is held until
     they have exited. SIGTERM follows after --kill-after, and SIGKILL after as
     long again. On Linux, this covers the groups that they have created too.
-  - --at-most and a lost lock still lead to SIGKILL at the times given above.
+  - --at-most and a lost lock still lead to SIGKILL, at the same times as in the
+    default mode.
   - The whole group still gets Ctrl-C, Ctrl-\, Ctrl-Z and SIGKILL. On a terminal,
     a SIGINT or SIGQUIT from elsewhere can count as typed.
   - If holdfast has sent no SIGTERM yet, and is killed or is suspended until its
@@ -164,6 +167,6 @@ Signals:
     after SIGTERM. Kill the helper by its PID instead, and wait for it.
   - A command cannot prompt inside $(...) of an interactive bash, which ignores
     SIGTTIN there: "read" returns at once, and ssh-keygen loops under the lock.
-    Redirect the output to a file instead, or with GNU env, run
+    In place of $(...), redirect the output to a file. Or, with GNU env, run
     env --default-signal=TTIN,TTOU holdfast lock ...
 `
