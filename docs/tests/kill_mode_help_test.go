@@ -8,8 +8,7 @@ import (
 // Each clause of the test for the kill mode is needed, so its copy in the help must not drift from the guide's.
 func TestHelpHasTheGuidesTestForTheKillMode(t *testing.T) {
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
-	_, section, _ := strings.Cut(read(t, "docs/guide.md"), "# Choose the kill mode\n")
-	section, _, _ = strings.Cut(section, "\n#")
+	section := sectionOf(read(t, "docs/guide.md"), "Choose the kill mode")
 	quoted := strings.Join(matches(`(?m)^> (.*)$`, section), " ")
 	if quoted == "" {
 		t.Fatal("the guide quotes no test")

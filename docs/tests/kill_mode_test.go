@@ -80,7 +80,7 @@ func (j trappingJob) exits(want int) {
 
 // entrypoint returns the guide's script that passes SIGTERM on.
 func entrypoint(t *testing.T) string {
-	_, section, _ := strings.Cut(read(t, "docs/guide.md"), "# Stop a program in mixed mode\n")
+	section := sectionOf(read(t, "docs/guide.md"), "Stop a program in mixed mode")
 	blocks := codeBlocks(section, "sh")
 	if len(blocks) == 0 {
 		t.Fatal("the guide has no entrypoint")

@@ -67,6 +67,13 @@ func codeBlocks(page string, languages ...string) (blocks []codeBlock) {
 	return blocks
 }
 
+// sectionOf returns the text from a heading to the next one below the title's level, or "" if the page has no such heading.
+func sectionOf(page, heading string) string {
+	_, section, _ := strings.Cut(page, "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
+	return section
+}
+
 // matches returns the first group of every match.
 func matches(pattern, text string) (groups []string) {
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {

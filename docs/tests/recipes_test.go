@@ -295,8 +295,7 @@ func TestRecipes(t *testing.T) {
 	defer cl.Close()
 	for heading, test := range recipes {
 		t.Run(heading, func(t *testing.T) {
-			_, section, _ := strings.Cut(read(t, scheduledJobsPage)+read(t, "docs/guide.md"), "# "+heading+"\n")
-			section, _, _ = strings.Cut(section, "\n##")
+			section := sectionOf(read(t, scheduledJobsPage)+read(t, "docs/guide.md"), heading)
 			r := recipe{T: t, node: c.Nodes[0], cl: cl}
 			for _, b := range codeBlocks(section, "sh") {
 				r.blocks = append(r.blocks, b.code)
