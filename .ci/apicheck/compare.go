@@ -11,11 +11,9 @@ import (
 //
 // It is golang.org/x/exp/cmd/apidiff with one difference. That command reports a type that
 // has moved behind an alias as changed, along with every signature that mentions it, and does not compare
-// its fields and methods. This function compares such a type as if it had not moved.
+// its fields and methods. This function compares such a type as if it had not moved, for which it modifies after.
 func compare(before, after *apidiff.Module) (incompatible []string) {
-	restore := undoMoves(before, after)
-	defer restore()
-
+	undoMoves(before, after)
 	for _, c := range apidiff.ModuleChanges(before, after).Changes {
 		if !c.Compatible {
 			incompatible = append(incompatible, c.Message)
@@ -26,9 +24,7 @@ func compare(before, after *apidiff.Module) (incompatible []string) {
 
 // undoMoves finds the types that were defined in before and are aliases in after, and gives the
 // target of each alias the old package and name. apidiff identifies types by those two.
-// The caller must restore the targets before it uses after again.
-func undoMoves(before, after *apidiff.Module) (restore func()) {
-	originals := map[*types.TypeName]types.TypeName{}
+func undoMoves(before, after *apidiff.Module) {
 	for _, old := range before.Packages {
 		i := slices.IndexFunc(after.Packages, func(p *types.Package) bool { return p.Path() == old.Path() })
 		if i < 0 {
@@ -42,17 +38,8 @@ func undoMoves(before, after *apidiff.Module) (restore func()) {
 				continue
 			}
 			if target, ok := types.Unalias(is.Type()).(*types.Named); ok && target.Obj().Pkg() != pkg {
-				if _, renamed := originals[target.Obj()]; !renamed {
-					originals[target.Obj()] = *target.Obj()
-				}
 				*target.Obj() = *types.NewTypeName(is.Pos(), pkg, name, target)
 			}
-		}
-	}
-
-	return func() {
-		for obj, original := range originals {
-			*obj = original
 		}
 	}
 }

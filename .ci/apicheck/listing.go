@@ -11,7 +11,7 @@ import (
 	"golang.org/x/exp/apidiff"
 )
 
-const listingHeader = "# The public Go API. \"make api\" compares the code with it, and \"make api UPDATE=1\" rewrites it.\n"
+const listingHeader = "# The promised Go API. \"make api\" compares the code with it, and \"make api UPDATE=1\" rewrites it.\n"
 
 // checkListing compares the API in root with its listing, or with update rewrites the listing.
 func checkListing(root string, update bool) error {
@@ -46,7 +46,7 @@ func checkListing(root string, update bool) error {
 	if len(diff) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the public Go API differs from %s:\n  %s\nA released name stays for good. Unexport what users do not need, "+
+	return fmt.Errorf("the promised Go API differs from %s:\n  %s\nUsers may rely on each name once it is released. Unexport what users do not need, "+
 		"or move it under internal/. Then run \"make api UPDATE=1\" and commit the listing", listingFile, strings.Join(diff, "\n  "))
 }
 
@@ -155,7 +155,7 @@ func (l *lister) reach(t types.Type) {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
 		obj := t.Obj()
-		if pkg := obj.Pkg(); pkg != nil && strings.HasPrefix(pkg.Path(), l.module+"/") && (!obj.Exported() || isInternal(pkg.Path())) && !l.seen[obj] {
+		if pkg := obj.Pkg(); pkg != nil && strings.HasPrefix(pkg.Path(), l.module+"/") && (!obj.Exported() || !slices.Contains(promised, l.path(pkg))) && !l.seen[obj] {
 			l.seen[obj] = true
 			l.members("("+l.describe(t.Origin())+")", t.Origin())
 		}

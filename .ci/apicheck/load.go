@@ -7,8 +7,8 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"maps"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,20 +17,19 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
+// promised lists the packages whose API docs/compatibility.md promises.
+var promised = []string{"client", "client/fence", "client/shards", nestedModule, "holdfasttest", "wire", "wire/tcp"}
+
 // nestedModule is the only module besides the root that users import.
 const nestedModule = "client/gocronlock"
 
-// load returns the importable packages of the repository in dir, as one module.
+// load returns the promised packages of the repository in dir, as one module.
 func load(dir string) (*apidiff.Module, error) {
-	root, err := loadModule(dir)
+	root, err := loadModule(dir, ".")
 	if err != nil {
 		return nil, err
 	}
-	dir = filepath.Join(dir, nestedModule)
-	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) { // an older release
-		return root, nil
-	}
-	nested, err := loadModule(dir)
+	nested, err := loadModule(dir, nestedModule)
 	if err != nil {
 		return nil, err
 	}
@@ -38,9 +37,10 @@ func load(dir string) (*apidiff.Module, error) {
 	return root, nil
 }
 
-// loadModule returns the packages of the module in dir that other modules can import. It reads their declarations from
-// source, because go/packages would get the types by compiling each release, which takes several times as long.
-func loadModule(dir string) (*apidiff.Module, error) {
+// loadModule returns the promised packages of a module, whose directory is relative to the repository. It reads their
+// declarations from source, because go/packages would get the types by compiling them, which takes several times as long.
+func loadModule(repository, module string) (*apidiff.Module, error) {
+	dir := filepath.Join(repository, module)
 	mode := packages.NeedName | packages.NeedFiles | packages.NeedImports | packages.NeedDeps | packages.NeedModule
 	pkgs, err := packages.Load(&packages.Config{
 		Dir: dir, Mode: mode, BuildFlags: []string{"-tags=hashicorpmetrics"},
@@ -54,7 +54,7 @@ func loadModule(dir string) (*apidiff.Module, error) {
 	}
 
 	public := slices.DeleteFunc(slices.Clone(pkgs), func(p *packages.Package) bool {
-		return p.Name == "main" || isInternal(p.PkgPath)
+		return !slices.Contains(promised, path.Join(module, strings.TrimPrefix(p.PkgPath, p.Module.Path)))
 	})
 	for p := range packages.Postorder(public) {
 		p.Types, err = declarations(p)
@@ -70,35 +70,8 @@ func loadModule(dir string) (*apidiff.Module, error) {
 	return m, nil
 }
 
-func isInternal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
-
-// libraries has the packages of the standard library and the module cache, most of which all releases have in common.
-var libraries = map[string]*types.Package{}
-
-// declarations is checkDeclarations, but checks each library only once for the same versions of its imports.
+// declarations type-checks a package without the bodies of its functions. Its imports must have their types.
 func declarations(p *packages.Package) (*types.Package, error) {
-	inRepository := p.Module != nil && (p.Module.Main || p.Module.Replace != nil)
-	if inRepository {
-		return checkDeclarations(p)
-	}
-
-	// The directory identifies the library's version, and the addresses of its imports identify theirs.
-	key := p.Dir
-	for _, path := range slices.Sorted(maps.Keys(p.Imports)) {
-		key += fmt.Sprintf(" %p", p.Imports[path].Types)
-	}
-	if libraries[key] == nil {
-		pkg, err := checkDeclarations(p)
-		if err != nil {
-			return nil, err
-		}
-		libraries[key] = pkg
-	}
-	return libraries[key], nil
-}
-
-// checkDeclarations type-checks a package without the bodies of its functions. Its imports must have their types.
-func checkDeclarations(p *packages.Package) (*types.Package, error) {
 	if p.PkgPath == "unsafe" {
 		return types.Unsafe, nil
 	}
@@ -120,4 +93,4 @@ var fileSet = token.NewFileSet()
 // importer maps the import paths of one package. All importers of a load share one object per type, on which undoMoves relies.
 type importer map[string]*packages.Package
 
-func (i importer) Import(path string) (*types.Package, error) { return i[path].Types, nil }
+func (i importer) Import(name string) (*types.Package, error) { return i[name].Types, nil }

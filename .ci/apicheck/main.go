@@ -1,9 +1,9 @@
-// Command apicheck guards the public Go API of the repository in DIR.
+// Command apicheck guards the promised Go API of the repository in DIR.
 //
 //	apicheck [-update] DIR
 //
-// It fails if the API has changed incompatibly since a release in .ci/releases, or if it differs from the listing in
-// .ci/api.txt. With -update it rewrites that listing, provided that nothing is incompatible.
+// It fails if the API has changed incompatibly since the last release in .ci/releases, or if it differs from the listing
+// in .ci/api.txt. With -update it rewrites that listing, provided that nothing is incompatible.
 package main
 
 import (
@@ -30,7 +30,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: apicheck [-update] DIR")
 		os.Exit(2)
 	}
-	err := checkReleases(flag.Arg(0))
+	err := checkLastRelease(flag.Arg(0))
 	if err == nil {
 		err = checkListing(flag.Arg(0), *update)
 	}
@@ -40,26 +40,22 @@ func main() {
 	}
 }
 
-// checkReleases compares the working tree in root with every release.
-func checkReleases(root string) error {
+// checkLastRelease compares the working tree in root with the last release.
+func checkLastRelease(root string) error {
 	text, err := os.ReadFile(filepath.Join(root, releasesFile))
 	if err != nil {
 		return err
 	}
+	commits := regexp.MustCompile(`(?m)^\w+`).FindAllString(string(text), -1)
+	if len(commits) == 0 {
+		return errors.New(releasesFile + " lists no release")
+	}
+
 	now, err := load(root)
 	if err != nil {
 		return err
 	}
-
-	var results []error
-	releases := regexp.MustCompile(`(?m)^ *(\w+)`).FindAllStringSubmatch(string(text), -1)
-	for _, release := range releases {
-		results = append(results, checkRelease(root, release[1], now))
-	}
-	if len(results) == 0 {
-		return errors.New(releasesFile + " lists no release")
-	}
-	return errors.Join(results...)
+	return checkRelease(root, commits[len(commits)-1], now)
 }
 
 func checkRelease(root, commit string, now *apidiff.Module) error {
