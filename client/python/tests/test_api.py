@@ -1,9 +1,8 @@
-"""The public API against that of each release.
+"""The public API against that of the last release.
 
-api/VERSION.txt lists facts about a release, one per line, and all of them must still be true. A release without a
-file has the API of the one before. To record a release:
+api/released.txt lists facts about that release, one per line, and all of them must still be true. To record a release:
 
-    PYTHONPATH=src python3 tests/test_api.py > tests/api/VERSION.txt
+    PYTHONPATH=src python3 tests/test_api.py > tests/api/released.txt
 """
 
 import dataclasses
@@ -102,11 +101,10 @@ def facts() -> Iterator[str]:
     yield from (f"option {name} defaults to {getattr(Spec(), name)!r}" for name in Spec.__slots__)
 
 
-def test_every_released_api_still_holds() -> None:
-    releases, current = sorted(Path(__file__).parent.glob("api/*.txt")), set(facts())
-    assert releases
-    broken = [f"{path.stem}: {fact}" for path in releases for fact in path.read_text().splitlines()
-              if fact not in current]
+def test_released_api_still_holds() -> None:
+    released = (Path(__file__).parent / "api/released.txt").read_text().splitlines()
+    assert released
+    broken = sorted(set(released) - set(facts()))
     assert not broken, "no longer true:\n" + "\n".join(broken)
 
 

@@ -90,7 +90,7 @@ def test_released_api_still_holds(installed: Path) -> None:
     current = {f"{cls}.{name} {fact}" for cls in module.__all__
                for name, method in inspect.getmembers(getattr(module, cls), inspect.isfunction)
                for fact in function_facts(method)}
-    released = set((PROJECT / "tests/api/tooz/0.5.txt").read_text().splitlines())
+    released = set((PROJECT / "tests/api/tooz/released.txt").read_text().splitlines())
     assert released and not released - current
 
 

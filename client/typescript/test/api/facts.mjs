@@ -1,6 +1,6 @@
-// Lists facts about the public API of a built package, one per line. To record a release whose API has changed:
+// Lists facts about the public API of a built package, one per line. To record a release:
 //
-//     ./build && node test/api/facts.mjs . > test/api/VERSION.txt
+//     ./build && node test/api/facts.mjs . > test/api/released.txt
 
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";

@@ -15,9 +15,9 @@ import java.util.Map;
 import java.util.stream.Stream;
 
 /**
- * Lists facts about the public API, one per line. To record a release whose API has changed:
+ * Lists facts about the public API, one per line. To record a release:
  *
- * <pre>java -cp target/classes:target/test-classes io.github.holdfastlock.Api &gt; src/test/api/VERSION.txt</pre>
+ * <pre>java -cp target/classes:target/test-classes io.github.holdfastlock.Api &gt; src/test/api/released.txt</pre>
  */
 final class Api {
     private Api() { }

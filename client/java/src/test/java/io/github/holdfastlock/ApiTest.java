@@ -4,7 +4,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.io.File;
 import java.nio.file.Files;
 import java.util.ArrayList;
 import java.util.List;
@@ -12,14 +11,11 @@ import org.junit.jupiter.api.Test;
 
 class ApiTest {
     @Test
-    void everyReleasedApiStillHolds() throws Exception {
-        File[] releases = Node.PROJECT.resolve("src/test/api").toFile().listFiles();
-        assertTrue(releases.length > 0);
-        for (File release : releases) {
-            var broken = new ArrayList<>(Files.readAllLines(release.toPath()));
-            broken.removeAll(Api.facts());
-            assertEquals("", String.join("\n", broken), "no longer true of " + release.getName());
-        }
+    void releasedApiStillHolds() throws Exception {
+        var broken = new ArrayList<>(Files.readAllLines(Node.PROJECT.resolve("src/test/api/released.txt")));
+        assertFalse(broken.isEmpty());
+        broken.removeAll(Api.facts());
+        assertEquals("", String.join("\n", broken), "no longer true");
     }
 
     @Test
