@@ -52,7 +52,7 @@ test-race: ## the concurrent ones among those, with the race detector
 		$(RACE_TEST) -skip '^Test[A-L]' ./cluster/systemtest || failed=1; \
 		wait $$first && [ -z "$$failed" ]
 test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
-NIGHTLY = test-releases test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
+NIGHTLY = test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
 	test-recipes test-redis-libraries test-generated-clients test-bun-deno
 test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
 test-all: test test-race test-integration test-nightly ## all four tiers
@@ -119,8 +119,6 @@ test-redis-libraries: build ## Redis libraries for Java and Node.js, against the
 	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
 test-generated-clients: build ## HTTP clients from openapi-generator, against a cluster
 	cd deploy && $(INTEGRATION) -tags $(TAGS),integration,nightly -run TestGeneratedClients ./tests
-test-releases: build ## the programs of all releases, with this version
-	$(INTEGRATION) $$(.ci/integration-tests $$(grep -l forEachRelease cluster/clustertest/*_test.go)) -all-releases
 test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
 	$(INTEGRATION) -run 'TestRecoverySlips|TestScriptAfterMishaps' ./cluster/clustertest -all-slips
 test-drill: build ## a drill with a partition, under 200 jobs
@@ -161,7 +159,7 @@ lint: ## check the formatting, and run the linters and type checkers of all lang
 vulncheck: ## look for known vulnerabilities
 	.ci/vulncheck
 # The releases are in .ci/releases, and the listing is .ci/api.txt.
-api: ## compare the Go API with the releases and its listing; UPDATE=1 rewrites the listing
+api: ## compare the promised Go API with the last release and its listing; UPDATE=1 rewrites the listing
 	cd .ci/apicheck && $(GO) test ./... && $(GO) run . $(if $(UPDATE),-update) "$(CURDIR)"
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.

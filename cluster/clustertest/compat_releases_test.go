@@ -3,11 +3,9 @@
 package clustertest
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -45,29 +43,11 @@ func releases(t testing.TB) (all []release) {
 	return all
 }
 
-var allReleases = flag.Bool("all-releases", false, "build and test every release, not only the oldest and the newest")
-
-// forEachRelease runs a parallel subtest for the oldest and the newest release, or with -all-releases for each.
-func forEachRelease(t *testing.T, test func(*testing.T, release)) {
-	forEachReleaseSince(t, wire.Version, test)
-}
-
-// forEachReleaseSince is forEachRelease, without the releases that lack this version of the protocol.
-func forEachReleaseSince(t *testing.T, protocol uint8, test func(*testing.T, release)) {
-	chosen := releases(t)
-	if !*allReleases {
-		chosen = []release{chosen[0], chosen[len(chosen)-1]}
-	}
-	forReleases(t, slices.DeleteFunc(chosen, func(r release) bool { return r.protocol < protocol }), test)
-}
-
-func forReleases(t *testing.T, list []release, test func(*testing.T, release)) {
-	for _, r := range list {
-		t.Run(r.String(), func(t *testing.T) {
-			t.Parallel()
-			test(t, r)
-		})
-	}
+// lastRelease returns the release whose programs and interfaces this version must work with.
+func lastRelease(t testing.TB) release {
+	t.Helper()
+	all := releases(t)
+	return all[len(all)-1]
 }
 
 // binary returns the path of the release's program, built from the git history. It reports the commit as

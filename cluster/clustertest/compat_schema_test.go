@@ -12,8 +12,6 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // facts is a set of statements about one version.
@@ -48,10 +46,9 @@ func TestCompatibleChartValues(t *testing.T) {
 		f.addSchema(schema, "values", schema)
 		return f
 	}
-	forEachReleaseSince(t, wire.Version2, func(t *testing.T, r release) { // the chart came with that version
-		requireKept(t, record(t, r.source(t)), record(t, "../.."),
-			"values.backup.storage.size has a default", "values.prepareToGrow has type boolean", "values.external.type may be NodePort")
-	})
+	r := lastRelease(t)
+	requireKept(t, record(t, r.source(t)), record(t, "../.."),
+		"values.backup.storage.size has a default", "values.prepareToGrow has type boolean", "values.external.type may be NodePort")
 }
 
 // TestCompatibleOpenAPI requires every released operation of the HTTP API, with its fields, statuses and error
@@ -67,16 +64,15 @@ func TestCompatibleOpenAPI(t *testing.T) {
 		}
 		return f
 	}
-	forEachReleaseSince(t, wire.Version2, func(t *testing.T, r release) { // the HTTP API came with that version
-		old, now := record(t, r.source(t)), record(t, "../..")
-		requireKept(t, old, now, "post /v1/acquire request.shared has type boolean", "get /v1/holders ?key exists",
-			"post /v1/acquire 200.token has type string", "post /v1/renew request requires lease")
-		for fact := range now {
-			if operation, _, ok := strings.Cut(fact, " request requires "); ok && old[operation+" exists"] && !old[fact] {
-				t.Errorf("released requests fail now: %s", fact)
-			}
+	r := lastRelease(t)
+	old, now := record(t, r.source(t)), record(t, "../..")
+	requireKept(t, old, now, "post /v1/acquire request.shared has type boolean", "get /v1/holders ?key exists",
+		"post /v1/acquire 200.token has type string", "post /v1/renew request requires lease")
+	for fact := range now {
+		if operation, _, ok := strings.Cut(fact, " request requires "); ok && old[operation+" exists"] && !old[fact] {
+			t.Errorf("released requests fail now: %s", fact)
 		}
-	})
+	}
 }
 
 // readDocument reads YAML or JSON.

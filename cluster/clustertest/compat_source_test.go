@@ -19,16 +19,12 @@ import (
 	"testing"
 )
 
-// TestCompatibleSettings sets every environment variable of a release, and then every key of its
+// TestCompatibleSettings sets every environment variable of the last release, and then every key of its
 // configuration file. The working tree must accept them, while it rejects unknown names.
 func TestCompatibleSettings(t *testing.T) {
 	t.Parallel()
-	forEachRelease(t, checkSettings)
-}
-
-func checkSettings(t *testing.T, r release) {
 	dir := t.TempDir()
-	old := &surface{t: t, program: r.binary(t)}
+	old := &surface{t: t, program: lastRelease(t).binary(t)}
 	old.output("certs", dir, "--peers", "n1=127.0.0.1")
 	write := func(name, text string) string {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -99,10 +95,7 @@ func checkSettings(t *testing.T, r release) {
 func TestCompatibleStructTags(t *testing.T) {
 	t.Parallel()
 	now := slices.Collect(maps.Values(structKeys(t, "../..")))
-	forEachRelease(t, func(t *testing.T, r release) { checkStructKeys(t, structKeys(t, r.source(t)), now) })
-}
-
-func checkStructKeys(t *testing.T, old map[string][]string, now [][]string) {
+	old := structKeys(t, lastRelease(t).source(t))
 	if len(old) == 0 {
 		t.Fatal("found no struct tags in the release")
 	}

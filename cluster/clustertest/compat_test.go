@@ -11,32 +11,27 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// The TestCompatible tests fail when something that users of a release rely on disappears. The baseline
+// The TestCompatible tests fail when something that users of the last release rely on disappears. The baseline
 // is always the release itself, so there is no list to maintain. `make api` does the same for the Go API.
 
-// TestCompatibleSurface runs the same session against a release and the working tree. Every
+// TestCompatibleSurface runs the same session against the last release and the working tree. Every
 // command, flag, exit code, JSON key, route and metric that the release shows must still be there.
 func TestCompatibleSurface(t *testing.T) {
 	t.Parallel()
-	forEachRelease(t, func(t *testing.T, r release) {
-		old := recordSurface(t, r.binary(t), r.protocol, nil)
-		now := recordSurface(t, Binary(t), r.protocol, old.routes)
-		samples := []string{"flag holdfast member list -o, --output", "exit code 75", "route POST /v1/locks/break", "variable HOLDFAST_TOKEN"}
-		if r.protocol >= wire.Version2 {
-			samples = append(samples, "flag holdfast lock --at-least", `"acquire pool --limit 3 --lease 1h -o json" exits with 0`,
-				`HTTP 307 not_leader to POST /v1/acquire {"key": "http"}`, `HTTP 409 timeout to POST /v1/acquire {"key": "http", "wait": 0}`)
+	r := lastRelease(t)
+	old := recordSurface(t, r.binary(t), nil)
+	now := recordSurface(t, Binary(t), old.routes)
+	samples := []string{"flag holdfast member list -o, --output", "exit code 75", "route POST /v1/locks/break", "variable HOLDFAST_TOKEN",
+		"flag holdfast lock --at-least", `"acquire pool --limit 3 --lease 1h -o json" exits with 0`,
+		`HTTP 307 not_leader to POST /v1/acquire {"key": "http"}`, `HTTP 409 timeout to POST /v1/acquire {"key": "http", "wait": 0}`}
+	walkSource(t, r.source(t), func(_ string, n ast.Node) {
+		if lit, ok := n.(*ast.BasicLit); ok && metricLiteral.MatchString(lit.Value) {
+			samples = append(samples, "metric "+strings.Trim(lit.Value, `"`))
 		}
-		walkSource(t, r.source(t), func(_ string, n ast.Node) {
-			if lit, ok := n.(*ast.BasicLit); ok && metricLiteral.MatchString(lit.Value) {
-				samples = append(samples, "metric "+strings.Trim(lit.Value, `"`))
-			}
-		})
-		requireKept(t, old.facts, now.facts, samples...)
 	})
+	requireKept(t, old.facts, now.facts, samples...)
 }
 
 var (
@@ -54,17 +49,15 @@ type surface struct {
 	routes  []string
 }
 
-// recordSurface starts a cluster on a program and uses the features of a protocol version. With nil routes
+// recordSurface starts a cluster on a program and uses its features. With nil routes
 // it asks a node for them.
-func recordSurface(t *testing.T, program string, protocol uint8, routes []string) *surface {
+func recordSurface(t *testing.T, program string, routes []string) *surface {
 	s := &surface{t: t, program: program, facts: facts{}, routes: routes}
 	dir := t.TempDir()
 	s.output("certs", dir, "--peers", "node=127.0.0.1") // one metric exists only with TLS
-	c := newCluster(t, &Cluster{HTTP: protocol >= wire.Version2, Flags: []string{"--admin-pprof", "--peer-tls-ca", dir + "/ca.pem",
+	c := newCluster(t, &Cluster{HTTP: true, Flags: []string{"--admin-pprof", "--peer-tls-ca", dir + "/ca.pem",
 		"--peer-tls-cert", dir + "/node.pem", "--peer-tls-key", dir + "/node-key.pem"}}, 3)
-	if strings.Contains(s.output("serve", "--help"), "--metrics-prefixes") { // some metrics exist only with it
-		c.Flags = append(c.Flags, "--metrics-prefixes", "k")
-	}
+	c.Flags = append(c.Flags, "--metrics-prefixes", "k") // some metrics exist only with it
 	for _, n := range c.Nodes {
 		n.Program = program
 	}
@@ -87,11 +80,9 @@ func recordSurface(t *testing.T, program string, protocol uint8, routes []string
 		"query free -o json", "locks -o json", "status -o json", "member list -o json", "ping -o json",
 		"version -o json", "snapshot save FILE -o json", "snapshot inspect FILE -o json", "break other -o json",
 		"member promote n9", "lock x -- /no/such/program", "lock x -- /dev/null", "acquire", "serve --check-config")
-	if protocol >= wire.Version2 {
-		c.awaitProtocol2()
-		s.recordVersion2()
-		s.recordHTTP(leader, c.Others(leader)[0])
-	}
+	c.awaitProtocol2()
+	s.recordVersion2()
+	s.recordHTTP(leader, c.Others(leader)[0])
 	s.recordRoutes(leader)
 	s.recordMetrics(leader)
 	s.recordLines(strings.NewReplacer("TOKEN", token),

@@ -56,10 +56,9 @@
 //
 // TestBadInput reads its tables from wire/PROTOCOL.md.
 //
-// TestRollingUpgrade, TestReleasedClient and the TestCompatible tests build the oldest and the newest release in
-// .ci/releases from the git history, or each with -all-releases.
-// Without the history they are skipped, or fail if CI=true. TestReleasedData
-// opens data directories and backups that those releases have written. TestMixedVersions combines the
+// TestRollingUpgrade, TestReleasedClient and the TestCompatible tests build the last release in .ci/releases from
+// the git history. Without the history they are skipped, or fail if CI=true. TestReleasedData
+// opens the data directories and backups that every release has written. TestMixedVersions combines the
 // first release with protocol version 2. See docs/internals/changing-formats.md.
 //
 // Directory mutants holds the mutation tests, and directory browser tests the status page.

@@ -18,8 +18,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // httpTarget is a server of BenchmarkHTTP.
@@ -32,17 +30,13 @@ type httpTarget struct {
 // A poster sends one caller's requests, and returns the body of each response.
 type poster func(path, body string) ([]byte, error)
 
-// BenchmarkHTTP compares the lock+unlock rate of 64 HTTP callers with that of each release, and with the bound that
+// BenchmarkHTTP compares the lock+unlock rate of 64 HTTP callers with that of the last release, and with the bound that
 // HTTP itself sets: a net/http server that sends a constant. It also reports the CPU time per pair of the cluster's
 // three nodes together and of the callers; for the bound, the latter includes the server. The servers take turns,
 // and each figure is the median of the rounds, whose number is -benchtime, such as 3x.
 func BenchmarkHTTP(b *testing.B) {
-	targets := []httpTarget{startHTTPTarget(b, "tree", "")}
-	for _, r := range releases(b) {
-		if r.protocol >= wire.Version2 {
-			targets = append(targets, startHTTPTarget(b, r.String(), r.binary(b)))
-		}
-	}
+	last := lastRelease(b)
+	targets := []httpTarget{startHTTPTarget(b, "tree", ""), startHTTPTarget(b, last.String(), last.binary(b))}
 	constant := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("Content-Type", "application/json")

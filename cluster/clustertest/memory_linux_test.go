@@ -117,8 +117,7 @@ func BenchmarkBreakAMillion(b *testing.B) {
 // shards, which a view forces the table to copy. Run it with -benchtime 1x.
 func BenchmarkLoadBesideAMillion(b *testing.B) {
 	const grants, rounds = 1_000_000, 3
-	all := releases(b)
-	last := all[len(all)-1]
+	last := lastRelease(b)
 	measure := func(b *testing.B, program string) {
 		c := startWithMemory(b, 1024, func(n *Node) { n.Program = program }, "--max-grants", "2000000")
 		c.awaitProtocol2()

@@ -7,51 +7,35 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestLockCommandsWithReleasedCluster runs today's lock commands against a node of each release. What that
-// release offers works, and everything else is refused before a command is started.
+// TestLockCommandsWithReleasedCluster runs today's lock commands against a node of the last release.
 func TestLockCommandsWithReleasedCluster(t *testing.T) {
 	t.Parallel()
-	forEachRelease(t, runLockCommands)
-}
-
-func runLockCommands(t *testing.T, r release) {
-	old, c := r.binary(t), New(t, 1)
+	old, c := lastRelease(t).binary(t), New(t, 1)
 	c.Nodes[0].Program = old
 	c.Start()
 	c.WaitReady()
-	const unsupported = `^holdfast: .*not supported by this cluster: .*upgrade.*\n$`
 	type step struct {
 		line   string
 		code   int
 		output string // stdout and then stderr
 	}
 	steps := []step{
-		{"acquire held --lease 255s --label ci", 0, `^KEY +TOKEN +EXPIRES\nheld +\d+ +\S+\n(holdfast: acted on cluster test\n)?$`},
-		{"query held", 0, `^KEY +STATE +TOKEN +REMAINING +WAITERS( +LABEL)?\nheld +held +\d+ +\S+ +0( +ci)?\n$`},
+		{"acquire held --lease 255s --label ci", 0, `^KEY +TOKEN +EXPIRES\nheld +\d+ +\S+\nholdfast: acted on cluster test\n$`},
+		{"query held", 0, `^KEY +STATE +TOKEN +REMAINING +WAITERS +LABEL\nheld +held +\d+ +\S+ +0 +ci\n$`},
 		{"query held -o json", 0, `"holders": \[\s+\{\s+"token": "\d+"`},
 		{"query free", 1, `free +free`},
-		{"lock held --wait 0s -- echo ran", 75, `^holdfast: .*held by (another client|ci) \(token \d+\)`},
+		{"lock held --wait 0s -- echo ran", 75, `^holdfast: .*held by ci \(token \d+\)`},
 		{"lock a b -- echo ran", 0, `^ran\n$`},
 		{"lock a -- NEW lock a -- echo ran", 75, `^holdfast: .*a parent`},
-		{"lock a -- OLD query a", 0, `a +held`}, // the release rejects variables that it does not know
+		{"lock a -- OLD query a", 0, `a +held`},
 	}
 	for _, flags := range []string{"--limit 2", "--shared", "--value v", "--lease 1h", "--wait 1h", "--cluster-name " + c.Name,
 		"--once 1m --wait 5s", "--at-least 1h"} {
-		if line := "lock b " + flags + " -- echo ran"; r.protocol < wire.Version2 {
-			steps = append(steps, step{line, 77, unsupported})
-		} else {
-			steps = append(steps, step{line, 0, `^ran\n$`})
-		}
+		steps = append(steps, step{"lock b " + flags + " -- echo ran", 0, `^ran\n$`})
 	}
-	if r.protocol < wire.Version2 {
-		steps = append(steps, step{"release held 1 --after 1m", 77, unsupported}, step{"watch b", 77, unsupported}, step{"query b", 1, `b +free`})
-	} else {
-		steps = append(steps, step{"lock b --wait 0s -- echo ran", 75, `^holdfast: `})
-	}
+	steps = append(steps, step{"lock b --wait 0s -- echo ran", 75, `^holdfast: `})
 	for _, step := range steps {
 		args := strings.Fields(step.line)
 		for i, arg := range args {
@@ -69,27 +53,26 @@ func runLockCommands(t *testing.T, r release) {
 
 func TestEachVoterOfReleasedCluster(t *testing.T) {
 	t.Parallel()
-	forEachRelease(t, func(t *testing.T, r release) {
-		c := New(t, 3)
-		var admins []string
-		for _, n := range c.Nodes {
-			n.Program = r.binary(t)
-			admins = append(admins, n.Admin)
+	r := lastRelease(t)
+	c := New(t, 3)
+	var admins []string
+	for _, n := range c.Nodes {
+		n.Program = r.binary(t)
+		admins = append(admins, n.Admin)
+	}
+	c.Start()
+	c.WaitReady()
+	job := StartProcess(t, c.cliEnv(), Binary(t), "lock", "job", "--", "sh", "-c", "echo started; exec sleep 600")
+	Within(t, Patience, func() error {
+		if job.Out.String() == "" {
+			return errors.New("the job has not started")
 		}
-		c.Start()
-		c.WaitReady()
-		job := StartProcess(t, c.cliEnv(), Binary(t), "lock", "job", "--", "sh", "-c", "echo started; exec sleep 600")
-		Within(t, Patience, func() error {
-			if job.Out.String() == "" {
-				return errors.New("the job has not started")
-			}
-			return nil
-		})
-
-		p := StartProcess(t, nil, Binary(t), "leader", "transfer", "--each", "-o", "json", "--admin-endpoints", strings.Join(admins, ","))
-		code := p.Wait(3 * Patience)
-		if out := p.Out.String(); code != 0 || !strings.HasPrefix(out, "{") || strings.Count(out, `"renewed": 1`) != 3 {
-			t.Errorf("exit code %d:\n%s%s", code, p.Out, p.Err)
-		}
+		return nil
 	})
+
+	p := StartProcess(t, nil, Binary(t), "leader", "transfer", "--each", "-o", "json", "--admin-endpoints", strings.Join(admins, ","))
+	code := p.Wait(3 * Patience)
+	if out := p.Out.String(); code != 0 || !strings.HasPrefix(out, "{") || strings.Count(out, `"renewed": 1`) != 3 {
+		t.Errorf("exit code %d:\n%s%s", code, p.Out, p.Err)
+	}
 }

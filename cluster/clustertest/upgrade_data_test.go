@@ -23,18 +23,18 @@ import (
 // with released versions, and compares them with what those versions reported.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
-	forReleases(t, releases(t), func(t *testing.T, r release) {
+	for _, r := range releases(t) {
 		for _, store := range []string{"wal", "bolt"} {
 			for name, test := range map[string]func(*fixture){
 				"inspect": (*fixture).inspect, "serve": (*fixture).serve, "restore": (*fixture).restore, "recover": (*fixture).recover,
 			} {
-				t.Run(store+"/"+name, func(t *testing.T) {
+				t.Run(r.String()+"/"+store+"/"+name, func(t *testing.T) {
 					t.Parallel()
 					test(&fixture{t: t, from: r, dir: unpack(t, fmt.Sprintf("testdata/upgrade/%s-%s.tar.gz", r, store)), c: New(t, 1)})
 				})
 			}
 		}
-	})
+	}
 }
 
 // fixture is an unpacked archive, and a cluster of one node that has not been started.

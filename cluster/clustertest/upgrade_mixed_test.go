@@ -260,18 +260,12 @@ func (m *mixed) oldReleaseStaysOut() {
 	m.c.WaitVoters("n1 n2 n3")
 }
 
-// TestReleasedClient runs each release's commands, and so its Go client, against this version.
+// TestReleasedClient runs the last release's commands, and so its Go client, against this version.
 func TestReleasedClient(t *testing.T) {
 	t.Parallel()
-	forEachRelease(t, func(t *testing.T, r release) {
-		r.binary(t) // a build must not delay the running nodes
-		c := Start(t, 3)
-		useReleasedClient(t, r, c, c.WaitReady())
-	})
-}
-
-func useReleasedClient(t testing.TB, r release, c *Cluster, leader *Node) {
-	old := r.binary(t)
+	old := lastRelease(t).binary(t) // first, because a build must not delay the running nodes
+	c := Start(t, 3)
+	leader := c.WaitReady()
 	conn, _ := leader.dial2(t)
 	pool := freshKey("pool")
 	req := wire.Request{Limit: 2, LeaseMS: 3_600_000, Value: []byte("v"), Text: []byte(pool)}
@@ -292,12 +286,8 @@ func useReleasedClient(t testing.TB, r release, c *Cluster, leader *Node) {
 		c.runProgram(old, 0, args...)
 	}
 	file := filepath.Join(t.TempDir(), "backup.tar")
-	if r.protocol >= wire.Version2 {
-		useReleasedVersion2(t, c, old, pool)
-		c.runProgram(old, 0, "snapshot", "save", file)
-	} else if out := c.runProgram(old, 70, "snapshot", "save", file); !strings.Contains(out, "newer holdfast") {
-		t.Errorf("saving a backup that it cannot verify: %s", out)
-	}
+	useReleasedVersion2(t, c, old, pool)
+	c.runProgram(old, 0, "snapshot", "save", file)
 	c.runProgram(old, 0, "release", pool, fmt.Sprint(newest))
 	c.runProgram(old, 0, "lock", pool, "--wait", "0", "--", "true")
 }

@@ -10,57 +10,47 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // TestRepeatedRestoreBesideRelease restores a backup at a node of a release, and then twice at a node of this
 // version. The repetitions add no holder, and the replicas of both versions agree.
 func TestRepeatedRestoreBesideRelease(t *testing.T) {
 	t.Parallel()
-	forEachRelease(t, func(t *testing.T, r release) {
-		c, file := New(t, 3), filepath.Join(t.TempDir(), "backup.tar")
-		old, current := c.Nodes[0], c.Nodes[2]
-		old.Program, c.Nodes[1].Program = r.binary(t), r.binary(t)
-		c.Start()
-		c.WaitReady()
-		lines := []string{"job --lease 255s"}
-		if r.protocol >= wire.Version2 {
-			c.awaitProtocol2()
-			lines = append(lines, "pool --limit 4 --lease 1h --value v", "pool --limit 4 --lease 1h", "read --shared --lease 1h")
+	r := lastRelease(t)
+	c, file := New(t, 3), filepath.Join(t.TempDir(), "backup.tar")
+	old, current := c.Nodes[0], c.Nodes[2]
+	old.Program, c.Nodes[1].Program = r.binary(t), r.binary(t)
+	c.Start()
+	c.WaitReady()
+	c.awaitProtocol2()
+	lines := []string{"job --lease 255s", "pool --limit 4 --lease 1h --value v", "pool --limit 4 --lease 1h", "read --shared --lease 1h"}
+	for _, line := range lines {
+		c.operate(strings.Fields("acquire " + line)...)
+	}
+	c.operate("snapshot", "save", file)
+	breakLocks := func(locks ...admin.Lock) {
+		for _, l := range locks {
+			c.operate("break", l.Key, "--token", l.Token)
 		}
-		for _, line := range lines {
-			c.operate(strings.Fields("acquire " + line)...)
+	}
+	restore := func(at *Node, want string) []admin.Lock {
+		t.Helper()
+		out := c.operate("snapshot", "restore", file, "--admin-endpoints", at.Admin)
+		locks := c.WaitReady().Locks("").Locks
+		if !strings.Contains(out, want) || len(locks) != len(lines) {
+			t.Fatalf("restore at %s says %q, want %q, and leaves %+v", at.ID, out, want, locks)
 		}
-		c.operate("snapshot", "save", file)
-		breakLocks := func(locks ...admin.Lock) {
-			for _, l := range locks {
-				c.operate("break", l.Key, "--token", l.Token)
-			}
-		}
-		restore := func(at *Node, want string) []admin.Lock {
-			t.Helper()
-			out := c.operate("snapshot", "restore", file, "--admin-endpoints", at.Admin)
-			locks := c.WaitReady().Locks("").Locks
-			if !strings.Contains(out, want) || len(locks) != len(lines) {
-				t.Fatalf("restore at %s says %q, want %q, and leaves %+v", at.ID, out, want, locks)
-			}
-			return locks
-		}
-		breakLocks(c.WaitLeader().Locks("").Locks...)
-		first := restore(old, fmt.Sprintf("%d of %[1]d locks", len(lines)))
-		second := restore(current, fmt.Sprint(len(lines), " already present"))
-		if !slices.EqualFunc(first, second, func(a, b admin.Lock) bool { return a.Token == b.Token }) {
-			t.Errorf("the locks changed from %+v to %+v", first, second)
-		}
-		breakLocks(second[len(second)/2])
-		restore(current, "restored 1 of")
-		Eventually(t, func() error { // the first release has no digest of the configuration, which sameState needs
-			if a, b := old.Digest(), current.Digest(); a.AppliedIndex != b.AppliedIndex || a.Digest != b.Digest {
-				return fmt.Errorf("the release has the state %+v, and this version %+v", a, b)
-			}
-			return nil
-		})
-	})
+		return locks
+	}
+	breakLocks(c.WaitLeader().Locks("").Locks...)
+	first := restore(old, fmt.Sprintf("%d of %[1]d locks", len(lines)))
+	second := restore(current, fmt.Sprint(len(lines), " already present"))
+	if !slices.EqualFunc(first, second, func(a, b admin.Lock) bool { return a.Token == b.Token }) {
+		t.Errorf("the locks changed from %+v to %+v", first, second)
+	}
+	breakLocks(second[len(second)/2])
+	restore(current, "restored 1 of")
+	sameState(t, c)
 }
 
 // awaitProtocol2 waits until every node knows that all members have version 2.

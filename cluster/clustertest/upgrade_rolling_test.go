@@ -26,19 +26,18 @@ const (
 	maxSteadyLines, maxStepLines = 3, 30
 )
 
-// TestRollingUpgrade upgrades a loaded cluster from each release, one node at a time. Each
+// TestRollingUpgrade upgrades a loaded cluster from the last release, one node at a time. Each
 // version leads two followers of the other, sends it a snapshot and transfers leadership to it.
-// The load uses every kind of lock that the release has.
+// The load uses every kind of lock.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	forEachRelease(t, func(t *testing.T, r release) {
-		for _, store := range []string{"wal", "bolt"} {
-			t.Run(store, func(t *testing.T) {
-				t.Parallel()
-				startUpgrade(t, r, store).run()
-			})
-		}
-	})
+	r := lastRelease(t)
+	for _, store := range []string{"wal", "bolt"} {
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			startUpgrade(t, r, store).run()
+		})
+	}
 }
 
 func (u *upgrade) run() {
@@ -90,12 +89,8 @@ func startUpgrade(t *testing.T, r release, store string) *upgrade {
 		t.Fatal(err)
 	}
 	t.Cleanup(u.client.Close)
-	if r.protocol < wire.Version2 {
-		u.load = startLoad(t, u.c, seed(t), 8, 3, 1)
-	} else {
-		u.c.awaitProtocol2()
-		u.load = startMixedLoad(t, u.c, seed(t))
-	}
+	u.c.awaitProtocol2()
+	u.load = startMixedLoad(t, u.c, seed(t))
 	u.checkLogs("bootstrap", 2*maxStepLines)
 	return u
 }
@@ -105,7 +100,7 @@ func startUpgrade(t *testing.T, r release, store string) *upgrade {
 func (u *upgrade) step(name string, leader *Node, change func()) {
 	u.t.Helper()
 	options := []client.AcquireOption{client.WithLease(time.Minute)}
-	if u.from.protocol >= wire.Version2 && len(u.held)%2 == 0 {
+	if len(u.held)%2 == 0 {
 		options = []client.AcquireOption{client.WithLease(time.Hour), client.WithLimit(2), client.WithValue(name)}
 	}
 	lock, err := u.client.Acquire(u.t.Context(), fmt.Sprint("held", len(u.held)), options...)

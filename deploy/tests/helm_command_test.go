@@ -103,6 +103,13 @@ func (s *apiServer) upgrade(chart, values string, flags ...string) []string {
 // The commits of the first two releases that have a chart.
 const release02, release03 = "a36f0d0", "be9331a"
 
+// lastRelease returns the commit of the last release.
+func lastRelease(t *testing.T) string {
+	t.Helper()
+	commits := regexp.MustCompile(`(?m)^\w{40}`).FindAllString(read(t, "../.ci/releases"), -1)
+	return commits[len(commits)-1]
+}
+
 // releasedChart returns the directory of a release's chart.
 func releasedChart(t *testing.T, commit string) string {
 	t.Helper()
@@ -208,18 +215,15 @@ func TestKubectlRecipeStopsAtFailedCheck(t *testing.T) {
 	}
 }
 
-// An upgrade from a released chart changes no immutable field, also without the values that it lacked.
+// An upgrade from the last release's chart changes no immutable field, also without the values that it lacked.
 func TestChartUpgradesFromRelease(t *testing.T) {
 	t.Parallel()
-	commits := regexp.MustCompile(`(?m)^\w{40}`).FindAllString(read(t, "../.ci/releases"), -1)
-	for _, commit := range commits[1:] { // the first release has no chart
-		released := releasedChart(t, commit)
-		for _, name := range []string{"minimal", "own files", "customized"} {
-			s := newAPIServer(t)
-			s.mustHelm(s.upgrade(released, chartVariants[name], "--skip-schema-validation")...)
-			s.mustHelm(s.upgrade(chartDir, "", "--reuse-values")...)
-			s.mustHelm(s.upgrade(chartDir, chartVariants[name], "--set", "commonLabels.team=a,serviceAccount.create=true")...)
-		}
+	released := releasedChart(t, lastRelease(t))
+	for _, name := range []string{"minimal", "own files", "customized"} {
+		s := newAPIServer(t)
+		s.mustHelm(s.upgrade(released, chartVariants[name])...)
+		s.mustHelm(s.upgrade(chartDir, "", "--reuse-values")...)
+		s.mustHelm(s.upgrade(chartDir, chartVariants[name], "--set", "commonLabels.team=a,serviceAccount.create=true")...)
 	}
 }
 

@@ -43,8 +43,7 @@ func newLiveCluster(t *testing.T) *liveCluster {
 	t.Log(out)
 
 	docker(t, "version") // needImage would skip the test, which looks like a success
-	commits := regexp.MustCompile(`(?m)^\w{40}`).FindAllString(read(t, "../.ci/releases"), -1)
-	last := commits[len(commits)-1]
+	last := lastRelease(t)
 	c.image = needImage(t)
 	c.applicationImage = applicationImage(t)
 	c.releasedImage = c.buildRelease(t, last)
