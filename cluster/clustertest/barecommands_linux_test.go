@@ -81,7 +81,7 @@ func TestBareCommandsOnANode(t *testing.T) {
 	// With this wait, only an answer at once ends the command within the test's patience.
 	expect(69, "cluster prod, set --endpoints .* to "+endpoints, "lock", "k", "--wait", "1h", "--", "true")
 	expect(0, "", "acquire", "k", "--lease", "1h", "--endpoints", endpoints)
-	StartProcess(t, nil, Binary(t), "acquire", "k", "--wait", "1h", "--endpoints", endpoints)
+	StartProcess(t, nil, Binary(t), "acquire", "k", "--lease", "15s", "--wait", "1h", "--endpoints", endpoints)
 	settle(func(s admin.Status) bool { return s.Node != "n2" || s.Waiters == 1 })
 	expect(0, "1 held +1 waiting", "top")
 

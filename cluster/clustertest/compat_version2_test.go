@@ -16,10 +16,10 @@ func (s *surface) recordVersion2() {
 	s.recordVariables("lock", "env1", "env2", "--", "env")
 	s.recordLines(strings.NewReplacer("TOKEN", s.token("acquire", "pool", "--limit", "3", "--lease", "1h", "--value", "v")),
 		"acquire pool --limit 3 --lease 1h -o json", "acquire read --shared --lease 1h -o json", "query pool -o json",
-		"acquire pool --wait 0s -E 0", "lock pool --wait 0s -E 9 -- true", "lock once --at-least 1h -- true",
+		"acquire pool --lease 15s --wait 0s -E 0", "lock pool --wait 0s -E 9 -- true", "lock once --at-least 1h -- true",
 		"lock once --wait 0s -- true", "keep pool TOKEN --lease 2h -o json", "break pool", "locks -o json",
 		"release pool TOKEN --after 1h -o json", "break pool --token TOKEN -o json", "status -o json",
-		"query pool --cluster-name another", "acquire pool --shared --limit 2")
+		"query pool --cluster-name another", "acquire pool --lease 15s --shared --limit 2")
 }
 
 // recordHTTP records the status, error code and JSON of requests to the HTTP API.

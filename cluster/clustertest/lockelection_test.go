@@ -95,7 +95,7 @@ func TestWaitingCommandMoves(t *testing.T) {
 	c := Start(t, 3)
 	old := c.WaitLeader()
 	token := old.Dial().Lock("job", 60)
-	cmd := c.CLI("acquire", "job", "--wait", "60s", "-o", "json")
+	cmd := c.CLI("acquire", "job", "--lease", "15s", "--wait", "60s", "-o", "json")
 	Eventually(t, func() error { return waiters(old.Dial().Query("job"), 1) })
 	old.Stop()
 	conn := c.WaitReady().Dial()
@@ -109,7 +109,7 @@ func TestWaitingCommandMoves(t *testing.T) {
 		t.Fatalf("the key says %+v, the command printed %s", s, cmd.Out)
 	}
 	// After kill -9 of the leader there is no quorum, so the waiter cannot find out whether it was granted.
-	cmd = c.CLI("acquire", "job", "--wait", "5s")
+	cmd = c.CLI("acquire", "job", "--lease", "15s", "--wait", "5s")
 	Eventually(t, func() error { return waiters(conn.Query("job"), 1) })
 	c.WaitLeader().Kill()
 	if code := cmd.Wait(Patience); code != 76 {

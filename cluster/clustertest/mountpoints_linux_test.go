@@ -25,7 +25,7 @@ func TestClearMountPoints(t *testing.T) {
 	}
 	// The second mount keeps the volume's files while it is unmounted.
 	reboot("mkdir /var/lib/disk; mount --bind /var/lib/holdfast /var/lib/disk; umount /var/lib/holdfast")
-	h.expect(0, "", asOps+"holdfast acquire long --wait 0")
+	h.expect(0, "", asOps+"holdfast acquire long --lease 15s --wait 0")
 	reboot("mount --bind /var/lib/disk /var/lib/holdfast")
 
 	clearUp := ". /etc/holdfast/holdfast.env\n" + shellBlocks(t, "damaged-nodes.md", "After a boot without the volumes")[0]

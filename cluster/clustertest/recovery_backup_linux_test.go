@@ -36,7 +36,7 @@ func TestRebuildFromBackup(t *testing.T) {
 	r.on("10.0.0.1", 0, `"memory_budget":1048576`, "holdfast examine-host prod n1 /var/lib/holdfast")
 	r.on("10.0.0.1", 0, "", "sed -i /^memory-budget/d /etc/holdfast/holdfast.yaml")
 	r.expect(0, `(?s)written to n1.*locks +2\n.*lease +7h0m0s.*voters: n1\n`, "yes | "+command)
-	r.fails("holdfast acquire missing --wait 0", 73, "")
+	r.fails("holdfast acquire missing --lease 15s --wait 0", 73, "")
 	r.expect(0, "from n1 already", command)
 
 	// The same line while n1 reboots, and n2 is back with its old data. That data is given up, so only n1's can be in the way.

@@ -98,7 +98,7 @@ func endPauseWithAbsentHost(r *recoveryRun) {
 	r.run(recoverAlone + "; rm 10.0.0.2/off")
 	const advice = "prod/cluster.sh push n1 n2 && prod/cluster.sh restart n1 n2\n"
 	r.fails(addHosts+" --no-pause", 78, "(?s)voters: n1 n2\n.*still pause grants .*run: "+advice)
-	r.fails("holdfast acquire free --wait 0", 73, "")
+	r.fails("holdfast acquire free --lease 15s --wait 0", 73, "")
 	r.run(advice + addHosts + " --no-pause; holdfast lock free -- true")
 
 	// The final checks expect a pause.

@@ -38,10 +38,10 @@ func (h *hosts) finish() {
 	h.expect(0, `\nlong `, asOps+shellBlocks(h.t, "recovery.md", finishRecovery)[0])
 	h.expect(0, "", `for i in 1 2 3; do grep 'join-only: "true"' 10.0.0.$i/etc/holdfast/holdfast.yaml; done`)
 	h.expect(0, `\nlocks +[1-9]`, asOps+"holdfast snapshot save after.tar; holdfast snapshot inspect after.tar")
-	h.expect(73, "", asOps+"holdfast acquire free --wait 0")
+	h.expect(73, "", asOps+"holdfast acquire free --lease 15s --wait 0")
 
 	h.expect(0, "", asOps+"sed -i /no-grants-until/d prod/cluster.yaml\n"+shellBlocks(h.t, "pause.md", endPause)[0])
-	h.expect(75, "", asOps+"holdfast acquire long --wait 0")
+	h.expect(75, "", asOps+"holdfast acquire long --lease 15s --wait 0")
 	h.expect(0, "served", asOps+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")
 }
 
@@ -85,7 +85,7 @@ func TestRecoveryPage(t *testing.T) {
 	moveAside := ". /etc/holdfast/holdfast.env\n" + shellBlocks(t, "damaged-nodes.md", "Move a node's data aside")[0]
 	h.on(n3, 0, "", crash+"echo damaged >/var/lib/holdfast/raft.db\n"+moveAside)
 	h.on(n3, 0, "damaged", "cat /var/lib/holdfast/aside.*/raft.db")
-	h.expect(75, "", asOps+"holdfast acquire long --wait 2s")
+	h.expect(75, "", asOps+"holdfast acquire long --lease 15s --wait 2s")
 
 	h.expect(78, "nothing was stopped: n. is the leader", "cp locks.tar last.tar; "+recoverLost)
 

@@ -171,7 +171,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 		// The empty cluster would grant the key, but for the pause.
 		r.expect(0, "", asOps+"sed -i /join-only/d prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
 		r.expect(0, "^free at n", secondHolders)
-		r.expect(73, "", asOps+"holdfast acquire long --wait 0")
+		r.expect(73, "", asOps+"holdfast acquire long --lease 15s --wait 0")
 		r.run(stopAll)
 		r.fails(r.steps[3], 70, `(?s)holdfast: cluster ID .* 1 lock, longest lease 7h.*recovered: cluster ID .* 0 locks.*stop all nodes`)
 		r.chooseAnotherName()

@@ -93,8 +93,8 @@ func TestSecuredCluster(t *testing.T) {
 		return fields[len(fields)-2]
 	}
 	held := token(s.as("app", 0, "acquire", "jobs/1", "--lease", "60s"))
-	s.as("app", 77, "acquire", "elsewhere")
-	s.as("", 77, "acquire", "jobs/2")
+	s.as("app", 77, "acquire", "elsewhere", "--lease", "15s")
+	s.as("", 77, "acquire", "jobs/2", "--lease", "15s")
 	s.as("other", 77, "release", "jobs/1", held)
 	s.as("other", 77, "keep", "jobs/1", held)
 	s.as("app", 0, "keep", "jobs/1", held)
@@ -129,7 +129,7 @@ func TestSecuredCluster(t *testing.T) {
 		}
 		return nil
 	})
-	s.as("app", 0, "acquire", "jobs/4")
+	s.as("app", 0, "acquire", "jobs/4", "--lease", "15s")
 }
 
 // expiry returns the first node's certificate expiry metrics.

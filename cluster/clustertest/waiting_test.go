@@ -94,7 +94,7 @@ func TestAcquireTimesOutAfterCut(t *testing.T) {
 	t.Parallel()
 	c := StartProxied(t, 1)
 	c.Obtain("job", 255)
-	cmd := &command{Process: c.CLI("acquire", "job", "--wait", "6s")}
+	cmd := &command{Process: c.CLI("acquire", "job", "--lease", "15s", "--wait", "6s")}
 	awaitQueued(t, c, 1, cmd)
 	c.Nodes[0].ClientLink().End(proxy.Reset)
 	if code := cmd.Wait(Patience); code != 75 {

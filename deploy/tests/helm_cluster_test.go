@@ -260,7 +260,7 @@ func TestChartSecureCluster(t *testing.T) {
 	t.Logf("backup:\n%s", c.runTask("CronJob"))
 	c.exec("ping")
 	c.exec("leader", "transfer")
-	if out, err := exec.Command("docker", "exec", c.prefix+c.pod(0), "/holdfast", "acquire", "billing/1").CombinedOutput(); err == nil || !strings.Contains(string(out), "billing/1") {
+	if out, err := exec.Command("docker", "exec", c.prefix+c.pod(0), "/holdfast", "acquire", "billing/1", "--lease", "15s").CombinedOutput(); err == nil || !strings.Contains(string(out), "billing/1") {
 		t.Errorf("the access file does not deny the operator another client's key: %v: %s", err, out)
 	}
 

@@ -159,7 +159,7 @@ func fetchNewBackup(r *liveRelease) (command, file string) {
 
 // rebuildFromBackup begins without claims. The backup lacks one grant, whose key the pause must protect.
 func rebuildFromBackup(r *liveRelease) {
-	const acquire = "kubectl -n billing exec deployment/scheduler -- holdfast acquire billing/missing --wait 0"
+	const acquire = "kubectl -n billing exec deployment/scheduler -- holdfast acquire billing/missing --lease 15s --wait 0"
 	command, file := fetchNewBackup(r)
 	r.run(acquire)
 	r.fails(command, "the quorum is not lost")

@@ -195,7 +195,7 @@ func upgradeRelease(r *liveRelease) {
 }
 
 func changeAccess(r *liveRelease) {
-	const acquire = "kubectl -n billing exec deployment/scheduler -- holdfast acquire reports/daily"
+	const acquire = "kubectl -n billing exec deployment/scheduler -- holdfast acquire reports/daily --lease 15s"
 	r.fails(acquire, "exit code 77")
 	r.set("access: {clients: {billing: {acquire: [billing/, reports/]}}}")
 	r.run(upgradeCommand)

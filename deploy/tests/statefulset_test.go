@@ -297,7 +297,7 @@ func TestStatefulSet(t *testing.T) {
 		cl.Close()
 		t.Error("a client without a certificate was accepted")
 	}
-	for _, args := range [][]string{{"ping"}, {"acquire", "k"}, {"query", "k"}, {"top"}, {"member", "list"}, {"healthcheck", "--ready"}} {
+	for _, args := range [][]string{{"ping"}, {"acquire", "k", "--lease", "15s"}, {"query", "k"}, {"top"}, {"member", "list"}, {"healthcheck", "--ready"}} {
 		s.must(0, args...)
 	}
 	rollingRestart(t, &s.fleet, []string{s.host(2), s.host(1), s.host(0)}, func(host string) {

@@ -107,9 +107,9 @@ func TestShellExamplesHideNoFailure(t *testing.T) {
 		}
 	}
 	for _, script := range []string{
-		"token=$(holdfast acquire k -o json | jq -er .token) || exit",
-		"export token=$(holdfast acquire k -o token)",
-		`echo "token=$(holdfast acquire k -o token)" >> out`,
+		"token=$(holdfast acquire k --lease 15s -o json | jq -er .token) || exit",
+		"export token=$(holdfast acquire k --lease 15s -o token)",
+		`echo "token=$(holdfast acquire k --lease 15s -o token)" >> out`,
 		"holdfast snapshot save - | gzip > locks.tar.gz",
 		"holdfast status && # must have a leader\n./job",
 		"curl -f $api/acquire -d '{}' && ./job",

@@ -62,7 +62,7 @@ func TestClusterNameWithVersion1Leader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for command, want := range map[string]int{
-				"lock k --wait 0s": ExitTimeout, "acquire k --wait 0s": ExitTimeout, "keep k 1": ExitNotHeld, "release k 1": ExitNotHeld,
+				"lock k --wait 0s": ExitTimeout, "acquire k --lease 15s --wait 0s": ExitTimeout, "keep k 1": ExitNotHeld, "release k 1": ExitNotHeld,
 				"query k": ExitNotHeld, "bench --clients 1 --warmup 0s": ExitRefused,
 			} {
 				if c.refusal != "" {

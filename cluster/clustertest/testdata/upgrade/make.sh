@@ -46,8 +46,8 @@ version2() {
   as app acquire "$1/read" --lease 1h --shared
   as other acquire "$1/read" --lease 1h --shared
   as app keep "$1/long" "$(token app "$1/long" --lease 1h)" --lease 2h
-  as app release "$1/nightly" "$(token app "$1/nightly")" --after 3h
-  broken=$(token app "$1/broken")
+  as app release "$1/nightly" "$(token app "$1/nightly" --lease 15s)" --after 3h
+  broken=$(token app "$1/broken" --lease 15s)
   as app release "$1/broken" "$broken" --after 3h
   as app break "$1/broken" --token "$broken"
 }
