@@ -30,6 +30,8 @@ func TestLockCommandsWithReleasedCluster(t *testing.T) {
 		{"lock a b -- echo ran", 0, `^ran\n$`},
 		{"lock a -- NEW lock a -- echo ran", 75, `^holdfast: .*a parent`},
 		{"lock a -- OLD query a", 0, `a +held`},
+		{"lock a -- OLD lock a -- echo ran", 75, `^holdfast: .*a parent`},
+		{"lock a --lease 1m -- OLD lock c -- NEW lock d -- echo ran", 0, `^ran\n$`}, // with the release's HOLDFAST_LEASE
 	}
 	for _, flags := range []string{"--limit 2", "--shared", "--value v", "--lease 1h", "--wait 1h", "--cluster-name " + c.Name,
 		"--once 1m --wait 5s", "--at-least 1h"} {

@@ -113,6 +113,13 @@ variables, except those that "holdfast lock" sets for its command and those that
 Kubernetes injects for services (such as HOLDFAST_SERVICE_HOST). Client commands
 only warn, and only about a likely misspelling. An empty variable is unset.
 
+Of the flags of lock, acquire, keep and release, only those for the connection
+have variables. HOLDFAST_ONCE, HOLDFAST_AT_LEAST, HOLDFAST_AT_MOST and
+HOLDFAST_LEASE are refused with exit code 78 if the command has that flag and it
+is not given. A variable that is named after another flag, such as
+HOLDFAST_WAIT, causes a warning. The variables that an enclosing "holdfast lock"
+has set are accepted in silence, and set no flag.
+
 "holdfast serve --check-config" validates the configuration and exits. The exit
 code is 78 if it is invalid. Like a starting node, it warns if a listener cannot
 be reached at its listed or advertised address.

@@ -18,6 +18,7 @@ func TestProtectKey(t *testing.T) {
 		"lock k -n -- x":                  "",
 		"lock -n k -- x":                  "",
 		"lock --wiat=5s -- x":             "",
+		"lock -n -- k x":                  "",
 		"lock -h -- x":                    "",
 		"lock -- -k -- x":                 "",
 		"acquire -help":                   "",

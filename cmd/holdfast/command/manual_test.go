@@ -18,6 +18,12 @@ var (
 	shellToken = regexp.MustCompile(`#.*|\$\(|&&|\|\||[\n;|&()<>]|(?:'[^']*'|"[^"]*"|\$\w|[^\s;|&()<>'"$])+`)
 )
 
+// ignoredVariables lists, by page, the variables that the page names only to say that they have no effect.
+var ignoredVariables = map[string][]string{
+	"docs/troubleshooting.md": {"HOLDFAST_ONCE"},
+	"docs/upgrading.md":       {"HOLDFAST_ONCE", "HOLDFAST_AT_LEAST", "HOLDFAST_AT_MOST", "HOLDFAST_WAIT"},
+}
+
 // TestDocumentedCommands parses every holdfast command line in the README and the manual with the real
 // command tree, without running it. Commands in running text may omit their arguments.
 func TestDocumentedCommands(t *testing.T) {
@@ -57,7 +63,8 @@ func TestDocumentedCommands(t *testing.T) {
 			continue // generated, and mentions variables that are not settings
 		}
 		for _, v := range regexp.MustCompile(`\bHOLDFAST_[A-Z0-9_]+`).FindAllString(text, -1) {
-			if !strings.HasPrefix(v, "HOLDFAST_TEST_") && len(unknownVariables(v)) > 0 {
+			isWarnedOf := slices.Contains(ignoredVariables[name], v)
+			if !isWarnedOf && !strings.HasPrefix(v, "HOLDFAST_TEST_") && len(unknownVariables(v)) > 0 {
 				t.Errorf("%s: unknown variable %s", name, v)
 			}
 		}

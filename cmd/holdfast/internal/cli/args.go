@@ -69,7 +69,8 @@ func ProtectKey(root *cobra.Command, args []string) []string {
 	switch key := operands[0]; {
 	case slices.Contains(usage, "--"): // lock, where "--" leaves only one word that can be the key
 		named := slices.ContainsFunc(flags, func(word string) bool { return strings.HasPrefix(word, "--"+KeyFlag) })
-		if named || len(operands) != 1 || len(rest) == 0 || (strings.HasPrefix(key, "--") && strings.Contains(key, "=")) {
+		isFlockOption := FlockRemedy(key) != "" // "flock -n -- FILE COMMAND" must not lock "-n" and run FILE
+		if named || isFlockOption || len(operands) != 1 || len(rest) == 0 || (strings.HasPrefix(key, "--") && strings.Contains(key, "=")) {
 			return args
 		}
 	case len(operands) != len(usage) || len(rest) > 0 || strings.HasPrefix(key, "--"):

@@ -45,7 +45,7 @@ func Execute(ctx context.Context, env *Env, root *cobra.Command, args []string) 
 	env.Args = ProtectKey(root, args)
 	root.SetArgs(env.Args)
 	env.command, _, _ = root.Find(env.Args) // ExecuteContext reports an unknown command
-	result := exit.Of(root.ExecuteContext(ctx))
+	result := exit.Of(executeRoot(ctx, env, root))
 	if result.Code == exit.Failed && !started {
 		result.Code = exit.Usage // the error came from the command-line parser
 	}
@@ -61,6 +61,34 @@ func Execute(ctx context.Context, env *Env, root *cobra.Command, args []string) 
 		}
 	}
 	return result
+}
+
+// HelpOnlyAlone annotates commands whose exit code 0 tells a script that it has a lock. For them, -h and --help succeed
+// only as the sole argument. Beside others, the word may be a key, or belong to the command in "lock job df -h".
+const HelpOnlyAlone = "help-only-alone"
+
+// executeRoot is root.ExecuteContext, with the rule of [HelpOnlyAlone].
+func executeRoot(ctx context.Context, env *Env, root *cobra.Command) error {
+	cmd := env.command
+	hasSeveralArgs := len(env.Args) > 2 // the first word is the command's name
+	if cmd.Annotations[HelpOnlyAlone] == "" || !hasSeveralArgs {
+		return root.ExecuteContext(ctx)
+	}
+
+	printHelp := cmd.HelpFunc()
+	askedForHelp := false
+	cmd.SetHelpFunc(func(*cobra.Command, []string) { askedForHelp = true })
+	err := root.ExecuteContext(ctx)
+	if !askedForHelp {
+		return err
+	}
+
+	if IsTerminal(env.RawErr) { // a person probably wants it, and a job's log does not
+		cmd.SetOut(env.Err)
+		printHelp(cmd, nil)
+	}
+	return exit.Usagef(`nothing was done, because -h or --help is among other arguments; for help, run %s --help; `+
+		`if the word is a key or belongs to a command, put it after "--"`, cmd.CommandPath())
 }
 
 // priorityOf returns the syslog priority of a command's last message. That of a success, such as a skipped job, must

@@ -2,7 +2,8 @@
 //
 // lock and acquire share a lockRequest, which holds their flags, and a waiter, which acquires the keys and
 // names their holders. Those flags have no environment variables, so nothing inherited changes the kind of
-// lock. Messages end with the cluster's name if the cluster speaks protocol version 2.
+// lock, and checkFlagVariables reports a variable that was meant for one of them.
+// Messages end with the cluster's name if the cluster speaks protocol version 2.
 //
 // # lock
 //
@@ -32,7 +33,9 @@ import (
 
 // Commands returns the commands of this package.
 func Commands(env *cli.Env) []*cobra.Command {
-	return []*cobra.Command{
-		newLock(env), newAcquire(env), newRelease(env), newKeep(env), newQuery(env), newWatch(env), newWatchdog(env),
+	commands := []*cobra.Command{newLock(env), newAcquire(env), newRelease(env), newKeep(env), newQuery(env), newWatch(env)}
+	for _, cmd := range commands {
+		cmd.Annotations = map[string]string{cli.HelpOnlyAlone: "yes"}
 	}
+	return append(commands, newWatchdog(env))
 }

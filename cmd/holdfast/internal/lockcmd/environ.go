@@ -33,9 +33,10 @@ var numberedVariable = regexp.MustCompile(`^(` + envKey + `|` + envToken + `|` +
 // removes a variable, so that the child never sees a mixture of its own and an enclosing lock's.
 func childEnviron(env *cli.Env, cfg *lockConfig, grants map[string]grantID) []string {
 	type variable struct{ name, value string }
+	lease := strconv.Itoa(int(cfg.lease / time.Second))
 	vars := []variable{
-		{envEnclosing, enclosingWith(env, grants)},
-		{envLease, strconv.Itoa(int(cfg.lease / time.Second))},
+		{envEnclosing, enclosingWith(env, grants, lease)},
+		{envLease, lease},
 		{settings.Prefix + "ENDPOINTS", strings.Join(cfg.dialer.Endpoints, ",")},
 		{settings.Prefix + "CLUSTER_NAME", cfg.dialer.ClusterName},
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
@@ -75,6 +76,9 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		_, isUnknown := errors.AsType[*pflag.NotExistError](err)
 		// Without "--", even a flag that resembles one of ours may be the command's.
 		isOurs := cli.LikelyFlag(cmd, err) != "" && slices.Contains(env.Args, "--")
+		if answer := flockFlagError(cmd, err); answer != nil && !isOurs {
+			return answer
+		}
 		if isUnknown && !isOurs {
 			return exit.Usagef("%v; the command and its flags go after \"--\"%s; see holdfast lock --help", err, cli.DashedKeyHint(cmd))
 		}
@@ -82,7 +86,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	})
 
 	cfg.dialer = connect.ClientFlags(env, cmd)
-	cfg.lockRequest = requestFlags(env, cmd, "Lease duration: how long the lock stays held if this process dies")
+	cfg.lockRequest = requestFlags(env, cmd, client.DefaultLease, "Lease duration: how long the lock stays held if this process dies")
 	flags := env.Flags(cmd)
 	flags.Duration(&cfg.atLeast, "at-least", "Keep the key taken until this long after the grant, even if the command exits sooner; up to 24h")
 	flags.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
@@ -90,7 +94,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	flags.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
 	flags.Choice(&cfg.killMode, "kill-mode", "Signal the command's whole group, or with mixed only its first process", killGroup, killMixed)
 	// --key needs no variable, because RunE takes its values from the command line.
-	flags.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag or as part of a flag's value; may be repeated")
+	flags.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag, part of a flag's value or a program; may be repeated")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := errors.Join(cfg.check(), checkDelay("at-least", cfg.atLeast)); err != nil {
@@ -101,6 +105,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		}
 
 		cfg.keys, cfg.argv, _ = lockArgs(cmd, args) // validated by Args
+		operands := cfg.keys
 		if len(cfg.keys) > 1 || cfg.given(cli.KeyFlag) {
 			_, words, err := cmd.Root().Find(env.Args) // the parser does not keep the order of keys and flags
 			if err == nil {
@@ -110,7 +115,13 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 				return err
 			}
 		}
+		if err := refuseProgramAsKey(cfg.keys, operands); err != nil {
+			return err
+		}
 
+		if err := checkFlagVariables(env, cmd); err != nil {
+			return err
+		}
 		if err := cfg.prepareOnce(env); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ lock when the command exits. holdfast exits with the command's exit code.
 
 Commands that use the same key run one after another. Machines that start the
 same job therefore all run it in turn, unless they use --once or --at-least.
+Give those as flags: a variable such as HOLDFAST_ONCE is refused.
 
 With --once, one machine runs the job while the others wait. After a failure or
 a crash, the next one runs it. After exit code 0 they skip it and exit with 0,

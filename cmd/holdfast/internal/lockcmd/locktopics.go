@@ -52,10 +52,12 @@ the key, lock and acquire fail at once with a message and exit code 75, even
 with --conflict-exit-code.
 
 Among several keys, a word is refused if it reads as a mistyped flag (wait=5s) or
-as the rest of a flag's value (--at-least 10 min, --shared false). --key KEY
-takes any word literally, so use it for keys that come from variables. A single
-KEY may also start with a dash, or follow the flags and a "--" of its own:
-holdfast lock --wait 5s -- KEY -- COMMAND.
+as the rest of a flag's value (--at-least 10 min, --shared false). So is a
+second key that names an executable, such as sync or ./job.sh, because flock(1)
+has its command there. --key KEY takes any word literally, so use it for keys
+that come from variables. A single KEY may also start with a dash, unless it
+spells an option of holdfast or flock. Any KEY may follow the flags and a "--"
+of its own: holdfast lock --wait 5s -- KEY -- COMMAND.
 
 After a second of waiting on a terminal or in CI (CI=true), holdfast shows the
 holder, since when it has held the key, and the number of waiters.

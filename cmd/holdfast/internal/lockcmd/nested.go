@@ -15,9 +15,12 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
 )
 
-// envEnclosing lists the grants of the enclosing "holdfast lock" processes, separated by spaces. It does
-// not start with settings.Prefix, because older versions reject unknown variables that do.
+// envEnclosing has, separated by spaces, an entry for each grant of the enclosing "holdfast lock" processes, outermost
+// first. After the grants of each process comes the HOLDFAST_LEASE that it has set, behind leasePrefix. The name does
+// not start with settings.Prefix, because it is not a setting.
 const envEnclosing = "_HOLDFAST_LOCKS"
+
+const leasePrefix = "lease="
 
 // enclosingGrant is an entry of envEnclosing.
 type enclosingGrant struct {
@@ -32,7 +35,7 @@ func (g enclosingGrant) String() string {
 	}.Encode()
 }
 
-// parseEnclosing parses the value of envEnclosing. It skips malformed entries.
+// parseEnclosing parses the value of envEnclosing. It skips the entries that are not grants.
 func parseEnclosing(text string) (grants []enclosingGrant) {
 	for entry := range strings.FieldsSeq(text) {
 		v, _ := url.ParseQuery(entry)
@@ -44,8 +47,8 @@ func parseEnclosing(text string) (grants []enclosingGrant) {
 	return grants
 }
 
-// enclosingWith returns the value of envEnclosing for a command that runs under grants.
-func enclosingWith(env *cli.Env, grants map[string]grantID) string {
+// enclosingWith returns the value of envEnclosing for a command that runs under grants, with lease in HOLDFAST_LEASE.
+func enclosingWith(env *cli.Env, grants map[string]grantID, lease string) string {
 	entries := strings.Fields(env.Getenv(envEnclosing))
 	for _, key := range slices.Sorted(maps.Keys(grants)) {
 		grant := enclosingGrant{
@@ -53,7 +56,17 @@ func enclosingWith(env *cli.Env, grants map[string]grantID) string {
 		}
 		entries = append(entries, grant.String())
 	}
-	return strings.Join(entries, " ")
+	return strings.Join(append(entries, leasePrefix+lease), " ")
+}
+
+// enclosingLease returns the HOLDFAST_LEASE that the innermost enclosing lock has set, or "" if it has recorded none.
+func enclosingLease(env *cli.Env) string {
+	entries := env.Getenv(envEnclosing)
+	last := entries[strings.LastIndex(entries, " ")+1:]
+	if lease, ok := strings.CutPrefix(last, leasePrefix); ok {
+		return lease
+	}
+	return ""
 }
 
 // refuseNested returns an error if the enclosing "holdfast lock" processes alone leave no room for r on one

@@ -29,9 +29,10 @@ type lockRequest struct {
 	cmd *cobra.Command
 }
 
-// requestFlags adds the flags that lock and acquire have in common. leaseUsage says what the lease means.
-func requestFlags(env *cli.Env, cmd *cobra.Command, leaseUsage string) *lockRequest {
-	r := &lockRequest{wait: client.DefaultWait, lease: client.DefaultLease, limit: 1, conflictCode: exit.Timeout, cmd: cmd}
+// requestFlags adds the flags that lock and acquire have in common. lease is the default, or 0 for none, and
+// leaseUsage says what the lease means.
+func requestFlags(env *cli.Env, cmd *cobra.Command, lease time.Duration, leaseUsage string) *lockRequest {
+	r := &lockRequest{wait: client.DefaultWait, lease: lease, limit: 1, conflictCode: exit.Timeout, cmd: cmd}
 
 	flags := env.Flags(cmd)
 	flags.Duration(&r.wait, "wait", "Maximum time to wait for the lock, up to 24h; 0s tries once")

@@ -14,7 +14,7 @@ import (
 
 func TestConflictExitCodeSilencesOnlyAHeldKey(t *testing.T) {
 	env, cmd := cli.New(nil, nil, nil, nil), new(cobra.Command)
-	r := requestFlags(env, cmd, "")
+	r := requestFlags(env, cmd, 0, "")
 	cli.Assemble(env, cmd)
 	if err := cmd.ParseFlags([]string{"-E", "0"}); err != nil {
 		t.Fatal(err)

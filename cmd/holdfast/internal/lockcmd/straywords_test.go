@@ -105,6 +105,7 @@ func TestStrayWordsAreRefused(t *testing.T) {
 }
 
 func TestListsOfKeysAreAccepted(t *testing.T) {
+	useOwnPrograms(t) // so that no key names a program of this machine
 	for line, want := range map[string]string{
 		"a b c":                                   "a b c",
 		"min max false 30m --at-least 10":         "min max false 30m",

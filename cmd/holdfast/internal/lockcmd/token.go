@@ -42,9 +42,10 @@ func newAcquire(env *cli.Env) *cobra.Command {
 		Use:   "acquire KEY",
 		Short: "Acquire a lock and print its token",
 		Long: `Acquire a lock and print its fencing token and the time at which its lease
-expires. The lease is not renewed automatically: renew it with "holdfast keep"
-and release the lock with "holdfast release". To run a command under a lock, use
-"holdfast lock", which does all three.
+expires. Nothing renews the lease, so --lease is required, and must outlast the
+work. Renew it with "holdfast keep", and release the lock with "holdfast
+release". To run a command under a lock, use "holdfast lock", which does all
+three.
 
 With -o token, only the token is printed. Check the exit code before you start
 the work, as the example does. A pipe, "export token=$(...)" and "local token=$(...)"
@@ -60,15 +61,30 @@ the interrupted attempt does not hold the lock.`,
 		Example: `  token=$(holdfast acquire staging --wait 1h --lease 2h -o token) || exit
   ./deploy.sh
   holdfast release staging "$token"`,
-		Args: cli.ExactArgs("KEY"),
+		Args: cobra.MatchAll(cli.ExactArgs("KEY"), func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("lease") {
+				return nil
+			}
+			if err := checkFlagVariables(env, cmd); err != nil { // names a HOLDFAST_LEASE that was meant for the flag
+				return err
+			}
+			return exit.Usagef(`missing --lease: nothing renews this lock, so give a lease that outlasts the work, such as --lease 1h; ` +
+				`or use "holdfast lock", which renews it`)
+		}),
 	}
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return cmp.Or(flockFlagError(cmd, err), cli.FlagError(cmd, err))
+	})
 
 	dialer := connect.ClientFlags(env, cmd)
-	r := requestFlags(env, cmd, "Lease duration: the lock expires after this time unless renewed")
+	r := requestFlags(env, cmd, 0, "Lease duration, required: the lock expires after this time unless renewed")
 	out := cli.OutputFlag(env, cmd, outputToken)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := r.check(); err != nil {
+			return err
+		}
+		if err := checkFlagVariables(env, cmd); err != nil {
 			return err
 		}
 		if out.Format == outputToken && r.conflictCode == exit.OK {
@@ -153,6 +169,9 @@ an alias.`,
 		if err := checkLease(lease); err != nil {
 			return err
 		}
+		if err := checkFlagVariables(env, cmd); err != nil {
+			return err
+		}
 		token, err := parseToken(args[1])
 		if err != nil {
 			return err
@@ -190,6 +209,9 @@ long, whatever remained of the lease. "holdfast break" ends the delay.`,
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkDelay("after", after); err != nil {
+			return err
+		}
+		if err := checkFlagVariables(env, cmd); err != nil {
 			return err
 		}
 		token, err := parseToken(args[1])
