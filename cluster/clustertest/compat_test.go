@@ -76,7 +76,7 @@ func recordSurface(t *testing.T, program string, routes []string) *surface {
 
 	token := s.token("acquire", "k", "--lease", "255s")
 	s.recordLines(strings.NewReplacer("TOKEN", token, "FILE", dir+"/backup"),
-		"acquire other --lease 255s -o json", "acquire k --wait 0s", "keep k TOKEN -o json", "query k -o json",
+		"acquire other --lease 255s -o json", "acquire k --lease 15s --wait 0s", "keep k TOKEN -o json", "query k -o json",
 		"query free -o json", "locks -o json", "status -o json", "member list -o json", "ping -o json",
 		"version -o json", "snapshot save FILE -o json", "snapshot inspect FILE -o json", "break other -o json",
 		"member promote n9", "lock x -- /no/such/program", "lock x -- /dev/null", "acquire", "serve --check-config")
