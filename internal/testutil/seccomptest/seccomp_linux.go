@@ -1,4 +1,4 @@
-// Package seccomptest denies clock_gettime to test processes, as a sandbox's seccomp filter would.
+// Package seccomptest denies system calls to test processes, as a sandbox's seccomp filter would.
 package seccomptest
 
 import (
@@ -34,16 +34,34 @@ func init() {
 // in its future children. It cannot be undone. CLOCK_REALTIME and CLOCK_MONOTONIC stay allowed,
 // because the Go runtime needs the syscall for them on machines whose clock source has no vDSO.
 func DenyClocks() error {
+	if err := deny(unix.SYS_CLOCK_GETTIME, over, unix.CLOCK_MONOTONIC); err != nil {
+		return err
+	}
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, new(unix.Timespec)); err != unix.EPERM {
+		return fmt.Errorf("seccomp filter has no effect: clock_gettime returned %v", err)
+	}
+	return nil
+}
+
+// DenySubreaper is like DenyClocks, for the prctl that makes a process a child subreaper.
+func DenySubreaper() error { return deny(unix.SYS_PRCTL, equal, unix.PR_SET_CHILD_SUBREAPER) }
+
+const (
+	equal = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
+	over  = unix.BPF_JMP | unix.BPF_JGT | unix.BPF_K
+)
+
+// deny makes a system call fail if its first argument is equal to value, or over it.
+func deny(call uint32, comparison uint16, value uint32) error {
 	const (
-		load, ret   = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_RET | unix.BPF_K
-		equal, over = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_JMP | unix.BPF_JGT | unix.BPF_K
-		nr, arg0    = 0, 16 // offsets in struct seccomp_data, little-endian
+		load, ret = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_RET | unix.BPF_K
+		nr, arg0  = 0, 16 // offsets in struct seccomp_data, little-endian
 	)
 	filter := []unix.SockFilter{
 		{Code: load, K: nr},
-		{Code: equal, K: unix.SYS_CLOCK_GETTIME, Jf: 3},
+		{Code: equal, K: call, Jf: 3},
 		{Code: load, K: arg0},
-		{Code: over, K: unix.CLOCK_MONOTONIC, Jf: 1},
+		{Code: comparison, K: value, Jf: 1},
 		{Code: ret, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)},
 		{Code: ret, K: unix.SECCOMP_RET_ALLOW},
 	}
@@ -56,9 +74,6 @@ func DenyClocks() error {
 	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC, uintptr(unsafe.Pointer(&program)))
 	if errno != 0 {
 		return fmt.Errorf("install seccomp filter: %w", errno)
-	}
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, new(unix.Timespec)); err != unix.EPERM {
-		return fmt.Errorf("seccomp filter has no effect: clock_gettime returned %v", err)
 	}
 	return nil
 }
