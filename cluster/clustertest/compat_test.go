@@ -36,7 +36,6 @@ func TestCompatibleSurface(t *testing.T) {
 
 var (
 	metricLiteral = regexp.MustCompile(`^"holdfast_[a-z_]+[a-z]"$`) // a name, not a prefix
-	runSuffix     = regexp.MustCompile(`_[A-Z2-7]{26}$`)            // the random end of the variable that marks a command's processes
 	metricLabel   = regexp.MustCompile(`(\w+)="([^"]*)"`)
 )
 
@@ -66,7 +65,7 @@ func recordSurface(t *testing.T, program string, routes []string) *surface {
 	s.env = c.cliEnv()
 
 	s.recordCommands()
-	for _, hidden := range []string{"configuration", "exit-codes", "docs", "leash"} {
+	for _, hidden := range []string{"configuration", "exit-codes", "docs"} {
 		s.add("%s --help exits with %d", hidden, s.run(hidden, "--help").code())
 	}
 	for _, m := range regexp.MustCompile(`(?m)^ +(\d+) `).FindAllStringSubmatch(s.output("help", "exit-codes"), -1) {
@@ -141,10 +140,11 @@ func (s *surface) token(args ...string) string {
 	return grant.Token
 }
 
-// recordVariables records holdfast's variables in the output of a command.
+// recordVariables records holdfast's variables in the output of a command. A nested lock of another release reads
+// _HOLDFAST_LOCKS.
 func (s *surface) recordVariables(args ...string) {
-	for _, name := range regexp.MustCompile(`(?m)^\w*HOLDFAST_\w+`).FindAllString(s.output(args...), -1) {
-		s.add("variable %s", runSuffix.ReplaceAllString(name, "_RUN"))
+	for _, name := range regexp.MustCompile(`(?m)^(HOLDFAST_\w+|_HOLDFAST_LOCKS)`).FindAllString(s.output(args...), -1) {
+		s.add("variable %s", name)
 	}
 }
 

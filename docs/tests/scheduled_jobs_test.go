@@ -28,11 +28,20 @@ func TestPrimaryUnit(t *testing.T) {
 		t.Error("systemd would give up on the unit")
 	}
 
-	// The server's child dies of SIGTERM, and otherwise finishes its task once the server has been told to stop.
-	const drainingServer = `#!/bin/sh
-trap 'touch "$0.drain"; wait; exit' TERM INT
-sh -c 'echo elected; until [ -e "$0.drain" ]; do sleep 0.05; done; rm "$0.drain"; echo drained' "$0" &
-wait
+	// The server's worker has a session of its own, as PostgreSQL's have. It dies of either signal, and otherwise
+	// finishes its task once the server has been told to stop.
+	const drainingServer = `#!/usr/bin/env perl
+$| = 1;
+pipe my $task, my $end;
+$SIG{TERM} = $SIG{INT} = sub { close $end };
+if (fork) { wait; exit }
+$SIG{TERM} = $SIG{INT} = "DEFAULT";
+require POSIX;
+POSIX::setsid();
+close $end;
+print "elected\n";
+<$task>;
+print "drained\n";
 `
 	server := filepath.Join(t.TempDir(), "primary.sh")
 	if err := os.WriteFile(server, []byte(drainingServer), 0o700); err != nil {

@@ -2,72 +2,80 @@ package mutants
 
 // Each comment states the effect of the mutant on a user.
 var superviseMutants = []mutant{
-	// Under --once, a waiter starts beside a step of the failed run.
-	{"retry beside a leftover step", "cmd/holdfast/supervise/supervise.go",
-		"failed := r.code() != 0 || ", "failed := ",
-		"./cmd/holdfast/supervise", "TestStepsOfAFailedRunEndBeforeTheRetry"},
-	// The same, if the step ran under an inner "holdfast lock".
-	{"inner mark replaces the outer one", "cmd/holdfast/supervise/watchdog.go",
-		`runVariable + "_" + run + "=1"`, `runVariable + "=" + run`,
-		"./cmd/holdfast/supervise", "TestStepsUnderInnerSupervisorsEndBeforeTheRetry"},
-	// A job that a shutdown has cut short counts as complete.
-	{"exit overtakes the stop signal", "cmd/holdfast/supervise/stop.go",
-		"\tflushSignals()\n", "",
-		"./cmd/holdfast/supervise", "TestStopOnStalledThreadIsNoSuccess"},
-	// A rival starts while the child of a stopped launcher still shuts down.
-	{"release at a launcher's exit", "cmd/holdfast/supervise/shutdown.go",
-		"if r.stopSignalAt.IsZero() {", "if true {",
-		"./cmd/holdfast/supervise", "TestLockOutlastsAStoppedLauncher"},
-	// The same, after a typed Ctrl-C.
-	{"launcher's Ctrl-C is missed", "cmd/holdfast/supervise/shutdown.go",
-		"if typed {", "if false {",
-		"./cmd/holdfast/supervise", "TestLockOutlastsALauncherAfterCtrlC"},
-	// The same, under timeout(1), which sends two signals.
-	{"repeated signal ends the wait", "cmd/holdfast/supervise/shutdown.go",
-		"stoppedAgain := stops.poll()", "stoppedAgain := PendingStop(stops.signals) != 0",
-		"./cmd/holdfast/supervise", "TestRepeatedSignalDoesNotEndTheWait"},
-	// The same, only on a busy machine.
-	{"signal is dated when it is read", "cmd/holdfast/supervise/shutdown.go",
-		"s.polledAt.After(", "time.Now().After(",
-		"./cmd/holdfast/supervise", "TestSignalsOfOneStop"},
-	// A script does not learn that the child's shutdown ran without the lock.
-	{"loss after a launcher's exit is hidden", "cmd/holdfast/supervise/shutdown.go",
-		"return lost", "return false",
-		"./cmd/holdfast/supervise", "TestWaitForAShutdownEnds"},
-	// The SIGKILL of "docker stop" comes before the release, and the key stays taken.
-	{"wait counts from the launcher's exit", "cmd/holdfast/supervise/shutdown.go",
-		"r.stopSignalAt.Add(", "r.exitedAt.Add(",
-		"./cmd/holdfast/supervise", "TestWaitForAShutdownCountsFromTheLastSignal"},
-	// A service that a trap has started is terminated if holdfast is killed.
-	{"watchdog outlasts the launcher", "cmd/holdfast/supervise/shutdown.go",
-		"\tr.watchdog.close()\n", "",
-		"./cmd/holdfast/supervise", "TestServiceFromATrapSurvivesAKilledSupervisor"},
-	// A holdfast that was stopped and continued reports success, and releases the key beside a launcher's child.
-	{"watchdog's SIGTERM goes unnoticed", "cmd/holdfast/supervise/watchdog.go",
-		"wd.deadline = deadline", "wd.deadline = 0",
-		"./cmd/holdfast/supervise", "TestStopByTheWatchdogIsNoSuccess"},
-	// The same after the watchdog's own SIGKILL, and --once records a job that was cut short.
-	{"a silent watchdog has sent no SIGTERM", "cmd/holdfast/supervise/watchdog.go",
-		"wd.sentSIGTERM = wd.mayHaveSentSIGTERM()", "wd.sentSIGTERM = false",
-		"./cmd/holdfast/supervise", "TestStopByTheWatchdogIsNoSuccess"},
+	// A rival starts beside a step that the command has left behind.
+	{"release at the command's exit", "cmd/holdfast/supervise/members.go",
+		" && len(members) == 0 }", " }",
+		"./cmd/holdfast/supervise", "TestLeftoverKeepsTheKey"},
+	// The same, if the step was forked between a listing and its parent's exit.
+	{"release after an incomplete listing", "cmd/holdfast/supervise/members.go",
+		"j.complete = len(reaped) == 0 && len(j.children) > 0", "j.complete = true",
+		"./cmd/holdfast/supervise", "TestRelayOfOrphansKeepsTheKey"},
+	// The same, on a kernel without the children file.
+	{"no child is found by its parent", "cmd/holdfast/supervise/tree.go",
+		"pids := t.byParent[parent]", "var pids []int",
+		"./cmd/holdfast/supervise", "TestLeftoversOfAFailureAreKilled"},
+	// The same, under "nohup holdfast lock".
+	{"inherited nohup makes a daemon", "cmd/holdfast/supervise/process.go",
+		" && !jobIgnoredHUP)", ")",
+		"./cmd/holdfast/supervise", "TestInheritedNohupMakesNoDaemon"},
+	// The same, if the command begins with "exec setsid".
+	{"command's own session makes a daemon", "cmd/holdfast/supervise/members.go",
+		"if p.session == j.First {", "if false {",
+		"./cmd/holdfast/supervise", "TestCommandInANewSessionIsNoDaemon"},
+	// The task of a killed rq worker runs beside the next holder.
+	{"SIGKILL leaves a daemon", "cmd/holdfast/supervise/members.go",
+		"j.diedOf(unix.SIGKILL)", "false",
+		"./cmd/holdfast/supervise", "TestKilledCommandLeavesNoDaemon"},
+	// So do the backends of a PostgreSQL that a script has started.
+	{"worker of a failed master is a daemon", "cmd/holdfast/supervise/members.go",
+		"!(f.Worker && failed)", "(failed || true)",
+		"./cmd/holdfast/supervise", "TestWorkerOfAFailedMasterIsNoDaemon"},
+	// The logger of a service keeps the key.
+	{"daemon's helper is a member", "cmd/holdfast/supervise/members.go",
+		"if isHelper {", "if isHelper = false; isHelper {",
+		"./cmd/holdfast/supervise", "TestDaemonIsNamedAndLeftAlone"},
+	// A service that an inner lock has started is killed.
+	{"inner lock gives up its daemons", "cmd/holdfast/supervise/watchdog.go",
+		"len(daemons) > 0 && isNested()", "len(daemons) < 0",
+		"./cmd/holdfast/supervise", "TestDaemonOfAnInnerLockOutlastsAFailure"},
 	// A pool's workers lose their tasks at a stop.
-	{"mixed mode signals the group", "cmd/holdfast/supervise/stop.go",
-		"r.groupSpared = r.sparesGroup(sig)", "r.groupSpared = false",
-		"./cmd/holdfast/supervise", "TestMixedSignalsOnlyTheFirstProcess"},
-	// A launcher's child runs beside the next holder.
-	{"mixed mode leaves a child running", "cmd/holdfast/supervise/supervise.go",
-		" || r.stoppedInMixedMode()", "",
-		"./cmd/holdfast/supervise", "TestMixedEscalatesAfterTheFirstExit"},
-	// A launcher's child does not learn of the stop.
-	{"spared group gets no signal", "cmd/holdfast/supervise/stop.go",
-		"\t\tif r.groupSpared {", "\t\tif false {",
-		"./cmd/holdfast/supervise", "TestMixedPassesOnTheStop"},
-	// A task that a spared worker has started runs beside the next holder.
-	{"workers' descendants are not scanned", "cmd/holdfast/supervise/groups.go",
-		"processTree(member)", "[]int{member}",
-		"./cmd/holdfast/supervise", "TestMixedAwaitsLateTasks"},
-	// The same, after holdfast was killed.
-	{"watchdog misses a late orphan", "cmd/holdfast/supervise/watchdog.go",
-		"last scan\n\t\t\t\tcommand.scanOrphans(mark)", "last scan",
-		"./cmd/holdfast/supervise", "TestMixedWatchdogKillsLateTasks"},
+	{"SIGTERM goes to all", "cmd/holdfast/supervise/targets.go",
+		"if chosen || traps ||", "if true || chosen || traps ||",
+		"./cmd/holdfast/supervise", "TestTargetsOfEachKillMode"},
+	// A script's trap runs only after its step.
+	{"step of a trapping shell is spared", "cmd/holdfast/supervise/targets.go",
+		"j.termTargets(child, traps)", "j.termTargets(child, false)",
+		"./cmd/holdfast/supervise", "TestSignalReachesAScriptAndItsStep"},
+	// The child of a launcher does not learn of the stop.
+	{"orphan gets no signal", "cmd/holdfast/supervise/stop.go",
+		"j.sparesAllButFirst() && !j.isFirst(member)", "!j.isFirst(member)",
+		"./cmd/holdfast/supervise", "TestSparedWorkerGetsTheStopAsAnOrphan"},
+	// Under timeout(1), a program aborts at its second SIGTERM.
+	{"repeated signal is a new stop", "cmd/holdfast/supervise/stop.go",
+		"j.now-j.LastStopAt < sameStopWindow", "false",
+		"./cmd/holdfast/supervise", "TestSignalsOfOneStop"},
+	// A job that a shutdown has cut short counts as complete.
+	{"exit overtakes the stop signal", "cmd/holdfast/supervise/supervise.go",
+		"\t\tflushSignals()\n", "",
+		"./cmd/holdfast/supervise", "TestStopOnStalledThreadIsNoSuccess"},
+	// The same, after Ctrl-C.
+	{"exit overtakes Ctrl-C", "cmd/holdfast/supervise/watchdog.go",
+		"if w.onTerminal && w.ExitedAt > w.calmAt {", "if false {",
+		"./cmd/holdfast/supervise", "TestCtrlCOnStalledThreadIsNoSuccess"},
+	// The same, if holdfast was suspended and continued.
+	{"watchdog's SIGTERM goes unnoticed", "cmd/holdfast/supervise/supervise.go",
+		"result.Lost = s.ending() || ", "result.Lost = ",
+		"./cmd/holdfast/supervise", "TestCleanExitAtTheWatchdogsSIGTERMIsNoSuccess"},
+	// The same, if the stop has found only a step in the background.
+	{"stopped leftover is a success", "cmd/holdfast/supervise/supervise.go",
+		"if s.StoppedAfterExit && result.Code == 0 {", "if false {",
+		"./cmd/holdfast/supervise", "TestStopOfALeftoverIsNoSuccess"},
+	// The job of a killed holdfast runs on.
+	{"watchdog ignores the supervisor's death", "cmd/holdfast/supervise/watchdog.go",
+		`w.end("the supervisor is gone")`, "w.LeaseEnd = never",
+		"./cmd/holdfast/supervise", "TestSupervisorKilledDuringAStop"},
+	// A rival starts beside the job once the watchdog has been killed.
+	{"supervisor inherits no orphans", "cmd/holdfast/supervise/supervise.go",
+		"r.isSubreaper = becomeSubreaper()", "r.isSubreaper = true",
+		"./cmd/holdfast/supervise", "TestTakeoverKeepsTheJobAndItsExitCode"},
 }

@@ -5,71 +5,66 @@
 //
 // This package is not designed for other programs: do not build on it (see docs/compatibility.md).
 //
+// # Processes
+//
+// The supervisor calls [Run], and renews the lease. Its child, the watchdog ([RunWatchdog]), starts the command's
+// first process, and is a child subreaper: the kernel makes every orphan of the command its child. The job is
+// therefore exactly the watchdog's descendants, and wait(2) says when none is left.
+//
+// Only the watchdog signals the job. It gets the lease deadline after each renewal, so it ends the job in time even if
+// the supervisor is killed or suspended. The supervisor is a subreaper too, and has a copy of the job's state, from
+// which it takes over if the watchdog is killed.
+//
+// The command starts in a new process group that it does not lead. The watchdog joins that group only while the group
+// has the terminal, in order to learn of Ctrl-C.
+//
+// # Daemons
+//
+// The run lasts until the job's processes have exited, except daemons, which get no signal either. A daemon is an
+// orphan that has left the session or ignores SIGHUP, or one that reads from a daemon's pipe. These are not daemons:
+//
+//   - a process that was part of the job at a stop, or that the SIGKILL of the first process has orphaned;
+//   - after a failure, a fork that had stayed with its parent for workerAge, as the backends of PostgreSQL do.
+//
+// A fork is a child that still runs its parent's program. No rule goes by a program's name, apart from a list of shells.
+//
+// # Stops
+//
+// A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT for the supervisor. Each process of the job is owed that signal
+// once. [KillMode] selects those that get it at once, and any other gets it when it becomes an orphan. In [KillAuto],
+// SIGTERM goes to:
+//
+//   - the first process and the orphans, so that a master can let its workers finish;
+//   - each shell that catches or ignores it, and that shell's children, because a shell passes nothing on;
+//   - the shell directly above any of those, which would otherwise go on to its next step.
+//
+// It never goes below the fork of a program other than a shell. The other three signals go to all processes that a
+// terminal would reach, and to a shell's steps in other groups. An inner "holdfast lock" signals its own job, so only
+// SIGKILL and a suspension go past it.
+//
 // # Deadlines
 //
-// The command gets SIGTERM when the lock is lost or shortly before the client-side lease deadline,
-// and SIGKILL after Command.KillAfter or just before that deadline, whichever comes first; see
-// [Lead]. It is not started if a termination signal is pending or the lease is already that short.
-// Command.AtMost starts the same sequence while the lock is still held and renewed.
+//	after                               SIGTERM for those that have had none   SIGKILL
+//	a success                           never                                  never
+//	a failure                           after KillAfter                        after twice KillAfter
+//	a stop and the first process's exit after KillAfter, for orphans           then, for orphans that ignore SIGTERM
+//	a lost lock, or AtMost              halfway to the SIGKILL                 after KillAfter
 //
-// # Process groups
+// A lost lock and AtMost begin with a SIGTERM as in a stop. So does a lease that is about to expire, and SIGKILL
+// always precedes its client-side deadline; see [Lead]. The command is not started if a stop is pending or the lease
+// is already that short.
 //
-// The command runs in its own process group, and signals go to the whole group, not only to the
-// shell that leads it. timeout(1) and interactive shells create further groups. On Linux the
-// supervisor finds those through /proc and signals them too. If the command dies of a signal, [Run]
-// returns only when all of its groups are gone, because a shell dies immediately while its child
-// may still need the lock to clean up.
-//
-// # Launchers
-//
-// A launcher such as yarn 1 exits with a code as soon as it gets a termination signal, while its child
-// still shuts down. [Run] then waits for the command's groups until half of Command.KillAfter after
-// the last signal, or after the exit if Ctrl-C was typed. Command.AtMost or the loss of the lock ends the
-// wait. So does a further termination signal, except in the wait's first 500 ms: timeout(1) sends two for
-// one stop. Neither the supervisor nor the watchdog signals those processes, because the command's signal
-// handler may have started one as a service.
-//
-// # Retried commands
-//
-// With Command.Retried, a run has failed unless the command exits with 0 and was not told to stop. After
-// a failure, [Run] waits for the command's groups in the same way. Result.Stopped then covers the
-// watchdog's SIGTERM, and every termination signal that was sent to the supervisor before the command
-// exited. A signal that others send only to the command or its group does not count, except for Ctrl-C:
-// successful scripts end their helpers with "kill 0".
-//
-// # Mixed kill mode
-//
-// With Command.MixedKill, the signals of [Caught] and the supervisor's SIGTERM go only to the command's first
-// process, so that the master of a pool can let its workers finish. SIGINT and SIGQUIT still go to the group
-// while the supervisor is in the terminal's foreground, or is nested in another one on a terminal. Job control,
-// SIGKILL and the watchdog's SIGTERM go to all.
-//
-// The first process may not stop the others. When it exits after a termination signal, even with a code, those
-// that have missed the signal therefore get it, and [Run] waits for them as if the command had died of it. Spared
-// workers can go on creating groups, so the scans of the supervisor and the watchdog also cover the descendants of
-// every member of the groups, and orphans in the same session.
-//
-// # Watchdog
-//
-// A supervisor that is killed or suspended can neither renew the lock nor terminate the command. A
-// second process, the watchdog ([Leash]), therefore leads the command's group and receives the
-// deadline after each renewal. It terminates the command when the deadline passes or the supervisor
-// dies. Deadlines use CLOCK_BOOTTIME on Linux. If clock_gettime is denied, both processes fall back
-// to Go's monotonic clock. The watchdog then misses a suspension of the machine, but a running
-// supervisor still detects it through [Lock]. A command that exits after the watchdog's SIGTERM counts as
-// terminated, even if the supervisor has resumed in time to renew the lease. If the watchdog is gone by then, the
-// command counts as terminated if that SIGTERM was due, although it may have completed.
+// Deadlines use CLOCK_BOOTTIME on Linux. If clock_gettime is denied, both processes fall back to Go's monotonic clock.
+// The watchdog then misses a suspension of the machine, but a running supervisor still detects it through [Lock].
 //
 // # Job control
 //
 // Ctrl-Z stops the command first and then the supervisor, so the command never keeps running while
 // renewals are stopped. After "fg" the supervisor checks the lease before it continues the command.
 //
-// # Limits
+// # Without a subreaper
 //
-// Four kinds of process keep running without the lock: one that leaves both its group and its
-// parent, as daemons do, or with Command.Retried or Command.MixedKill both its session and its parent; one of
-// another user; one that a server starts for the command, as behind ssh; and one that the command leaves in the
-// background when it exits with a code (but see "Launchers" and "Mixed kill mode"), or with Command.Retried when
-// it succeeds. An orphan in a new group is found only by its environment, so one that has cleared that is missed too.
+// On macOS, where prctl is denied, and where /proc belongs to another PID namespace, the job consists of the process
+// groups that the first process has been in. All their members keep the key and get each signal, and a stop has the
+// deadlines of a failure. Processes in other groups are missed.
 package supervise

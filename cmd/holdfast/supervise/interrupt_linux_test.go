@@ -3,7 +3,7 @@
 package supervise
 
 import (
-	"os"
+	"fmt"
 	"runtime"
 	"testing"
 	"time"
@@ -12,33 +12,41 @@ import (
 )
 
 // A busy machine can preempt a thread after it has taken SIGINT from the kernel and before its handler
-// runs. A tracer stops it at exactly that point.
-func TestWatchdogReportsInterruptOnStalledThread(t *testing.T) {
-	t.Setenv(roleEnv, "watchdog")
+// runs. A tracer stops it at exactly that point, and the command exits with 0 meanwhile.
+func TestStopOnStalledThreadIsNoSuccess(t *testing.T) {
 	runtime.LockOSThread() // ptrace accepts requests only from the thread that attached
 	defer runtime.UnlockOSThread()
 	for i := range 4 {
-		wd, err := startWatchdog([]string{os.Args[0]}, time.Second, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(wd.close)
-		wd.onTerminal = true
-		all := threads(wd.group())
-		resume := stallInterrupt(t, wd.group(), all[i%len(all)])
-		wd.write(time.Second, msgReport)
-		readable(wd.stdout, 50*time.Millisecond) // time for a premature answer
+		// A shell stands between the test and the supervisor, so that only the tracer waits for the latter.
+		tr := start(t, setup{}, `trap "" INT; echo $PPID; read line`, within("sh", "-c", `"$@"; exit`, "sh"))
+		watchdog, _ := readProcess(tr.pid())
+		resume := stallInterrupt(t, watchdog.parent, i)
+		tr.proceed()
+		time.Sleep(50 * time.Millisecond) // time for a premature result
 		resume()
-		wd.close()
-		if !wd.interrupted {
-			t.Errorf("thread %d: the SIGINT was not reported", i)
-		}
+		tr.expectResult(Result{Stopped: true})
 	}
 }
 
-// stallInterrupt sends SIGINT to a thread, and keeps it from the handler until resume is called.
-func stallInterrupt(t *testing.T, pid, thread int) (resume func()) {
+// On a terminal, it is the watchdog that gets Ctrl-C.
+func TestCtrlCOnStalledThreadIsNoSuccess(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	for i := range 4 {
+		s := startSession(t, setup{}, "terminal", `trap "" INT; echo watchdog $PPID; read line`)
+		resume := stallInterrupt(t, pidIn(t, s.await("watchdog ")), i)
+		fmt.Fprintln(s.window)
+		time.Sleep(50 * time.Millisecond)
+		resume()
+		s.await("code 0, stopped true")
+	}
+}
+
+// stallInterrupt sends SIGINT to a process's nth thread, and keeps it from the handler until resume is called.
+func stallInterrupt(t *testing.T, pid, n int) (resume func()) {
 	t.Helper()
+	all := threads(pid)
+	thread := all[n%len(all)]
 	if err := unix.PtraceSeize(thread); err != nil {
 		t.Skipf("this machine does not allow ptrace: %v", err)
 	}
@@ -57,7 +65,7 @@ func stallInterrupt(t *testing.T, pid, thread int) (resume func()) {
 	}
 	return func() {
 		_, _, errno := unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_DETACH, uintptr(thread), 0, uintptr(unix.SIGINT), 0, 0)
-		if errno != 0 { // the watchdog has exited, and only the tracer can reap this thread
+		if errno != 0 { // the process has exited, and only the tracer can reap this thread
 			_, _ = unix.Wait4(thread, nil, unix.WALL, nil)
 		}
 	}

@@ -3,7 +3,6 @@
 package supervise
 
 import (
-	"os"
 	"syscall"
 	"time"
 
@@ -18,48 +17,34 @@ const resumeDelay = 100 * time.Millisecond
 // is more than one because a stop can be reported before the supervisor's own SIGCONT.
 const maxTTYStops = 4
 
-// handleStatus handles an exit or stop of the child.
-func (r *run) handleStatus(status unix.WaitStatus) {
-	if !status.Stopped() {
-		r.exited = true
-		r.exitedAt = time.Now()
-		r.status = status
-		r.child.firstPID = 0            // it has been reaped, so its PID may be reused
-		r.sentDeadline = resendDeadline // the watchdog must know what is left
-		if !r.terminating && (r.tracksLeftovers() || r.watchdog.mayHaveSentSIGTERM()) {
-			r.collectStops()
-		}
-		r.passOnStop()
+// handleSuspension handles a stop of the command by job control.
+func (r *run) handleSuspension(sig syscall.Signal) {
+	if r.ending() {
+		r.signalCommand(unix.SIGCONT) // a stopped process cannot handle its SIGTERM
 		return
 	}
 
-	if r.terminating {
-		r.child.signal(unix.SIGCONT) // a stopped process cannot handle its SIGTERM
-		return
-	}
-
-	switch status.StopSignal() {
+	switch sig {
 	case unix.SIGTTIN, unix.SIGTTOU:
 		// The command needs the terminal. Give it the foreground if possible.
-		if r.tty.giveForeground(r.child.current()) {
+		if r.giveForeground() {
 			r.ttyStops = 0
-			r.child.signal(unix.SIGCONT)
+			r.signalCommand(unix.SIGCONT)
 			return
 		}
 
 		// If no shell can bring the supervisor to the foreground, the command would stop forever while
 		// its lock is renewed. The kernel hangs up an orphaned process group, but this one is not
-		// orphaned: the supervisor is its parent.
+		// orphaned: the watchdog is its parent.
 		r.ttyStops++
 		switch r.ttyStops {
 		case maxTTYStops:
 			r.logf("the command needs the terminal but cannot get it: terminating the command")
-			r.requestStop(unix.SIGHUP)
-			r.child.signal(unix.SIGCONT)
+			r.forward(unix.SIGHUP)
 			return
 		case 2 * maxTTYStops: // it ignores SIGHUP, as under nohup
 			r.logf("the command still waits for the terminal: killing the command")
-			r.child.signal(unix.SIGKILL)
+			r.order(order{Kind: orderKill})
 			return
 		}
 	case unix.SIGTSTP: // Ctrl-Z
@@ -67,7 +52,7 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 		// SIGSTOP: its sender is expected to send SIGCONT. However, a foreground process may have
 		// stopped itself in response to Ctrl-Z, as runuser(1) and shells do. The two cases are
 		// indistinguishable, so a stop in the foreground is treated as Ctrl-Z.
-		if !r.tty.heldBy(r.child.current()) {
+		if !r.tty.heldBy(r.state.group()) {
 			return
 		}
 	}
@@ -76,63 +61,85 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 	// Nothing renews the lock meanwhile; the watchdog terminates the command when necessary. SIGTSTP is
 	// caught, so use SIGTTIN, which has the same effect. The kernel discards it if no shell controls
 	// this job.
-	r.child.scan()
-	r.child.signalJobs(unix.SIGSTOP) // the terminal signals only one group
+	r.order(order{Kind: orderSuspend})
 	r.hadTerminal = r.tty.reclaimForeground(false)
 	r.suspendedAt = time.Now()
 	_ = unix.Kill(0, unix.SIGTTIN)
 }
 
-// followCommand moves the terminal's foreground to a group that the command has created since it got
-// the terminal. Otherwise Ctrl-C would not reach a command under timeout(1). SIGCONT resumes processes
-// that have already stopped on a read. A shell takes the foreground by itself.
-func (r *run) followCommand() {
-	group := r.child.current()
-	leftForeground := r.tty.givenToOther(group) && r.tty.foreground() != group
-	if !leftForeground {
+// suspended reports whether job control has stopped the command, and resume has not run since.
+func (r *run) suspended() bool { return !r.suspendedAt.IsZero() }
+
+// checkTerminal resumes a suspended command once the supervisor runs again, and keeps the foreground where Ctrl-C reaches the job.
+func (r *run) checkTerminal() {
+	if r.suspended() && time.Since(r.suspendedAt) > resumeDelay {
+		r.resume()
+	}
+	if r.ending() {
 		return
 	}
-	if r.tty.giveForeground(group) {
-		r.child.signal(unix.SIGCONT)
+
+	// An interactive shell that is killed leaves the foreground to a group that no longer exists.
+	if r.state.exited() && r.tty.foregroundIsGone() {
+		r.tty.reclaimForeground(false)
+	}
+
+	// The command has created a group since it got the terminal, as timeout(1) does. SIGCONT resumes processes that
+	// have already stopped on a read. A shell takes the foreground by itself.
+	group := r.state.group()
+	leftForeground := r.tty.givenToOther(group) && r.tty.foreground() != group
+	if leftForeground && r.giveForeground() {
+		r.signalCommand(unix.SIGCONT)
 	}
 }
 
+// giveForeground moves the command's group to the foreground if possible, and has the watchdog join that group.
+func (r *run) giveForeground() bool {
+	group := r.state.group()
+	if group == 0 || !r.tty.giveForeground(group) {
+		return false
+	}
+	r.order(order{Kind: orderFollow, Group: group})
+	return true
+}
+
 // resume continues the command after a job control stop. If the lease has run too low meanwhile, it
-// leaves the command stopped, and checkLease terminates it.
+// leaves the command to its termination.
 func (r *run) resume() {
 	r.suspendedAt = time.Time{}
-	if r.isLost() || r.lock.Remaining() <= r.lead {
+	if r.ending() {
 		return
 	}
 
-	r.updateWatchdog() // the watchdog may have been stopped too, with an outdated deadline
 	if r.hadTerminal {
-		r.tty.giveForeground(r.child.current())
+		r.giveForeground()
 	}
-	r.child.signalJobs(unix.SIGCONT)
-	r.child.signal(unix.SIGCONT)
+	r.order(order{Kind: orderResume})
 }
 
 // forward passes a signal on to the command. While the supervisor is in the foreground, only it
 // receives Ctrl-Z. It stops once the command has stopped, and keeps running if the command does.
-func (r *run) forward(sig os.Signal) {
-	number, ok := sig.(syscall.Signal)
-	if number == unix.SIGCONT {
+func (r *run) forward(sig syscall.Signal) {
+	if sig == unix.SIGCONT {
 		r.ttyStops = 0 // a shell is controlling this job
 	}
 
 	switch {
-	case !ok: // it cannot be sent
-	case number == unix.SIGTSTP && r.terminating: // dropped: a stopped command could not exit
-	case number == unix.SIGCONT && r.suspended(): // handled by resume
-	case Stops(number):
-		r.requestStop(number)
-		if r.cmd.MixedKill && r.exited {
-			r.passOnStop()
-		}
-	case r.cmd.MixedKill && (number == unix.SIGUSR1 || number == unix.SIGUSR2):
-		r.child.signalFirst(number)
+	case sig == unix.SIGTSTP && r.ending(): // dropped: a stopped command could not exit
+	case sig == unix.SIGCONT && r.suspended(): // handled by resume
+	case Stops(sig):
+		r.stopRequested = true
+		r.order(order{Kind: orderStop, Signal: sig, MayBeTyped: r.mayBeTyped(sig)})
 	default:
-		r.child.signal(number)
+		r.signalCommand(sig)
 	}
 }
+
+// mayBeTyped reports whether a signal may come from the keyboard. An enclosing supervisor may have the foreground,
+// and forwards what is typed.
+func (r *run) mayBeTyped(sig syscall.Signal) bool {
+	hasKey := sig == unix.SIGINT || sig == unix.SIGQUIT
+	return hasKey && r.tty != nil && (r.tty.heldBySupervisor() || isNested())
+}
+
+func (r *run) signalCommand(sig syscall.Signal) { r.order(order{Kind: orderSignal, Signal: sig}) }

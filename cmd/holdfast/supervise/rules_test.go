@@ -6,10 +6,8 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -26,44 +24,54 @@ func TestLeadLeavesTimeForAnElection(t *testing.T) {
 }
 
 func TestSignalsOfOneStop(t *testing.T) {
-	const never = time.Hour
-	ms := time.Millisecond
-	for name, c := range map[string]struct {
-		signal  syscall.Signal
-		sentAt  []time.Duration // after the stop
-		stalled time.Duration   // the supervisor does not poll from 50 ms until this time
-		endsAt  time.Duration
+	j := new(job)
+	for _, c := range []struct {
+		at     time.Duration
+		signal syscall.Signal
+		isNew  bool
 	}{
-		"immediate repeat":      {signal: syscall.SIGTERM, sentAt: []time.Duration{0}, endsAt: never},
-		"delayed repeat":        {signal: syscall.SIGTERM, sentAt: []time.Duration{100 * ms}, endsAt: never},
-		"end of the window":     {signal: syscall.SIGTERM, sentAt: []time.Duration{500 * ms}, endsAt: never},
-		"other stop signal":     {signal: syscall.SIGHUP, sentAt: []time.Duration{100 * ms}, endsAt: never},
-		"repeats are read late": {signal: syscall.SIGTERM, sentAt: []time.Duration{100 * ms, 101 * ms}, stalled: time.Second, endsAt: never},
-		"later stop":            {signal: syscall.SIGTERM, sentAt: []time.Duration{540 * ms}, endsAt: 540 * ms},
-		"window does not move":  {signal: syscall.SIGINT, sentAt: []time.Duration{300 * ms, 600 * ms}, endsAt: 600 * ms},
-		"later reload":          {signal: syscall.SIGUSR1, sentAt: []time.Duration{time.Second}, endsAt: never},
+		{1000, syscall.SIGTERM, true},
+		{1000, syscall.SIGTERM, false},
+		{1499, syscall.SIGTERM, false},
+		{1500, syscall.SIGTERM, true}, // the repeats have not moved the window
+		{1501, syscall.SIGINT, true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				signals := make(chan os.Signal, len(c.sentAt))
-				stops := newLaterStops(signals, time.Now())
+		j.now = c.at * time.Millisecond
+		if got := j.beginStop(c.signal, false, nil); got != c.isNew {
+			t.Errorf("%v at %v is a new stop: %v", c.signal, j.now, got)
+		}
+	}
+}
 
-				endedAt := never
-				for now := time.Duration(0); now < 2*time.Second && endedAt == never; now += ms {
-					if slices.Contains(c.sentAt, now) {
-						signals <- c.signal
-					}
-					stalled := now >= 50*ms && now < c.stalled
-					if now%leftoverPollInterval == 0 && !stalled && stops.poll() {
-						endedAt = now
-					}
-					time.Sleep(ms)
-				}
-				if endedAt != c.endsAt {
-					t.Errorf("the wait ended after %v, want %v", endedAt, c.endsAt)
-				}
-			})
-		})
+func TestDeadlines(t *testing.T) {
+	const (
+		s           = time.Second
+		failure     = 3 << 8 // a wait status
+		endOfLease  = 1000 * s
+		killAtLease = endOfLease - s
+	)
+	for name, c := range map[string]struct {
+		state                  state
+		mode                   KillMode
+		halfway, orphans, kill time.Duration
+	}{
+		"running":              {state{}, KillAuto, never, never, killAtLease},
+		"success":              {state{ExitedAt: 100 * s}, KillAuto, never, never, killAtLease},
+		"failure":              {state{ExitedAt: 100 * s, Status: failure}, KillAuto, 110 * s, never, 120 * s},
+		"stop":                 {state{StoppedAt: 100 * s}, KillAuto, never, never, killAtLease},
+		"exit after a stop":    {state{StoppedAt: 100 * s, ExitedAt: 105 * s, Status: failure}, KillAuto, never, 115 * s, killAtLease},
+		"stop after a success": {state{ExitedAt: 100 * s, StoppedAt: 105 * s, StoppedAfterExit: true}, KillAuto, never, 115 * s, killAtLease},
+		"stop after a failure": {state{ExitedAt: 100 * s, Status: failure, StoppedAt: 105 * s, StoppedAfterExit: true}, KillAuto, 110 * s, never, 120 * s},
+		"loss":                 {state{EndedAt: 100 * s}, KillAuto, 105 * s, never, 110 * s},
+		"loss in mixed mode":   {state{EndedAt: 100 * s}, KillMixed, never, never, 110 * s},
+		"loss during a stop":   {state{StoppedAt: 90 * s, ExitedAt: 95 * s, EndedAt: 100 * s}, KillAuto, 105 * s, never, 110 * s},
+		"loss near the expiry": {state{EndedAt: 995 * s}, KillAuto, 997 * s, never, killAtLease},
+	} {
+		j := &job{state: c.state, plan: plan{Mode: c.mode, KillAfter: 10 * s, Margin: s}, tree: new(tree)}
+		j.LeaseEnd = endOfLease
+		if j.halfwayTime() != c.halfway || j.orphanLimit() != c.orphans || j.killTime() != c.kill {
+			t.Errorf("%s: SIGTERM for the rest at %v, limit for orphans at %v, SIGKILL at %v", name, j.halfwayTime(), j.orphanLimit(), j.killTime())
+		}
 	}
 }
 

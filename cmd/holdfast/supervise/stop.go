@@ -3,89 +3,232 @@
 package supervise
 
 import (
-	"errors"
-	"os"
+	"slices"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// requestStop sends a termination signal to the command. Jobs in their own groups get it only after the
-// command has exited: a command that forwards signals, such as sudo(8), waits for its jobs, and some
-// programs skip their cleanup on a second signal.
-func (r *run) requestStop(sig syscall.Signal) {
-	r.stopSignal = sig
-	r.stopSignalAt = time.Now()
-	r.child.scan()
-	r.sentDeadline = resendDeadline // the watchdog must learn the groups before the command exits
-	r.updateWatchdog()
+// sameStopWindow is how long after a stop the same signal counts as a part of it. timeout(1) signals the supervisor and
+// then the supervisor's group, and a busy machine can delay the second signal.
+const sameStopWindow = 500 * time.Millisecond
 
-	r.groupSpared = r.sparesGroup(sig)
-	if r.groupSpared {
-		r.child.signalFirst(sig)
-	} else {
-		r.child.signal(sig)
-	}
-	if r.child.firstPID != 0 && errors.Is(unix.Kill(r.child.firstPID, 0), unix.EPERM) {
-		r.logf("cannot signal the command: it runs as another user; put sudo before holdfast, not after it")
-	}
-}
-
-// sparesGroup reports whether a termination signal goes only to the command's first process. A signal that may have been
-// typed does not: programs expect it to reach the whole group, and a shell that gets SIGINT alone just waits for its child.
-func (r *run) sparesGroup(sig syscall.Signal) bool {
-	// An enclosing supervisor may have the foreground, and forwards what is typed.
-	nestedOnTerminal := r.tty != nil && os.Getenv(runVariable) != ""
-	fromKeyboard := sig == unix.SIGINT || sig == unix.SIGQUIT
-	mayBeTyped := fromKeyboard && (r.tty.heldBySupervisor() || nestedOnTerminal)
-	return r.cmd.MixedKill && !r.exited && !mayBeTyped
-}
-
-// collectStops finds out whether a command that has just exited was told to stop. If another process has signalled
-// both the command and the supervisor, the command's exit can be reported before the supervisor's own signal.
-func (r *run) collectStops() {
-	flushSignals()
-	if sig := PendingStop(r.cmd.Signals); sig != 0 {
-		r.requestStop(sig)
-	}
-	if r.watchdog == nil {
+// stop handles a request to stop. It lists the processes before any gets the signal, so the commands of a trap are not
+// among them. passOn sends the signal.
+func (j *job) stop(sig syscall.Signal, mayBeTyped bool) {
+	members := j.members()
+	if !j.beginStop(sig, mayBeTyped, members) {
 		return
 	}
-
-	// Only the watchdog knows of a Ctrl-C that went to the command's group, and of its own SIGTERM.
-	r.watchdog.query()
-	r.sentDeadline = resendDeadline // the watchdog reads only the latest message, so the query may have hidden one
-
-	mayHaveReloaded := r.groupSpared && r.stopSignal == unix.SIGHUP
-	if !r.stopRequested() || mayHaveReloaded {
-		r.gotCtrlC = r.watchdog.interrupted && r.tty.heldBy(r.watchdog.group())
-	}
-	if r.watchdog.sentSIGTERM { // the supervisor was paused until its lease had nearly ended
-		r.stopSignal = unix.SIGTERM
-	}
-	if r.gotCtrlC && r.cmd.MixedKill {
-		r.stopSignal = unix.SIGINT
-		r.groupSpared = false
+	for _, p := range j.tree.own(members...) {
+		j.owe(p, j.effectiveSignal(p, sig))
 	}
 }
 
-// passOnStop sends the last termination signal to the processes that have missed it. The first process must have exited.
-func (r *run) passOnStop() {
-	// A process that was killed by the signal has not passed it on to its jobs.
-	diedOfStopSignal := r.stopRequested() && r.status.Signaled()
-	if !r.terminating && !diedOfStopSignal && !r.stoppedInMixedMode() {
-		return
+// stopTyped handles a signal that the terminal has sent to the watchdog's group. A trap may be running already, so
+// only the processes that are older than the previous step are known to have been part of the job.
+func (j *job) stopTyped(sig syscall.Signal) {
+	existed := func(p process) bool { return j.bornAt(p) <= j.calmAt }
+	for _, p := range j.children {
+		if j.factsOf(p).AdoptedAt > j.calmAt && existed(p) { // the signal has orphaned it
+			j.remember(p, func(f *facts) { f.Bound = true })
+		}
 	}
 
-	r.scanLeftovers()
-	for _, sig := range []syscall.Signal{r.stopSignal, unix.SIGCONT} {
-		r.child.signalJobs(sig)
-		if r.groupSpared {
-			r.child.signal(sig)
+	members := j.members()
+	if !j.beginStop(sig, true, members) { // timeout(1) repeats our own signal to its group
+		return
+	}
+	j.CtrlC = j.CtrlC || sig == unix.SIGINT
+
+	foreground := unix.Getpgrp()
+	for _, p := range j.tree.own(members...) {
+		owed := j.effectiveSignal(p, sig)
+		if p.group == foreground && owed == sig {
+			owed = 0
+		}
+		if existed(p) {
+			j.owe(p, owed)
+		}
+	}
+
+	// passOn looks only below the members that are owed a signal.
+	for _, member := range members {
+		if member.group == foreground {
+			j.deliver(j.targets(member, sig))
 		}
 	}
 }
 
-// stoppedInMixedMode reports whether a command with Command.MixedKill was told to stop, by the supervisor or the terminal.
-func (r *run) stoppedInMixedMode() bool { return r.cmd.MixedKill && r.stopRequested() }
+// beginStop records a stop. It returns false for a repeated signal of the previous one.
+func (j *job) beginStop(sig syscall.Signal, mayBeTyped bool, members []process) bool {
+	if sig == j.StopSignal && j.now-j.LastStopAt < sameStopWindow {
+		return false
+	}
+	if !j.stopped() {
+		j.StoppedAt = j.now
+		j.StoppedAfterExit = j.exited() && j.ExitedAt <= j.calmAt && !j.isGone(members)
+	}
+	j.StopSignal = sig
+	j.LastStopAt = j.now
+	j.MayBeTyped = mayBeTyped
+	return true
+}
+
+// effectiveSignal replaces a signal that p ignores with SIGTERM, if no first process is left to stop p. The background
+// jobs of a script ignore Ctrl-C.
+func (j *job) effectiveSignal(p process, sig syscall.Signal) syscall.Signal {
+	if j.StoppedAfterExit && p.ignored.has(sig) {
+		return unix.SIGTERM
+	}
+	return sig
+}
+
+// end begins the termination of a job that may not go on. SIGKILL follows at killTime.
+func (j *job) end(reason string) {
+	members := j.members()
+	if j.ending() || j.isGone(members) {
+		return
+	}
+	j.EndedAt = j.now
+	j.MayBeTyped = false
+	j.notef("%s: terminating the command", reason)
+	j.oweTERM(members...)
+}
+
+// owe notes that p is to get sig when its turn comes.
+func (j *job) owe(p process, sig syscall.Signal) {
+	j.remember(p, func(f *facts) {
+		f.Bound = true
+		f.Owed = sig
+		f.HandlesTERM = f.HandlesTERM || p.caught.has(unix.SIGTERM)
+	})
+}
+
+// oweTERM notes that the roots and their descendants are to get SIGTERM, unless they have had one.
+func (j *job) oweTERM(roots ...process) {
+	for _, p := range j.tree.own(roots...) {
+		if !j.factsOf(p).HadTERM {
+			j.owe(p, unix.SIGTERM)
+		}
+	}
+}
+
+// passOn signals each member that is owed a signal, and those of its descendants that the kill mode selects. A
+// process that is spared gets its turn if it becomes an orphan.
+func (j *job) passOn(members []process) {
+	for _, member := range members {
+		sig := j.factsOf(member).Owed
+		mustWait := j.sparesAllButFirst() && !j.isFirst(member)
+		if sig == 0 || mustWait {
+			continue
+		}
+
+		family := j.tree.own(member)
+		for _, p := range family {
+			startedSinceTheStop := !j.factsOf(p).Bound // not by a trap, because member has had no signal yet
+			if startedSinceTheStop {
+				j.owe(p, sig)
+			}
+		}
+		j.deliver(j.targets(member, sig))
+		j.wake(family)
+	}
+}
+
+// sparesAllButFirst reports whether only the first process may be signalled now.
+func (j *job) sparesAllButFirst() bool {
+	return j.plan.Mode == KillMixed && !j.MayBeTyped && !j.exited()
+}
+
+// deliver sends each process the signal that it is owed, if any.
+func (j *job) deliver(processes []process) {
+	for _, p := range processes {
+		sig := j.factsOf(p).Owed
+		if sig == 0 {
+			continue
+		}
+		j.send(p, sig)
+		j.remember(p, func(f *facts) {
+			f.Owed = 0
+			f.HadTERM = f.HadTERM || sig == unix.SIGTERM
+		})
+	}
+}
+
+// wake continues the suspended processes, which could neither handle a signal nor finish their work.
+func (j *job) wake(processes []process) {
+	for _, p := range processes {
+		if p.suspended {
+			j.send(p, unix.SIGCONT)
+		}
+	}
+}
+
+// terminateTheRest sends SIGTERM to the processes that have had none. After end, it leaves out those that were started
+// since then: they are a trap's cleanup, which may use all the time until the SIGKILL.
+func (j *job) terminateTheRest(members []process) {
+	j.TerminatedTheRest = true
+	if !j.ending() {
+		j.notef("some of its processes are still running (%s): terminating the command", names(members))
+		j.oweTERM(members...)
+	}
+
+	everyone := j.tree.own(members...)
+	j.deliver(everyone)
+	j.wake(everyone)
+}
+
+// hurryOrphans ends the orphans on which a stop has had no effect. One that handles SIGTERM may take its time.
+func (j *job) hurryOrphans(orphans []process) {
+	for _, p := range orphans {
+		f := j.factsOf(p)
+		switch {
+		case p.ignored.has(unix.SIGTERM) && !f.HandlesTERM:
+			j.oweTERM(p) // for its children
+			j.send(p, unix.SIGKILL)
+		case !f.HadTERM:
+			j.oweTERM(p)
+		}
+	}
+}
+
+// kill sends SIGKILL to all processes. Those that start meanwhile become orphans, which the next step kills.
+func (j *job) kill() {
+	members := j.members()
+	if !j.killed() {
+		j.KilledAt = j.now
+	}
+	for _, p := range j.tree.all(members...) {
+		j.send(p, unix.SIGKILL)
+	}
+}
+
+// forward sends a signal that is no request to stop to the command's groups.
+func (j *job) forward(sig syscall.Signal) {
+	isUserSignal := sig == unix.SIGUSR1 || sig == unix.SIGUSR2
+	if isUserSignal && j.plan.Mode == KillMixed {
+		j.signalFirst(sig)
+		return
+	}
+	for _, group := range j.Groups {
+		_ = signalGroup(group, sig)
+	}
+}
+
+func (j *job) signalFirst(sig syscall.Signal) {
+	if !j.exited() {
+		j.send(process{pid: j.First}, sig)
+	}
+}
+
+// signalOtherGroups signals the processes that the terminal and forward do not reach. The watchdog of an inner lock
+// must keep running.
+func (j *job) signalOtherGroups(sig syscall.Signal) {
+	for _, p := range j.tree.all(j.members()...) {
+		if !slices.Contains(j.Groups, p.group) && !p.isWatchdog() {
+			j.send(p, sig)
+		}
+	}
+}

@@ -57,10 +57,9 @@ func (t *terminal) startInForeground() bool {
 // heldBySupervisor reports whether the supervisor's group is in the foreground.
 func (t *terminal) heldBySupervisor() bool { return t != nil && t.foreground() == t.supervisorGroup }
 
-// afterStart records whether the command was started in the foreground. It must also be called after a
+// afterStart records whether the command is started in the foreground. That also holds after a
 // failed exec, because the forked process has already taken the foreground. Taking the terminal back
-// from the background raises SIGTTOU, so that signal is ignored, but only from now on: the command
-// would otherwise inherit the setting.
+// from the background raises SIGTTOU, so that signal is ignored.
 func (t *terminal) afterStart(given bool, group int) {
 	if t == nil {
 		return
@@ -103,6 +102,11 @@ func (t *terminal) giveForeground(group int) bool {
 
 // heldBy reports whether this group of the command is in the foreground.
 func (t *terminal) heldBy(group int) bool { return t != nil && t.given && t.foreground() == group }
+
+// foregroundIsGone reports whether the terminal was given away, and its foreground group has ended.
+func (t *terminal) foregroundIsGone() bool {
+	return t != nil && t.given && !groupExists(t.foreground())
+}
 
 // givenToOther reports whether the terminal was given to a group that the command has since left for this one.
 func (t *terminal) givenToOther(group int) bool { return t != nil && t.given && t.givenTo != group }

@@ -6,7 +6,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
-	"os/signal"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -14,145 +14,185 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-lock/holdfast/internal/testutil/pty"
 )
 
-func init() { terminalRole = onTerminal }
-
-// openPty opens a pseudo-terminal and returns its master (window) and slave (tty) ends.
-func openPty(t *testing.T) (window, tty *os.File) {
-	t.Helper()
-	window, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Skipf("this machine has no pseudo-terminals: %v", err)
-	}
-	t.Cleanup(func() { window.Close() })
-	if err := unix.IoctlSetPointerInt(int(window.Fd()), unix.TIOCSPTLCK, 0); err != nil {
-		t.Fatal(err)
-	}
-	n, err := unix.IoctlGetInt(int(window.Fd()), unix.TIOCGPTN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tty, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return window, tty
+func init() {
+	roles["terminal"] = func(dir, script string) { onTerminal(dir, script, os.Stdout) }
+	// Its output is not the terminal, so the command is not interactive.
+	roles["pipeline"] = func(dir, script string) { onTerminal(dir, script, os.Stderr) }
 }
 
-// onTerminal acts as a supervisor with a terminal. It prints the exit code and whether it got the
-// terminal back.
-func onTerminal(role, script string) {
-	if parent, role, ok := strings.Cut(role, " "); ok && parent == "orphan" {
-		asExitingShell(role, script)
-		return
-	} else if ok {
-		asShell(role, script, parent == "background")
-		return
-	}
-	os.Setenv(roleEnv, "watchdog")
-	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, Caught()...)
-	out := os.Stdout
-	if role == "pipeline" { // stdout is not the terminal, so the command is not interactive
-		out = os.Stderr
-	}
-	path := "/bin/sh"
-	if strings.HasPrefix(script, "/") { // execute the file directly
-		path = script
-	}
-	result, err := Run(Command{
-		Path: path, Args: []string{"sh", "-c", script}, Env: os.Environ(), Retried: os.Getenv(retriedEnv) != "",
-		Stdin: os.Stdin, Out: out, Err: out, Lease: time.Minute, KillAfter: roleKillAfter(), MixedKill: os.Getenv(mixedEnv) != "",
-		Signals: signals, Leash: []string{os.Args[0]}, Log: func(string, ...any) {},
-	}, newFakeLock(time.Hour))
+// onTerminal acts as a supervisor with a terminal. It prints the result, and whether it got the terminal back.
+func onTerminal(dir, script string, out *os.File) {
+	result, err := supervisorRole(dir, script, out)
 	front, _ := unix.IoctlGetInt(0, unix.TIOCGPGRP)
-	fmt.Fprintf(out, "code %d, terminal back %v, error %v\n", result.Code, front == unix.Getpgrp(), err)
+	fmt.Fprintf(out, "code %d, stopped %v, terminal back %v, error %v\n", result.Code, result.Stopped, front == unix.Getpgrp(), err)
 }
 
-// session starts a supervisor on a new terminal and returns its output.
-func session(t *testing.T, role, script string) (window *os.File, lines *bufio.Scanner, wait func()) {
+// A session is a role that runs on a new terminal.
+type session struct {
+	*testing.T
+	window *os.File
+	lines  chan string
+}
+
+func startSession(t *testing.T, s setup, role, script string) *session {
 	t.Helper()
-	window, tty := openPty(t)
+	window, tty := pty.Open(t)
+	defer tty.Close()
 	r, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := []*os.File{tty, tty, tty}
+	must(err)
+	defer w.Close()
+	t.Cleanup(func() { r.Close() })
+
+	dir := newDirectory(t, s)
+	cmd := exec.Command(os.Args[0], role, dir, script)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	cmd.Stdin = tty
+	cmd.Stdout = tty
+	cmd.Stderr = tty
 	from := window
 	if strings.HasSuffix(role, "pipeline") {
-		files[2], from = w, r
+		cmd.Stderr = w
+		from = r
 	}
-	p, err := os.StartProcess(os.Args[0], []string{os.Args[0], script}, &os.ProcAttr{
-		Files: files, Env: append(os.Environ(), roleEnv+"="+role),
-		Sys: &syscall.SysProcAttr{Setsid: true, Setctty: true, Ctty: 0},
+	must(cmd.Start())
+	t.Cleanup(func() {
+		setDeadline(dir, time.Now())
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	tty.Close()
-	w.Close()
-	t.Cleanup(func() { r.Close() })
-	return window, bufio.NewScanner(from), func() {
-		if _, err := p.Wait(); err != nil {
-			t.Error(err)
+
+	lines := make(chan string, 1000)
+	go func() {
+		defer close(lines)
+		for scanner := bufio.NewScanner(from); scanner.Scan(); {
+			lines <- scanner.Text()
 		}
-	}
+	}()
+	return &session{T: t, window: window, lines: lines}
 }
 
 // await returns the first line that contains want. The terminal also echoes the input.
-func await(t *testing.T, lines *bufio.Scanner, want string) string {
-	t.Helper()
+func (s *session) await(want string) string {
+	s.Helper()
 	var seen []string
-	for lines.Scan() {
-		if seen = append(seen, lines.Text()); strings.Contains(lines.Text(), want) {
-			return lines.Text()
+	timeout := time.After(patience)
+	for {
+		select {
+		case line, open := <-s.lines:
+			if open && strings.Contains(line, want) {
+				return line
+			}
+			seen = append(seen, line)
+			if open {
+				continue
+			}
+		case <-timeout:
 		}
+		s.Fatalf("no %q in %q", want, seen)
 	}
-	t.Fatalf("no %q in %q: %v", want, seen, lines.Err())
-	return ""
 }
+
+// expect checks the next line.
+func (s *session) expect(want string) {
+	s.Helper()
+	if got := s.await(""); !strings.Contains(got, want) {
+		s.Fatalf("got %q, want %q", got, want)
+	}
+}
+
+func (s *session) press(keys string) { fmt.Fprint(s.window, keys) }
+
+const ctrlC, ctrlZ, ctrlBackslash = "\x03", "\x1a", "\x1c"
 
 func TestCommandReadsTheTerminal(t *testing.T) {
 	for _, role := range []string{"terminal", "pipeline"} {
-		window, lines, wait := session(t, role, `echo ready; read word; echo "got-$word"; exit 4`)
-		await(t, lines, "ready")
-		fmt.Fprintln(window, "hello")
-		await(t, lines, "got-hello")
-		await(t, lines, "code 4, terminal back true, error <nil>")
-		wait()
+		s := startSession(t, setup{}, role, `echo ready; read word; echo "got-$word"; exit 4`)
+		s.await("ready")
+		s.press("hello\n")
+		s.await("got-hello")
+		s.await("code 4, stopped false, terminal back true, error <nil>")
 	}
 }
 
 func TestCtrlCReachesTheCommand(t *testing.T) {
-	window, lines, wait := session(t, "terminal", `trap 'echo interrupted; exit 9' INT; echo ready; while :; do sleep 0.01; done`)
-	await(t, lines, "ready")
-	fmt.Fprint(window, "\x03")
-	await(t, lines, "interrupted")
-	await(t, lines, "code 9, terminal back true")
-	wait()
+	s := startSession(t, setup{}, "terminal", `trap 'echo interrupted; exit 9' INT; echo ready; `+idle)
+	s.await("ready")
+	s.press(ctrlC)
+	s.await("interrupted")
+	s.await("code 9, stopped false, terminal back true")
+}
+
+// The script's background step ignores Ctrl-C.
+func TestStepEndsBeforeTheRunAfterCtrlC(t *testing.T) {
+	t.Parallel()
+	s := startSession(t, setup{KillAfter: 100 * time.Millisecond}, "terminal", `trap "exit 0" INT; `+inShell(stubborn)+` & wait`)
+	step := pidIn(t, s.await("step"))
+	s.press(ctrlC)
+	s.await("code 0, stopped true, terminal back true")
+	if isRunning(step) {
+		t.Error("the step is still running")
+	}
+}
+
+// The terminal signals the command's group in the role "terminal", and the supervisor's in "pipeline". A worker in
+// another group gets the signal only as an orphan.
+func TestTypedSignalsReachEachProcessOnce(t *testing.T) {
+	type typing struct {
+		role, key, signal string
+		mode              KillMode
+		nested            bool
+	}
+	each(t, map[string]typing{
+		"terminal":        {role: "terminal", key: ctrlC, signal: "SIGINT"},
+		"terminal, mixed": {role: "terminal", key: ctrlC, signal: "SIGINT", mode: KillMixed},
+		"pipeline":        {role: "pipeline", key: ctrlC, signal: "SIGINT"},
+		"pipeline, mixed": {role: "pipeline", key: ctrlBackslash, signal: "SIGQUIT", mode: KillMixed},
+		"nested, mixed":   {role: "pipeline", key: ctrlC, signal: "SIGINT", mode: KillMixed, nested: true},
+	}, func(t *testing.T, c typing) {
+		script := reporter("master", reporter("helper", inOwnGroup(worker)))
+		if c.nested {
+			script = "exec " + play("supervisor", newDirectory(t, setup{KillMode: c.mode}), script)
+		}
+		s := startSession(t, setup{KillMode: c.mode}, c.role, script)
+		parents := []int{pidIn(t, s.await("master ")), pidIn(t, s.await("helper "))}
+		worker := pidIn(t, s.await("worker "))
+		time.Sleep(reactionTime)
+
+		s.press(c.key)
+		both := s.await(c.signal) + s.await(c.signal)
+		if !strings.Contains(both, "master") || !strings.Contains(both, "helper") {
+			t.Fatalf("the signal has reached %q", both)
+		}
+		time.Sleep(reactionTime)
+		for _, pid := range parents {
+			kill(t, pid, unix.SIGALRM)
+		}
+		s.expect("worker " + c.signal)
+		time.Sleep(reactionTime)
+		kill(t, worker, unix.SIGKILL)
+		s.expect("terminal back true")
+	})
 }
 
 // Without a shell to continue it, a command stopped by Ctrl-Z continues by itself.
 func TestCtrlZWithoutAShell(t *testing.T) {
-	window, lines, wait := session(t, "terminal", `echo ready; read word; echo "got-$word"`)
-	await(t, lines, "ready")
-	fmt.Fprint(window, "\x1a")
-	fmt.Fprintln(window, "hello")
-	await(t, lines, "got-hello")
-	await(t, lines, "code 0, terminal back true")
-	wait()
+	s := startSession(t, setup{}, "terminal", `echo ready; read word; echo "got-$word"`)
+	s.await("ready")
+	s.press(ctrlZ + "hello\n")
+	s.await("got-hello")
+	s.await("code 0, stopped false, terminal back true")
 }
 
 // The forked process takes the terminal before its exec fails.
 func TestFailedStartRestoresTheTerminal(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "no-program")
-	if err := os.WriteFile(path, []byte("neither a program nor a script\x00"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	_, lines, wait := session(t, "terminal", path)
-	if got := await(t, lines, "terminal back"); !strings.Contains(got, "terminal back true") || !strings.Contains(got, "format error") {
+	must(os.WriteFile(path, []byte("neither a program nor a script\x00"), 0o700))
+	got := startSession(t, setup{}, "terminal", path).await("terminal back")
+	if !strings.Contains(got, "terminal back true") || !strings.Contains(got, "format error") {
 		t.Error(got)
 	}
-	wait()
 }

@@ -11,7 +11,7 @@
 // for the lock cancels the wait, and a grant that wins the race is released. The command is never
 // started if a signal is pending or the lock is lost or about to expire. From then on, package
 // [supervise] is responsible for terminating the command before the lease expires. The lock is released
-// only after the command's process group has exited.
+// only after all processes of the job have exited.
 //
 // --at-least is a delayed release. Because a killed process releases nothing and the watchdog has no
 // connection, lock also extends the lease to that length once, before the command starts. If the command
@@ -37,5 +37,5 @@ func Commands(env *cli.Env) []*cobra.Command {
 	for _, cmd := range commands {
 		cmd.Annotations = map[string]string{cli.HelpOnlyAlone: "yes"}
 	}
-	return append(commands, newWatchdog(env))
+	return append(commands, newWatchdog())
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -39,20 +40,14 @@ type lockConfig struct {
 	watchdog []string // its command line
 }
 
-// The values of --kill-mode.
-const (
-	killGroup = "group"
-	killMixed = "mixed"
-)
-
 func newLock(env *cli.Env) *cobra.Command {
-	return lockCommand(env, &lockConfig{open: openClient, watchdog: []string{ownExecutable(), "leash"}})
+	return lockCommand(env, &lockConfig{open: openClient, watchdog: watchdogCommand()})
 }
 
 // lockCommand returns "holdfast lock", which parses its arguments into cfg.
 func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	cfg.killAfter = 10 * time.Second
-	cfg.killMode = killGroup
+	cfg.killMode = string(supervise.KillAuto)
 	cmd := &cobra.Command{
 		Use:   "lock KEY [KEY...] [flags] -- COMMAND ARG...",
 		Short: "Run a command while holding a lock",
@@ -60,8 +55,8 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		Example: `  holdfast lock nightly-report -- ./report.sh
   holdfast lock digest --once 10m --at-most 15m -- ./digest.sh
   holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
-  holdfast lock db/primary --value 10.0.0.5:5432 --kill-mode mixed -- ./primary.sh
-  holdfast lock mail --wait 24h --kill-mode mixed -- ./worker.sh
+  holdfast lock db/primary --value 10.0.0.5:5432 -- ./primary.sh
+  holdfast lock mail --wait 24h -- ./worker.sh
   holdfast lock accounts/7 accounts/9 -- ./transfer.sh
   holdfast lock db-migration --wait 0s -- sh -c './migrate --fence $HOLDFAST_TOKEN'
   # for a job that runs every 10 minutes or less often
@@ -92,7 +87,8 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	flags.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
 	flags.WholeSeconds(&cfg.once, "once", "Skip the command if it has succeeded under this key within this period; 1s to 24h")
 	flags.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
-	flags.Choice(&cfg.killMode, "kill-mode", "Signal the command's whole group, or with mixed only its first process", killGroup, killMixed)
+	flags.Choice(&cfg.killMode, "kill-mode", "Which processes get a signal to stop at once; see holdfast help lock-signals",
+		string(supervise.KillAuto), string(supervise.KillMixed), string(supervise.KillGroup))
 	// --key needs no variable, because RunE takes its values from the command line.
 	flags.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag, part of a flag's value or a program; may be repeated")
 
@@ -172,8 +168,8 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	result, err := supervise.Run(supervise.Command{
 		Path: path, Args: cfg.argv, Env: childEnviron(env, cfg, lock.Grants()),
 		Stdin: env.In, Out: fileOr(env.Out, os.Stdout), Err: fileOr(env.RawErr, os.Stderr),
-		Lease: cfg.lease, KillAfter: cfg.killAfter, AtMost: cfg.atMost, Retried: cfg.once > 0,
-		MixedKill: cfg.killMode == killMixed, Signals: signals, Leash: cfg.watchdog, Log: warn,
+		Lease: cfg.lease, KillAfter: cfg.killAfter, AtMost: cfg.atMost, KillMode: supervise.KillMode(cfg.killMode),
+		Signals: signals, Watchdog: cfg.watchdog, Log: warn,
 	}, lock)
 	if !result.Started {
 		r.bestEffort(lock, 0) // without --at-least, so that another machine can run the command
@@ -183,7 +179,7 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	once, isOnce := locks.(*onceLocker)
 	succeeded := !result.Lost && result.Code == 0
 	if isOnce && succeeded {
-		if result.Stopped || result.Typed { // a clean shutdown is no proof that the job is complete
+		if result.Stopped { // a clean shutdown is no proof that the job is complete
 			return r.finishStopped(lock, result)
 		}
 		_, err := unlessStopped(ctx, signals, func(ctx context.Context) (any, error) {
@@ -302,22 +298,24 @@ func lockArgs(cmd *cobra.Command, args []string) (keys, argv []string, err error
 	return keys, argv, nil
 }
 
-// newWatchdog returns the hidden command that "holdfast lock" runs next to its child. It kills the
-// child if "holdfast lock" itself is killed or suspended.
-func newWatchdog(env *cli.Env) *cobra.Command {
+// newWatchdog returns the hidden command by which "holdfast lock" runs its job. It ends the job if "holdfast lock"
+// itself is killed or suspended.
+func newWatchdog() *cobra.Command {
 	return &cobra.Command{
-		Use:    "leash GRACE",
+		Use:    supervise.WatchdogName + " SOCKET",
 		Hidden: true,
-		Args:   cli.ExactArgs("GRACE"),
+		Args:   cli.ExactArgs("SOCKET"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			grace, err := time.ParseDuration(args[0])
+			socket, err := strconv.Atoi(args[0])
 			if err != nil {
 				return exit.Usagef("%v", err)
 			}
-			return supervise.Leash(env.In, env.Out, grace)
+			return supervise.RunWatchdog(socket)
 		},
 	}
 }
+
+func watchdogCommand() []string { return []string{ownExecutable(), supervise.WatchdogName} }
 
 // ownExecutable returns a path to the running binary that stays valid if an upgrade replaces the file.
 func ownExecutable() string {

@@ -77,9 +77,25 @@ func runLockOpening(t *testing.T, open func(context.Context, *lockConfig) (locke
 	return code, errs.String()
 }
 
-// execute runs a command line of "holdfast lock" that gets its locks from open, and has no watchdog.
+// TestMain lets the test binary act as the watchdog.
+func TestMain(m *testing.M) {
+	if len(os.Args) == 3 && os.Args[1] == supervise.WatchdogName {
+		if err := newWatchdog().RunE(nil, os.Args[2:]); err != nil {
+			panic(err)
+		}
+		return
+	}
+	os.Setenv("GORACE", "atexit_sleep_ms=0") // saves a second per watchdog
+	m.Run()
+}
+
+// execute runs a command line of "holdfast lock" that gets its locks from open. It reaps all children of the test, so
+// its callers cannot be parallel.
 func execute(t *testing.T, env *cli.Env, open func(context.Context, *lockConfig) (locker, error), args []string) int {
-	cmd := lockCommand(env, &lockConfig{open: func(ctx context.Context, _ *cli.Env, cfg *lockConfig) (locker, error) { return open(ctx, cfg) }})
+	cmd := lockCommand(env, &lockConfig{
+		open:     func(ctx context.Context, _ *cli.Env, cfg *lockConfig) (locker, error) { return open(ctx, cfg) },
+		watchdog: watchdogCommand(),
+	})
 	return cli.Execute(t.Context(), env, cli.Assemble(env, &cobra.Command{Use: "holdfast"}, cmd), args).Code
 }
 
@@ -170,7 +186,8 @@ func TestFailedReleasePrintsItsCommand(t *testing.T) {
 			env := cli.New(nil, nil, os.Stdout, &stderr)
 			g := newFakeGrant()
 			g.key, g.releaseErr = key, kind
-			cfg := &lockConfig{open: func(context.Context, *cli.Env, *lockConfig) (locker, error) { return granted(g), nil }}
+			open := func(context.Context, *cli.Env, *lockConfig) (locker, error) { return granted(g), nil }
+			cfg := &lockConfig{open: open, watchdog: watchdogCommand()}
 			root := cli.Assemble(env, &cobra.Command{Use: "holdfast"}, lockCommand(env, cfg), newRelease(env))
 			cli.Execute(t.Context(), env, root, []string{"lock", "--key=" + key, "--lease", "10m", "--endpoints", "a:1,b:2", "--", "/bin/sh", "-c", ":"})
 			_, command, _ := strings.Cut(stderr.String(), "run: ")

@@ -3,7 +3,8 @@ package lockcmd
 // lockHelp is the text of "holdfast lock --help". It has what a user must know to cause no overlap, and no repeated or
 // skipped run. Everything else belongs in [Topics].
 const lockHelp = `Wait for the lock, run the command while renewing the lease, and release the
-lock when the command exits. holdfast exits with the command's exit code.
+lock when the command and its child processes have exited. holdfast exits with
+the command's exit code.
 
 Commands that use the same key run one after another. Machines that start the
 same job therefore all run it in turn, unless they use --once or --at-least.
@@ -16,7 +17,7 @@ difference between the machines' start times, and well below the schedule's
 interval minus the job's duration: for an hourly job, use 10m, not 1h. Every
 caller of the key must use --once, or the job runs twice. Use one key per job: a
 different job with the same key would be skipped too. Limit the run time with
---at-most: behind timeout(1), an interrupted job can count as a success.
+--at-most, or a job that hangs keeps the others waiting.
 
 If a failed job must not be repeated, use --at-least with these values. The
 others then skip the job (exit code 75), and a failover does not make all of
@@ -42,7 +43,7 @@ With several keys these describe the first. HOLDFAST_KEY_1, HOLDFAST_TOKEN_1,
 HOLDFAST_SLOT_1, HOLDFAST_KEY_2 and so on describe each, in command-line order.
 
 Losing the lock:
-  - If the lock is lost, the group gets SIGTERM, and SIGKILL after --kill-after.
+  - If the lock is lost, the job gets SIGTERM, and SIGKILL after --kill-after.
   - If renewals fail, for example during an election, the command keeps running
     until the lease is about to expire. SIGTERM is sent --kill-after or a sixth
     of the lease before expiry, whichever is less, and SIGKILL just before it.
@@ -54,20 +55,13 @@ Losing the lock:
 
 These can run without the lock, beside the next holder:
   - The rest of the line after &&, ; or |. Use -- sh -c 'first && second'.
-  - A background process that outlives the command. Have the script wait for it.
-  - A daemon, or a process of another user. Put sudo before "holdfast lock".
   - The job behind ssh, docker or kubectl. Run "holdfast lock" on the far side.
-  - The child of a launcher that exits at a signal. Add --kill-mode mixed, and
-    do not run the launcher under timeout(1).
-  - The workers of a master process or a launcher that exits by itself.
+  - A process of another user. Put sudo before "holdfast lock".
+  - A daemon, which includes work under nohup or setsid that outlives its
+    parent. Start work with a plain &, and a service with "setsid -f".
 
-By default, signals go to the command's whole process group. Add --kill-mode
-mixed for a program that handles SIGTERM and has child processes, such as Celery
-or OpenTofu, and for a launcher, such as "uv run" or npm. A script in front of
-them must use "exec", or pass SIGTERM on and wait. Also add the flag for a
-script that traps SIGTERM and waits for a background program, or whose trap lets
-a loop finish its item. In a systemd unit, always set KillMode=mixed.
+In a systemd unit, set KillMode=mixed, so that the job gets only one SIGTERM.
 
 More help:
   holdfast help lock-details  scheduled jobs, shared locks and several keys
-  holdfast help lock-signals  a test for the kill mode; processes and terminals`
+  holdfast help lock-signals  child processes, kill modes and terminals`

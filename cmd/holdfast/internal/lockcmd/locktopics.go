@@ -6,7 +6,7 @@ import "github.com/spf13/cobra"
 func Topics() []*cobra.Command {
 	return []*cobra.Command{
 		{Use: "lock-details", Short: "More on lock: scheduled jobs, shared locks, several keys", Long: detailsTopic},
-		{Use: "lock-signals", Short: "More on lock: kill modes, child processes, terminals", Long: signalsTopic},
+		{Use: "lock-signals", Short: "More on lock: child processes, kill modes, terminals", Long: signalsTopic},
 	}
 }
 
@@ -34,9 +34,7 @@ failure is still reported.
 and SIGKILL after --kill-after. The lock is renewed meanwhile, and the exit code
 is 74. A process that SIGKILL cannot end, such as a step of another user, does
 not keep the key: the lease expires, and the next holder runs beside it. Protect
-the resource against such a step by fencing with HOLDFAST_TOKEN. Prefer
---at-most to a timeout(1) in the command, which hides Ctrl-C from --once, and
-can have the key released while a launcher's child still shuts down.
+the resource against such a step by fencing with HOLDFAST_TOKEN.
 
 With --limit N, up to N commands hold the key together. With --shared, as many
 do as the nodes allow (16,384 by default), but not together with a command that
@@ -67,108 +65,75 @@ the rest of --wait. It exits with code 76 only if it cannot confirm by then that
 the interrupted attempt does not hold the lock.
 `
 
-const signalsTopic = `"holdfast lock" runs its command in a new process group. By default, it forwards
-signals to the whole group. That suits a program that simply dies at SIGTERM,
-and a script that runs its steps in the foreground, and has no trap or one that
-only cleans up. If an interrupt arrives before the command has started, it is
-not started.
+const signalsTopic = `The job of "holdfast lock" is its command with all descendants, except daemons.
+The key is held until the whole job has exited. If processes outlast the
+command by a second, holdfast names them. What happens to them depends on how
+the command has ended:
+  - After exit code 0, they may run for as long as they like.
+  - After a failure, they get SIGTERM after --kill-after, and SIGKILL after as
+    long again.
+  - After a stop, they get its signal, and SIGTERM after --kill-after if they
+    have had none. One that ignores SIGTERM is killed then, and one that handles
+    it may take as long as it needs.
+  - A lost lock and --at-most lead to SIGKILL for the whole job.
 
-If in doubt about the kill mode, run this test. It overrides the advice in
-"holdfast lock --help":
+Daemons:
+  - A daemon is a process that has outlived its parent, and has left the session
+    or ignores SIGHUP. So is a helper that reads from a daemon's pipe, such as
+    tee. holdfast names the daemons, and neither signals nor waits for them.
+  - Start a service with "setsid -f PROGRAM", which makes it a daemon at once.
+    With a plain &, it keeps the key. Under "nohup PROGRAM &" or "setsid PROGRAM
+    &", it dies if the script is stopped or killed while it is still its parent.
+  - nohup makes no daemon of a program that handles SIGHUP, as Node.js does, or
+    if holdfast itself runs under nohup.
+  - A program's own fork counts as its worker if the program stays for over half
+    a second. It is then terminated after a failure, even if it has detached
+    itself. Start such a slow server with "setsid -f" too.
 
-  Run the command without holdfast, and send SIGTERM to its first process
-  (kill PID) during its longest step. Use the default if that process does not
-  exit soon enough, or if it is a shell that leaves a foreground step running.
-  Otherwise use mixed, even if child processes remain.
-
-The test also applies to a launcher. With mixed, make or npm in front of a
-script that only cleans up may not stop until the script's step has ended.
-
-Child processes:
-  - A background process that outlives the command runs without the lock, so
-    make the command wait for it.
-  - If a signal kills the command, the lock is held until the rest of its group
-    has exited, for at most --kill-after. Remaining processes then get SIGTERM
-    and SIGKILL. With --once, this applies to every run that does not succeed.
-    On Linux, it then covers the groups that the command has created too, and
-    holdfast logs which processes it terminates.
-  - Signals cannot reach a daemon, which has a session of its own and has left
-    its parent. They do reach a helper that it has left behind, such as the
-    ProxyJump of an ssh ControlPersist connection. Open a connection that other
-    programs share before "holdfast lock".
-  - Signals cannot reach a process of another user. Put sudo before
-    "holdfast lock", not in the command.
-  - Signals end ssh, "docker exec" or "kubectl exec", but not the job behind
-    it, which then runs without the lock. Run "holdfast lock" on the far side.
-
-Launchers in the default kill mode:
-  - If the command exits with a code after SIGTERM, SIGINT, SIGHUP or SIGQUIT,
-    as yarn 1 does before its child, the lock is held until its other processes
-    have exited. Without --once, they get no further signal, and the wait ends
-    half of --kill-after after the signal, or after the exit if you typed
-    Ctrl-C. --at-most or a lost lock (exit code 74) ends it sooner. So does
-    another such signal, except in the wait's first 500 ms, because timeout(1)
-    sends two.
-  - A longer shutdown goes on without the lock, and holdfast warns of it. Raise
-    --kill-after to twice the longest shutdown, or start the program without its
-    launcher. With --kill-mode mixed, holdfast terminates the child instead.
-  - SIGKILL during the wait leaves the key taken until its lease ends. Keep the
-    wait below your service manager's stop timeout, such as the 10 s of
-    "docker stop". Under "timeout -k 5", a daemon that the job leaves behind
-    uses up the whole wait, so holdfast is killed. Start the daemon with
-    "setsid -f", or pass --kill-after 8s if the launcher's child shuts down
-    within 4 s.
-  - After a typed Ctrl-C, holdfast misses children in process groups of their
-    own, such as Ansible's workers. After a typed Ctrl-\, it waits for none of
-    the launcher's children. They go on without the lock.
-
-With --kill-mode mixed:
-  - SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 go only to the
-    command's first process, and so does the SIGTERM of --at-most or a lost lock.
-    A script must therefore start its program with "exec", or pass SIGTERM on
-    and wait. Do not run the program under timeout(1). With nested locks, give
-    the flag to the innermost.
-  - npm, just and make may not pass on a SIGINT, so stop them with SIGTERM.
-  - When the first process exits after SIGTERM, SIGINT, SIGHUP or SIGQUIT, even
-    with a code, the other processes get that signal, and the lock is held until
-    they have exited. SIGTERM follows after --kill-after, and SIGKILL after as
-    long again. On Linux, this covers the groups that they have created too.
-  - --at-most and a lost lock still lead to SIGKILL, at the same times as in the
-    default mode.
-  - The whole group still gets Ctrl-C, Ctrl-\, Ctrl-Z and SIGKILL. On a terminal,
-    a SIGINT or SIGQUIT from elsewhere can count as typed.
-  - If holdfast has sent no SIGTERM yet, and is killed or is suspended until its
-    lease nearly ends, all processes get SIGTERM.
-  - If the first process exits with a code by itself, its workers count as
-    background processes. They run beside the next holder, except after a failed
-    run with --once. "uv run" exits with code 137 if its program is killed, and
-    so does a script that passes on its program's exit code.
-  - After the first process was killed, holdfast finds a worker in another group
-    only on Linux, and only by its environment. If the program uses setproctitle,
-    set SPT_NOENV=1.
+A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT to holdfast. Before the command
+has started, it prevents the start. --kill-mode selects the processes that get
+the signal at once. Any other gets it when its parent has exited.
+  auto   SIGTERM goes to the command's first process, which can then stop its
+         own workers. It also goes to each shell that traps it, and to that
+         shell's steps. The other signals go to all processes, except those
+         that a program has moved to another process group.
+  mixed  Only the first process gets the signal, as with Kubernetes. Use this
+         for a script whose trap sets a flag and lets the running step finish,
+         or passes SIGTERM on to a program that aborts at a second one. With
+         nested locks, give the flag to the innermost.
+  group  All processes get the signal. Use this for a program that catches
+         SIGTERM, and neither passes it on nor exits.
+After a lost lock or --at-most, auto sends SIGTERM to the remaining processes
+halfway to the SIGKILL. Ctrl-C reaches the whole foreground group in each mode.
 
 Signals:
-  - SIGHUP ends a holdfast that is waiting, with exit code 129. Later it goes to
-    the command as a request to stop, by default to its whole group, and --once
-    then records no success. To reload a server, signal only the children of
-    holdfast: pkill -HUP -P PID. A script must start that server with "exec".
+  - A signal that is repeated within 500 ms counts once, because timeout(1)
+    sends two. A later one is passed on again, and does not free the key.
+  - SIGUSR1 and SIGUSR2 go to the command's process group, or with mixed to its
+    first process.
+  - To reload a server, signal the child of holdfast: pkill -HUP -P PID. That
+    SIGHUP is no stop, and goes only to the command's first process, so a script
+    must start the server with "exec".
   - In a systemd unit, set KillMode=mixed. Otherwise systemd also signals the
     command, and some programs abort on a second SIGTERM. Also set
     SuccessExitStatus=143, or "systemctl stop" leaves the unit failed.
-  - On a terminal, suspend the command with Ctrl-Z and resume it with "fg", not
-    with signals from elsewhere. The lease is not renewed while it is suspended.
-  - Ctrl-Z on a holdfast that is waiting keeps its place in the queue. When its
-    turn comes, it blocks the queue for a lease. Use Ctrl-C to leave the queue.
-  - In a Makefile's recipe on a terminal, end the command with </dev/null.
-    Otherwise Ctrl-C reaches "make -j" only after that recipe has ended, so other
-    recipes can still start.
   - To ignore a signal, do so inside the command:
     -- sh -c 'trap "" TERM; exec ./migrate'
   - "kill -- -$$" fails in a script, because the script does not lead its
-    process group. Its helper then outlives the lock, or the script goes on
-    after SIGTERM. Kill the helper by its PID instead, and wait for it.
-  - A command cannot prompt inside $(...) of an interactive bash, which ignores
-    SIGTTIN there: "read" returns at once, and ssh-keygen loops under the lock.
-    In place of $(...), redirect the output to a file. Or, with GNU env, run
-    env --default-signal=TTIN,TTOU holdfast lock ...
+    process group. Use "kill 0", or the helper's PID.
+
+On a terminal:
+  - Suspend the command with Ctrl-Z and resume it with "fg", not with signals
+    from elsewhere. The lease is not renewed while it is suspended.
+  - Ctrl-Z on a holdfast that is waiting keeps its place in the queue. When its
+    turn comes, it blocks the queue for a lease. Use Ctrl-C to leave the queue.
+  - In a Makefile's recipe, end the command with </dev/null. Otherwise Ctrl-C
+    reaches "make -j" only after that recipe has ended, so other recipes can
+    still start.
+
+On macOS, and where a sandbox denies prctl(2), the job is only the command's
+process group. Each process in it keeps the key, even under nohup, and auto
+signals all of them. After a stop, those that outlast the command are terminated
+as after a failure. A process in another group, such as a step under timeout(1),
+can run beside the next holder.
 `

@@ -6,3 +6,7 @@ import "golang.org/x/sys/unix"
 
 // bootClock includes suspended time on some systems only.
 const bootClock = unix.CLOCK_MONOTONIC
+
+func becomeSubreaper() bool { return false }
+
+func signalThread(int, unix.Signal) error { return unix.ENOSYS }

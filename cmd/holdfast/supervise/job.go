@@ -1,0 +1,252 @@
+//go:build unix
+
+package supervise
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// noticeDelay is how long the job's other processes may outlast the first one before they are named.
+	noticeDelay = time.Second
+	// waitAfterKill limits the wait for processes to exit after SIGKILL, so that one that is blocked in the
+	// kernel cannot hold up the supervisor forever.
+	waitAfterKill = 2 * time.Second
+
+	// No event reports a new orphan, so the job is polled: at first often, and less so while nothing happens.
+	minPollInterval = 5 * time.Millisecond
+	maxPollInterval = 100 * time.Millisecond
+	// pollCostFactor limits the polling of a very large job to about a twentieth of a core.
+	pollCostFactor = 20
+
+	never = time.Duration(math.MaxInt64)
+)
+
+// job keeps the deadlines of a started command, and signals its processes. It lives in the watchdog, and moves to
+// the supervisor if the watchdog is killed. Each step consists of look, any orders and signals, and act.
+type job struct {
+	state
+	plan  plan
+	clock func() time.Duration
+	tree  *tree // nil if this process is no subreaper: the job then consists of its process groups
+
+	now      time.Duration // when the current step began
+	calmAt   time.Duration // when the last step with a complete listing began
+	activeAt time.Duration // the last start, exit or signal
+	pollCost time.Duration // how long the last step took
+
+	children []process // of this process, as of look
+	complete bool      // children lacks no child of this process
+}
+
+// newJob returns a job that continues from s.
+func newJob(p plan, s state, isSubreaper bool, clock func() time.Duration) *job {
+	j := &job{state: s, plan: p, clock: clock, now: clock()}
+	j.calmAt = j.now - 1 // all that the first step finds is new
+	j.activeAt = j.now
+	if j.Known == nil {
+		j.Known = make(map[int]facts)
+	}
+	if isSubreaper {
+		j.tree = newTree()
+	}
+	return j
+}
+
+// obey carries out an order of the supervisor.
+func (j *job) obey(o order) {
+	j.LeaseEnd = o.LeaseEnd
+	switch o.Kind {
+	case orderStop:
+		j.stop(o.Signal, o.MayBeTyped)
+	case orderSignal:
+		j.forward(o.Signal)
+	case orderSuspend:
+		j.signalOtherGroups(unix.SIGSTOP)
+	case orderResume:
+		j.signalOtherGroups(unix.SIGCONT)
+		j.forward(unix.SIGCONT)
+	case orderEnd:
+		j.end(o.Reason)
+	case orderKill:
+		j.kill()
+	}
+}
+
+// act sends the signals that are due, and sets Over if the run has ended.
+func (j *job) act() {
+	members, daemons := j.classify()
+	switch {
+	case j.isGone(members):
+		j.Over = true
+		if len(daemons) > 0 {
+			j.notef("these daemons go on without the lock: %s", names(daemons))
+		}
+	case j.killed() && j.now-j.KilledAt > waitAfterKill:
+		j.Over = true
+		j.Remains = true
+		j.notef("a process of the command is still running %v after SIGKILL: %s", waitAfterKill, names(members))
+	default:
+		j.keepDeadlines(members)
+	}
+
+	if j.complete {
+		j.calmAt = j.now
+	}
+	j.pollCost = j.clock() - j.now
+}
+
+func (j *job) keepDeadlines(members []process) {
+	if j.now >= j.leaseLimit() {
+		j.end("the lease nearly expired while holdfast was paused")
+	}
+	if j.now >= j.maxHoldLimit() && !j.ending() {
+		j.end("the maximum hold is over")
+		j.Overran = j.ending()
+	}
+	if j.killed() || j.now >= j.killTime() {
+		j.kill()
+		return
+	}
+
+	if j.exited() && j.now-j.ExitedAt >= noticeDelay && !j.ending() {
+		j.nameLeftovers(members)
+	}
+	if j.now >= j.halfwayTime() {
+		j.terminateTheRest(members)
+	}
+	if j.now >= j.orphanLimit() {
+		j.hurryOrphans(members)
+	}
+	j.passOn(members)
+}
+
+// leaseLimit returns when the job is terminated unless the lease is renewed. A supervisor that runs orders that
+// half a margin sooner, and knows of the latest renewal.
+func (j *job) leaseLimit() time.Duration { return j.LeaseEnd - j.plan.Lead + j.plan.Margin/2 }
+
+func (j *job) maxHoldLimit() time.Duration {
+	if j.plan.AtMost == 0 {
+		return never
+	}
+	return j.StartedAt + j.plan.AtMost
+}
+
+// cleanupStart returns since when the processes that the first one has left behind are on their way to SIGKILL, or
+// never. That takes a failure. Without a tree, a stop suffices, because nothing shows whether they handle SIGTERM.
+func (j *job) cleanupStart() time.Duration {
+	failed := j.exited() && j.code() != 0 && (!j.stopped() || j.StoppedAfterExit)
+	switch {
+	case failed:
+		return j.ExitedAt
+	case j.tree == nil && j.exited() && j.stopped():
+		return max(j.ExitedAt, j.StoppedAt)
+	}
+	return never
+}
+
+// killTime returns when all processes get SIGKILL.
+func (j *job) killTime() time.Duration {
+	at := j.LeaseEnd - j.plan.Margin
+	if j.ending() {
+		at = min(at, j.EndedAt+j.plan.KillAfter)
+	}
+	if start := j.cleanupStart(); start != never {
+		at = min(at, start+2*j.plan.KillAfter)
+	}
+	return at
+}
+
+// halfwayTime returns when the processes that were spared so far get SIGTERM, or never.
+func (j *job) halfwayTime() time.Duration {
+	switch start := j.cleanupStart(); {
+	case j.TerminatedTheRest:
+		return never
+	case j.ending() && j.plan.Mode != KillMixed:
+		return (j.EndedAt + j.killTime()) / 2
+	case !j.ending() && start != never:
+		return start + j.plan.KillAfter
+	}
+	return never
+}
+
+// orphanLimit returns until when a stop waits for the orphans on which it has had no effect, or never.
+func (j *job) orphanLimit() time.Duration {
+	if !j.exited() || !j.stopped() || j.ending() || j.cleanupStart() != never {
+		return never
+	}
+	return max(j.ExitedAt, j.StoppedAt) + j.plan.KillAfter
+}
+
+// nextStep returns how long to wait for events before the next step.
+func (j *job) nextStep() time.Duration {
+	wait := min(max((j.now-j.activeAt)/4, minPollInterval), maxPollInterval)
+	if !j.killed() {
+		wait = max(wait, min(pollCostFactor*j.pollCost, time.Second))
+	}
+
+	for _, due := range []time.Duration{j.leaseLimit(), j.maxHoldLimit(), j.killTime(), j.halfwayTime(), j.orphanLimit()} {
+		if due > j.now {
+			wait = min(wait, due-j.clock())
+		}
+	}
+	return wait
+}
+
+// nameLeftovers says once why the key is still held after the first process's exit.
+func (j *job) nameLeftovers(members []process) {
+	if j.NamedLeftovers || len(members) == 0 {
+		return
+	}
+	j.NamedLeftovers = true
+
+	outlook := `end them, or start a service with "setsid -f"`
+	switch {
+	case j.cleanupStart() != never:
+		outlook = fmt.Sprintf(`they get SIGTERM after %v (--kill-after), so start a service with "setsid -f"`, j.plan.KillAfter)
+	case j.stopped():
+		outlook = "kill them if they do not finish their shutdown"
+	}
+	j.notef("the command has exited, and the key stays held for its other processes: %s; %s", names(members), outlook)
+}
+
+// notef adds a line for the supervisor to log, unless it has been added before.
+func (j *job) notef(format string, args ...any) {
+	note := fmt.Sprintf(format, args...)
+	if !slices.Contains(j.Notes, note) {
+		j.Notes = append(j.Notes, note)
+	}
+}
+
+// names lists processes for a log line.
+func names(processes []process) string {
+	const maxNames = 10
+	var list []string
+	for _, p := range processes[:min(len(processes), maxNames)] {
+		list = append(list, p.String())
+	}
+	if len(processes) > maxNames {
+		list = append(list, fmt.Sprintf("and %d more", len(processes)-maxNames))
+	}
+	return strings.Join(list, ", ")
+}
+
+// send signals one process. It reports a first process that it may not signal.
+func (j *job) send(p process, sig syscall.Signal) {
+	j.activeAt = j.now
+	if p.pid < 0 {
+		_ = signalGroup(-p.pid, sig)
+		return
+	}
+	err := unix.Kill(p.pid, sig)
+	if err == unix.EPERM && p.pid == j.First {
+		j.notef("cannot signal the command: it runs as another user; put sudo before holdfast, not after it")
+	}
+}

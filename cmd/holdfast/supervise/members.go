@@ -1,0 +1,208 @@
+//go:build unix
+
+package supervise
+
+import (
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// workerAge is how long a fork must have stayed with its parent to count as its worker. The parent of a daemon exits sooner.
+const workerAge = 500 * time.Millisecond
+
+// facts is what the job remembers about a process, because /proc will not show it later.
+type facts struct {
+	Born      time.Duration // tells the process from a later one with the same PID
+	AdoptedAt time.Duration // when it was first seen as an orphan, or 0
+
+	Detached bool // as an orphan, it has been seen outside the session or ignoring SIGHUP
+	Worker   bool // it is a fork that had stayed with its parent for workerAge
+	Bound    bool // it was part of the job at a stop, or a SIGKILL has orphaned it, so it is no daemon
+
+	Owed        syscall.Signal // the stop signal that it has been spared so far, or 0
+	HadTERM     bool
+	HandlesTERM bool // at a stop. Some programs ignore SIGTERM once their shutdown has begun.
+}
+
+func (j *job) factsOf(p process) facts {
+	if f, ok := j.Known[p.pid]; ok && f.Born == p.born {
+		return f
+	}
+	return facts{Born: p.born}
+}
+
+func (j *job) remember(p process, change func(*facts)) {
+	f := j.factsOf(p)
+	change(&f)
+	j.Known[p.pid] = f
+}
+
+// look begins a step. It reaps the children that have exited, and lists the others.
+func (j *job) look() {
+	j.now = j.clock()
+	j.children = nil
+	_, hasChildren := j.reap()
+	j.complete = true
+	if j.tree != nil && hasChildren {
+		j.tree.refresh()
+		j.children = j.tree.children(os.Getpid())
+
+		// A child that has exited since the first reap may have left orphans that the list lacks. An empty list
+		// means that /proc hides a child.
+		reaped, _ := j.reap()
+		j.complete = len(reaped) == 0 && len(j.children) > 0
+		j.children = slices.DeleteFunc(j.children, func(p process) bool { return slices.Contains(reaped, p.pid) || j.isOlder(p) })
+	}
+
+	j.trackGroups()
+	for _, p := range j.children {
+		if !j.isFirst(p) {
+			j.observeOrphan(p)
+		}
+	}
+}
+
+// reap collects the state changes of all children. It returns the PIDs of those that have exited, and whether any remain.
+func (j *job) reap() (reaped []int, hasChildren bool) {
+	hasChildren = waitAll(func(pid int, status unix.WaitStatus) {
+		j.noteStatus(pid, status)
+		if !status.Stopped() {
+			reaped = append(reaped, pid)
+		}
+	})
+	return reaped, hasChildren
+}
+
+// waitAll reports each child that has exited or stopped, without blocking. It returns whether any child remains.
+func waitAll(report func(pid int, status unix.WaitStatus)) (hasChildren bool) {
+	for {
+		var status unix.WaitStatus
+		pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WUNTRACED, nil)
+		switch {
+		case err == unix.EINTR:
+		case pid <= 0:
+			return err == nil
+		default:
+			report(pid, status)
+		}
+	}
+}
+
+// noteStatus records the exit or suspension of a child.
+func (j *job) noteStatus(pid int, status unix.WaitStatus) {
+	isFirst := pid == j.First && !j.exited()
+	if status.Stopped() {
+		group, _ := unix.Getpgid(pid)
+		standsForTheJob := isFirst || (j.exited() && group == j.group())
+		if standsForTheJob {
+			j.Suspensions++
+			j.SuspendedBy = status.StopSignal()
+		}
+		return
+	}
+
+	delete(j.Known, pid)
+	if isFirst {
+		j.ExitedAt = j.now
+		j.Status = status
+	}
+	if j.exited() || j.stopped() {
+		j.activeAt = j.now
+	}
+}
+
+// trackGroups adds a group that the first process has created, as timeout(1) and interactive shells do. It drops the
+// groups that have ended, because their IDs may be reused.
+func (j *job) trackGroups() {
+	j.Groups = slices.DeleteFunc(j.Groups, func(group int) bool { return !groupExists(group) })
+	createdGroup := !j.exited() && groupExists(j.First)
+	if createdGroup && !slices.Contains(j.Groups, j.First) {
+		j.Groups = append(j.Groups, j.First)
+	}
+}
+
+func (j *job) isFirst(p process) bool { return p.pid == j.First && !j.exited() }
+
+// isOlder reports whether a child was started before the job. A supervisor that has taken over can have such children,
+// from the shell that it has replaced, or as PID 1.
+func (j *job) isOlder(p process) bool { return p.isVisible() && p.born < j.FirstBorn }
+
+// bornAt returns when a process was started, on the job's clock.
+func (j *job) bornAt(p process) time.Duration { return j.StartedAt + p.born - j.FirstBorn }
+
+func (j *job) observeOrphan(p process) {
+	j.remember(p, func(f *facts) {
+		if f.AdoptedAt == 0 {
+			firstWasJustKilled := j.ExitedAt > j.calmAt && j.diedOf(unix.SIGKILL)
+			f.AdoptedAt = j.now
+			f.Worker = p.forked && j.now-j.bornAt(p) > workerAge
+			f.Bound = f.Bound || firstWasJustKilled || j.killed()
+		}
+
+		// A daemon may detach itself only after its parent's exit. A session that the first process has created is the job's.
+		session := j.plan.Session
+		if p.session == j.First {
+			session = j.First
+		}
+		f.Detached = f.Detached || p.isDetached(session, j.plan.IgnoresHUP)
+	})
+}
+
+// classify divides the children into the members, which keep the key with their descendants, and the daemons.
+func (j *job) classify() (members, daemons []process) {
+	if j.tree == nil {
+		return j.groupsAsMembers(), nil
+	}
+
+	failed := j.exited() && j.code() != 0
+	var mayBeHelpers []process
+	for _, p := range j.children {
+		f := j.factsOf(p)
+		switch {
+		case j.isFirst(p) || f.Bound:
+			members = append(members, p)
+		case f.Detached && !(f.Worker && failed):
+			daemons = append(daemons, p)
+		default:
+			mayBeHelpers = append(mayBeHelpers, p)
+		}
+	}
+
+	// A helper reads from the pipe of a daemon or of another helper.
+	for i := 0; i < len(daemons) && len(mayBeHelpers) > 0; i++ { // daemons grows meanwhile
+		pipes := daemons[i].outputPipes()
+		mayBeHelpers = slices.DeleteFunc(mayBeHelpers, func(p process) bool {
+			isHelper := slices.Contains(pipes, p.inputPipe())
+			if isHelper {
+				daemons = append(daemons, p)
+			}
+			return isHelper
+		})
+	}
+	return append(members, mayBeHelpers...), daemons
+}
+
+// groupsAsMembers returns the members of a job without a tree.
+func (j *job) groupsAsMembers() (members []process) {
+	if j.sparesAllButFirst() {
+		members = append(members, process{pid: j.First})
+	}
+	for _, group := range j.Groups {
+		if signalGroup(group, 0) != unix.ESRCH {
+			members = append(members, process{pid: -group, group: group, suspended: true}) // it may be
+		}
+	}
+	return members
+}
+
+func (j *job) members() []process {
+	members, _ := j.classify()
+	return members
+}
+
+// isGone reports whether only daemons are left of the job.
+func (j *job) isGone(members []process) bool { return j.exited() && j.complete && len(members) == 0 }

@@ -1,0 +1,180 @@
+//go:build integration
+
+package supervise
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A pool is a trial of two reporters, a master and its worker.
+type pool struct {
+	*trial
+	master, worker int
+}
+
+var worker = reporter("worker", "")
+
+func startPool(t *testing.T, s setup, worker string) *pool {
+	p := &pool{trial: start(t, s, reporter("master", worker))}
+	p.master = p.pid()
+	p.worker = p.pid()
+	return p
+}
+
+// expectBoth checks that both processes get a signal, in any order.
+func (p *pool) expectBoth(sig syscall.Signal) {
+	p.Helper()
+	got := map[string]bool{p.line(): true, p.line(): true}
+	if !got["master "+unix.SignalName(sig)] || !got["worker "+unix.SignalName(sig)] {
+		p.Fatalf("%v: the processes printed %v", sig, got)
+	}
+}
+
+func TestTargetsOfEachKillMode(t *testing.T) {
+	all := []syscall.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM}
+	each(t, map[string]KillMode{"auto": KillAuto, "mixed": KillMixed, "group": KillGroup}, func(t *testing.T, mode KillMode) {
+		p := startPool(t, setup{KillMode: mode}, worker)
+		for _, sig := range all {
+			p.signal(sig)
+			if mode == KillMixed || (mode == KillAuto && sig == unix.SIGTERM) {
+				p.expect("master " + unix.SignalName(sig))
+			} else {
+				p.expectBoth(sig)
+			}
+			p.expectSignals("worker", p.worker)
+		}
+	})
+}
+
+func TestSparedWorkerGetsTheStopAsAnOrphan(t *testing.T) {
+	onEachKernel(t, map[string]string{
+		"same group":  worker,
+		"own group":   inOwnGroup(worker),
+		"own session": "exec setsid " + inShell(worker),
+	}, func(t *testing.T, s setup, worker string) {
+		s.KillAfter = time.Millisecond // it does not apply to a process that handles SIGTERM
+		p := startPool(t, s, worker)
+		p.signal(unix.SIGTERM)
+		p.expect("master SIGTERM")
+		p.expectSignals("worker", p.worker)
+
+		kill(t, p.master, unix.SIGALRM)
+		p.expectSignals("worker", p.worker, unix.SIGTERM)
+		p.expectHeld()
+		kill(t, p.worker, unix.SIGKILL)
+		p.expectResult(Result{Code: 3})
+	})
+}
+
+func TestSecondStopDoesNotFreeTheKey(t *testing.T) {
+	t.Parallel()
+	p := startPool(t, setup{}, worker)
+	p.signal(unix.SIGTERM)
+	p.expect("master SIGTERM")
+	kill(t, p.master, unix.SIGALRM)
+	p.expect("worker SIGTERM")
+
+	time.Sleep(sameStopWindow)
+	p.signal(unix.SIGTERM)
+	p.expectSignals("worker", p.worker, unix.SIGTERM)
+	p.expectHeld()
+}
+
+func TestOrphanThatIgnoresAStopIsKilled(t *testing.T) {
+	t.Parallel()
+	const killAfter = 500 * time.Millisecond
+	tr := start(t, setup{KillAfter: killAfter}, inShell(stubborn)+"; echo never")
+	step := tr.pid()
+	stopped := time.Now()
+	tr.signal(unix.SIGTERM)
+	tr.expectResult(Result{Code: 143})
+	if waited := tr.ended.Sub(stopped); isRunning(step) || waited < killAfter/2 {
+		t.Errorf("the run ended after %v; the step is running: %v", waited, isRunning(step))
+	}
+}
+
+func TestStopOfALeftoverIsNoSuccess(t *testing.T) {
+	// The background processes of a script ignore SIGINT.
+	each(t, map[string]syscall.Signal{"SIGTERM": unix.SIGTERM, "SIGINT": unix.SIGINT}, func(t *testing.T, sig syscall.Signal) {
+		tr := start(t, setup{}, "sleep 600 &")
+		tr.expectLog("the key stays held")
+		tr.signal(sig)
+		tr.expectResult(Result{Code: 128 + int(sig), Interrupted: sig == unix.SIGINT})
+	})
+}
+
+func TestSparedWorkerGetsSIGTERMHalfwayToTheKill(t *testing.T) {
+	const killAfter = 4 * time.Second
+	each(t, map[string]time.Duration{"lost lock": 0, "maximum hold": 3 * time.Second}, func(t *testing.T, atMost time.Duration) {
+		began := time.Now()
+		p := startPool(t, setup{KillAfter: killAfter, AtMost: atMost}, worker)
+		if atMost == 0 {
+			p.breakLock()
+		}
+		p.expect("master SIGTERM")
+		p.expect("worker SIGTERM")
+		if waited := time.Since(began) - atMost; waited < killAfter/2 {
+			t.Errorf("the worker got SIGTERM after %v", waited)
+		}
+		p.expectResult(Result{Code: 137, Lost: true, Overran: atMost > 0})
+		if p.lines.Scan() {
+			t.Errorf("a second signal: %s", p.lines.Text())
+		}
+	})
+}
+
+// The manual reloads a server with "pkill -HUP -P PID".
+func TestSIGHUPToTheWatchdogIsAReload(t *testing.T) {
+	t.Parallel()
+	tr := start(t, setup{}, "echo $PPID; "+worker+` & trap "echo reloaded; reloaded=1" HUP; until [ "$reloaded" ]; do wait; done; exit 0`)
+	watchdog := tr.pid()
+	step := tr.pid()
+	tr.expectHeld()
+	_ = unix.Kill(watchdog, unix.SIGHUP)
+	tr.expect("reloaded")
+	tr.expectSignals("worker", step)
+	kill(t, step, unix.SIGKILL)
+	tr.expectResult(Result{})
+}
+
+func TestTaskThatBeginsAfterAStopKeepsTheKey(t *testing.T) {
+	each(t, leftovers, func(t *testing.T, task string) {
+		tr := start(t, setup{}, "task() { "+task+" }; trap 'task; exit 3' TERM; echo ready; "+idle)
+		tr.expect("ready")
+		tr.signal(unix.SIGTERM)
+		step := tr.pid()
+		tr.expectLog("the key stays held")
+		tr.expectHeld()
+		kill(t, step, unix.SIGKILL)
+		tr.expectResult(Result{Code: 3})
+	})
+}
+
+// The workers start tasks without a pause, so some start between a listing and its SIGKILL.
+func TestKillOutrunsBusyWorkers(t *testing.T) {
+	const busy = `(for i in $(seq 200); do setsid sleep 600 & [ $i = 20 ] && echo ready; done; wait)`
+	onEachKernel(t, map[string]string{"busy": fmt.Sprintf(`trap "" TERM; %s & %[1]s & wait`, busy)}, func(t *testing.T, s setup, script string) {
+		s.KillAfter = time.Millisecond
+		tr := start(t, s, script)
+		tr.expect("ready")
+		tr.breakLock()
+		tr.expectResult(Result{Code: 137, Lost: true})
+		tr.expectEOF()
+	})
+}
+
+func TestStopPassesThroughAnInnerLockOnce(t *testing.T) {
+	t.Parallel()
+	inner := play("supervisor", newDirectory(t, setup{}), reporter("master", worker))
+	p := &pool{trial: start(t, setup{KillMode: KillGroup}, "exec "+inner)}
+	p.master = p.pid()
+	p.worker = p.pid()
+	p.signal(unix.SIGTERM)
+	p.expectSignals("master", p.master, unix.SIGTERM)
+	p.expectSignals("worker", p.worker)
+}

@@ -1,0 +1,66 @@
+//go:build unix
+
+package supervise
+
+import (
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// KillMode selects the processes that get a stop signal at once. The others get it if they become orphans.
+type KillMode string
+
+const (
+	// KillAuto lets a program stop its own children, and stops the steps of a script; see "Stops" in the package documentation.
+	KillAuto KillMode = "auto"
+	// KillMixed signals only the first process, and the orphans once it has exited.
+	KillMixed KillMode = "mixed"
+	// KillGroup signals all processes.
+	KillGroup KillMode = "group"
+)
+
+// targets returns member and those of its descendants that get a stop signal together with it. Parents come first, so
+// that a shell has the signal before its step ends.
+func (j *job) targets(member process, sig syscall.Signal) []process {
+	switch {
+	case j.plan.Mode == KillGroup:
+		return j.tree.own(member)
+	case j.plan.Mode == KillMixed && !j.MayBeTyped:
+		return []process{member}
+	case sig == unix.SIGTERM:
+		return j.termTargets(member, true)
+	}
+
+	// A program that moves a child to another group shields it from the terminal's signals, which can have another
+	// meaning there, as for PostgreSQL's backends. A shell's step moves by itself, as timeout(1) does.
+	return j.tree.below([]process{member}, func(parent, child process) bool {
+		isShielded := child.group != parent.group && !parent.isShell()
+		return !isShielded && !crossesLock(parent, child)
+	})
+}
+
+// termTargets returns the processes from p downward that get SIGTERM in KillAuto. chosen means that p is one of them.
+func (j *job) termTargets(p process, chosen bool) []process {
+	// A shell runs its trap only after the current step, and does not pass the signal on to that step.
+	isShell := p.isShell()
+	traps := isShell && (p.caught | p.ignored).has(unix.SIGTERM)
+
+	var below []process
+	stepIsChosen := false
+	for _, child := range j.tree.children(p.pid) {
+		isWorker := child.forked && !isShell
+		if isWorker || crossesLock(p, child) {
+			continue
+		}
+		found := j.termTargets(child, traps)
+		stepIsChosen = stepIsChosen || (len(found) > 0 && found[0].pid == child.pid)
+		below = append(below, found...)
+	}
+
+	// A script whose step is stopped must not go on to its next step.
+	if chosen || traps || (isShell && stepIsChosen) {
+		return append([]process{p}, below...)
+	}
+	return below
+}
