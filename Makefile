@@ -52,7 +52,7 @@ test-race: ## the concurrent ones among those, with the race detector
 		$(RACE_TEST) -skip '^Test[A-L]' ./cluster/systemtest || failed=1; \
 		wait $$first && [ -z "$$failed" ]
 test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
-NIGHTLY = test-slips test-drill test-conformance-suite test-jobs test-bench test-scaling test-mutants test-seeds \
+NIGHTLY = test-slips test-drill test-conformance-suite test-jobs test-programs test-bench test-scaling test-mutants test-seeds \
 	test-recipes test-redis-libraries test-generated-clients test-bun-deno
 test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
 test-all: test test-race test-integration test-nightly ## all four tiers
@@ -128,6 +128,8 @@ test-conformance-suite: build ## the conformance suite's tests of itself
 	$(INTEGRATION) -run '$(SELF_TESTS)' ./client/conformance
 test-jobs: build ## every client's jobs under all faults
 	$(INTEGRATION) -v -run TestJobs ./client/conformance -all-faults
+test-programs: build ## real servers and launchers under holdfast lock
+	$(INTEGRATION) -tags $(TAGS),integration,nightly -v -run TestPrograms ./cmd/holdfast/internal/shapes
 test-bench: build ## the benchmarks' own tests
 	cd deploy/bench && $(INTEGRATION) ./...
 SCALING_TESTS = ^Test(StatefulSet|Chart)Scales$$

@@ -46,6 +46,7 @@ jobs:
           - test-mutants
           - test-seeds
           - test-jobs
+          - test-programs
           - test-generated-clients
           - test-python test-typescript test-java test-java-installation
     uses: ./.github/workflows/debian.yml
