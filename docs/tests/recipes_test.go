@@ -153,9 +153,8 @@ var recipes = map[string]func(r recipe){
 		freeze.finish()
 		r.await("production", 0, 0)
 	},
-	"Choose the kill mode":          testScriptsInTheirKillModes,
-	"Stop a program in mixed mode":  testEntrypoint,
-	"Hold a lock between CI stages": testCIStages,
+	"Run a job with child processes": testChildProcesses,
+	"Hold a lock between CI stages":  testCIStages,
 	"Scheduled jobs": func(r recipe) {
 		const key = "billing/report"
 		// The command takes over from the Go recipe, which then skips the job.
@@ -210,7 +209,7 @@ var recipes = map[string]func(r recipe){
 	},
 	"Never repeat a run": func(r recipe) {
 		waiters := map[string]script{} // all wait at the same time
-		for ending, job := range map[string]string{"success": "exit 0", "failure": "exit 3", "crash": "kill -KILL $PPID"} {
+		for ending, job := range map[string]string{"success": "exit 0", "failure": "exit 3", "crash": "kill -KILL $(ps -o ppid= -p $PPID)"} {
 			key := "billing/" + ending
 			command := strings.Replace(strings.TrimSpace(r.blocks[0]), "billing/digest", key, 1)
 			first := r.start(strings.Replace(command, "./digest.sh", "sh -c 'echo started; read -r _; "+job+"'", 1) + " || true")

@@ -27,8 +27,6 @@ spec:
           containers:
             - name: invoices
               image: billing
-              # A launcher such as "uv run", or a program or script that handles SIGTERM, may need --kill-mode=mixed
-              # before the "--". See "Choose the kill mode" in docs/guide.md.
               command: [holdfast, lock, billing/invoices, --wait, 10s, --lease, 10m, --at-least, 10m, --conflict-exit-code, "0", --]
               args: [/app/invoices]
               envFrom:

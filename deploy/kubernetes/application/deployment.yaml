@@ -17,10 +17,7 @@ spec:
         - name: scheduler
           image: billing
           # After 24 h, the longest wait, a waiting pod exits with code 75 and the kubelet restarts it.
-          # With mixed, which needs holdfast 0.15, only the program gets SIGTERM, and not its child processes.
-          # A script must start the program with "exec", or pass SIGTERM on and wait. If the script itself is the job,
-          # take its mode from "Choose the kill mode" in docs/guide.md.
-          command: [holdfast, lock, billing/scheduler, --wait, 24h, --kill-mode, mixed, --]
+          command: [holdfast, lock, billing/scheduler, --wait, 24h, --]
           args: [/app/scheduler]
           # Stops a rollout whose replicas cannot reach holdfast, so the old ones keep working. Do not probe the
           # program: it does not run in a waiting pod, so a rolling update would wait forever.
