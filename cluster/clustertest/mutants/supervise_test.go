@@ -30,6 +30,10 @@ var superviseMutants = []mutant{
 	{"worker of a failed master is a daemon", "cmd/holdfast/supervise/members.go",
 		"!(f.Worker && failed)", "(failed || true)",
 		"./cmd/holdfast/supervise", "TestWorkerOfAFailedMasterIsNoDaemon"},
+	// A server that forks slowly is killed although it was started with "setsid -f".
+	{"daemon's fork is a worker", "cmd/holdfast/supervise/members.go",
+		"case j.descendsFromDaemon(p):", "case false:",
+		"./cmd/holdfast/supervise", "TestLateForkOfADaemonIsADaemon"},
 	// The logger of a service keeps the key.
 	{"daemon's helper is a member", "cmd/holdfast/supervise/members.go",
 		"if isHelper {", "if isHelper = false; isHelper {",
@@ -45,11 +49,11 @@ var superviseMutants = []mutant{
 	// A script's trap runs only after its step.
 	{"step of a trapping shell is spared", "cmd/holdfast/supervise/targets.go",
 		"j.termTargets(child, traps)", "j.termTargets(child, false)",
-		"./cmd/holdfast/supervise", "TestSignalReachesAScriptAndItsStep"},
+		"./cmd/holdfast/supervise", "TestStepOfATrappingShellIsStopped"},
 	// The child of a launcher does not learn of the stop.
 	{"orphan gets no signal", "cmd/holdfast/supervise/stop.go",
 		"j.sparesAllButFirst() && !j.isFirst(member)", "!j.isFirst(member)",
-		"./cmd/holdfast/supervise", "TestSparedWorkerGetsTheStopAsAnOrphan"},
+		"./cmd/holdfast/supervise", "TestSecondStopDoesNotFreeTheKey"},
 	// Under timeout(1), a program aborts at its second SIGTERM.
 	{"repeated signal is a new stop", "cmd/holdfast/supervise/stop.go",
 		"j.now-j.LastStopAt < sameStopWindow", "false",

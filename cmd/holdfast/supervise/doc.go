@@ -21,7 +21,8 @@
 // # Daemons
 //
 // The run lasts until the job's processes have exited, except daemons, which get no signal either. A daemon is an
-// orphan that has left the session or ignores SIGHUP, or one that reads from a daemon's pipe. These are not daemons:
+// orphan that has left the session, ignores SIGHUP although the first process does not, descends from a daemon, or
+// reads from a daemon's pipe. These are not daemons:
 //
 //   - a process that was part of the job at a stop, or that the SIGKILL of the first process has orphaned;
 //   - after a failure, a fork that had stayed with its parent for workerAge, as the backends of PostgreSQL do.

@@ -44,6 +44,8 @@ type job struct {
 
 	children []process // of this process, as of look
 	complete bool      // children lacks no child of this process
+
+	daemonTrees [2]map[int]time.Duration // process.born by PID; see trackDaemons
 }
 
 // newJob returns a job that continues from s.
@@ -118,6 +120,9 @@ func (j *job) keepDeadlines(members []process) {
 
 	if j.exited() && j.now-j.ExitedAt >= noticeDelay && !j.ending() {
 		j.nameLeftovers(members)
+	}
+	if j.stopped() && !j.ending() && j.now-j.StoppedAt >= j.plan.KillAfter {
+		j.nameSpared(members)
 	}
 	if j.now >= j.halfwayTime() {
 		j.terminateTheRest(members)
@@ -207,7 +212,7 @@ func (j *job) nameLeftovers(members []process) {
 	}
 	j.NamedLeftovers = true
 
-	outlook := `end them, or start a service with "setsid -f"`
+	outlook := `end them in the job, or start a service with "setsid -f"`
 	switch {
 	case j.cleanupStart() != never:
 		outlook = fmt.Sprintf(`they get SIGTERM after %v (--kill-after), so start a service with "setsid -f"`, j.plan.KillAfter)
@@ -215,6 +220,19 @@ func (j *job) nameLeftovers(members []process) {
 		outlook = "kill them if they do not finish their shutdown"
 	}
 	j.notef("the command has exited, and the key stays held for its other processes: %s; %s", names(members), outlook)
+}
+
+// nameSpared says once which processes a slow stop has not reached. Their parent may be stopping them, or may never do so.
+func (j *job) nameSpared(members []process) {
+	if j.NamedSpared {
+		return
+	}
+	j.NamedSpared = true
+
+	spared := slices.DeleteFunc(j.tree.own(members...), func(p process) bool { return j.factsOf(p).Owed == 0 || slices.Contains(members, p) })
+	if len(spared) > 0 && j.plan.Mode == KillAuto {
+		j.notef("the job is still stopping, and holdfast has left these processes to their parents: %s; if the stop never reaches them, use --kill-mode group", names(spared))
+	}
 }
 
 // notef adds a line for the supervisor to log, unless it has been added before.

@@ -64,10 +64,37 @@ func (j *job) look() {
 			j.observeOrphan(p)
 		}
 	}
+	j.trackDaemons()
+}
+
+// trackDaemons lists the descendants of the daemons, which remain daemons when they become orphans. It keeps the
+// previous list too, because a process that is orphaned during a step may be missing from both of its listings.
+func (j *job) trackDaemons() {
+	current := make(map[int]time.Duration)
+	for _, p := range j.children {
+		f := j.factsOf(p)
+		if f.Detached && !f.Worker && !f.Bound {
+			for _, descendant := range j.tree.all(p) {
+				current[descendant.pid] = descendant.born
+			}
+		}
+	}
+	j.daemonTrees = [2]map[int]time.Duration{current, j.daemonTrees[0]}
+}
+
+func (j *job) descendsFromDaemon(p process) bool {
+	return slices.ContainsFunc(j.daemonTrees[:], func(list map[int]time.Duration) bool {
+		born, ok := list[p.pid]
+		return ok && born == p.born
+	})
 }
 
 // reap collects the state changes of all children. It returns the PIDs of those that have exited, and whether any remain.
 func (j *job) reap() (reaped []int, hasChildren bool) {
+	if first, ok := readProcess(j.First); ok && !j.exited() { // /proc still describes a zombie
+		j.IgnoresHUP = first.ignored.has(unix.SIGHUP)
+	}
+
 	hasChildren = waitAll(func(pid int, status unix.WaitStatus) {
 		j.noteStatus(pid, status)
 		if !status.Stopped() {
@@ -136,7 +163,12 @@ func (j *job) bornAt(p process) time.Duration { return j.StartedAt + p.born - j.
 
 func (j *job) observeOrphan(p process) {
 	j.remember(p, func(f *facts) {
-		if f.AdoptedAt == 0 {
+		switch {
+		case f.AdoptedAt != 0:
+		case j.descendsFromDaemon(p):
+			f.AdoptedAt = j.now
+			f.Detached = true
+		default:
 			firstWasJustKilled := j.ExitedAt > j.calmAt && j.diedOf(unix.SIGKILL)
 			f.AdoptedAt = j.now
 			f.Worker = p.forked && j.now-j.bornAt(p) > workerAge
@@ -148,7 +180,7 @@ func (j *job) observeOrphan(p process) {
 		if p.session == j.First {
 			session = j.First
 		}
-		f.Detached = f.Detached || p.isDetached(session, j.plan.IgnoresHUP)
+		f.Detached = f.Detached || p.isDetached(session, j.plan.UnderNohup || j.IgnoresHUP)
 	})
 }
 

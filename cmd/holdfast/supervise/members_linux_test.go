@@ -118,10 +118,18 @@ func TestDaemonIsNamedAndLeftAlone(t *testing.T) {
 }
 
 func TestInheritedNohupMakesNoDaemon(t *testing.T) {
-	t.Parallel()
-	tr := start(t, setup{}, inShell(stubborn)+" &", within("nohup"))
-	step := tr.pid()
-	tr.expectLog(fmt.Sprintf("the key stays held for its other processes: sleep[%d]", step))
+	step := inShell(stubborn) + " & read line"
+	type job struct{ wrapper, script string }
+	each(t, map[string]job{
+		"nohup holdfast": {"nohup", step},
+		"nohup command":  {"env", "exec nohup " + inShell(step)},
+		"trap":           {"env", `trap "" HUP; ` + step},
+	}, func(t *testing.T, j job) {
+		tr := start(t, setup{}, j.script, within(j.wrapper))
+		pid := tr.pid()
+		tr.proceed()
+		tr.expectLog(fmt.Sprintf("the key stays held for its other processes: sleep[%d]", pid))
+	})
 }
 
 // setsid(1) forks if it leads a process group.
@@ -154,6 +162,25 @@ func TestWorkerOfAFailedMasterIsNoDaemon(t *testing.T) {
 		tr.expectResult(Result{Code: code})
 		if isRunning(fork) != (code == 0) {
 			t.Errorf("the fork is running: %v", isRunning(fork))
+		}
+	})
+}
+
+// A server under "setsid -f" may stay with its fork until that is ready.
+func TestLateForkOfADaemonIsADaemon(t *testing.T) {
+	server := inShell(`(sh -c 'echo $PPID'; ` + idle + `) & sleep 1; echo $$`)
+	onEachKernel(t, map[string]string{
+		"child":      "exec " + server,
+		"grandchild": server + "; sleep 1",
+	}, func(t *testing.T, s setup, daemon string) {
+		s.KillAfter = time.Millisecond
+		tr := start(t, s, "setsid -f "+inShell(daemon)+"; read line; exit 3")
+		fork := tr.pid()
+		awaitExit(t, tr.pid())
+		tr.proceed()
+		tr.expectResult(Result{Code: 3})
+		if !isRunning(fork) {
+			t.Error("the fork was terminated")
 		}
 	})
 }

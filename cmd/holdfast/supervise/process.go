@@ -88,9 +88,14 @@ func (p process) isWatchdog() bool { return p.name == WatchdogName }
 
 var shells = []string{"sh", "ash", "bash", "busybox", "csh", "dash", "fish", "ksh", "mksh", "tcsh", "yash", "zsh"}
 
-// isShell goes by the executable, because the name of a process that runs a script is the script's.
+// isShell goes by the executable, because the name of a process that runs a script is the script's. Without
+// CAP_SYS_PTRACE, as in a container, even root sees only the arguments of another user's process.
 func (p process) isShell() bool {
-	path, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", p.pid))
+	path, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", p.pid))
+	if err != nil {
+		args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.pid))
+		path, _, _ = strings.Cut(string(args), "\x00")
+	}
 	name := filepath.Base(strings.TrimSuffix(path, " (deleted)"))
 	withoutVersion := strings.TrimRight(name, "0123456789.-")
 	return slices.Contains(shells, withoutVersion)

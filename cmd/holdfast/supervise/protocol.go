@@ -32,7 +32,7 @@ type plan struct {
 	Group      int  // the process group to start it in
 	Foreground bool // it gets the terminal
 	Session    int  // the one that it begins in
-	IgnoresHUP bool // it inherits that, as under nohup
+	UnderNohup bool // it inherits that SIGHUP is ignored
 
 	Mode              KillMode
 	KillAfter, AtMost time.Duration
@@ -71,6 +71,7 @@ type state struct {
 	FirstBorn  time.Duration // as in process
 	Groups     []int         // the process groups that the first process has been in, as far as they still exist
 	Known      map[int]facts
+	IgnoresHUP bool // the first process does, so its descendants inherit that
 	LeaseEnd   time.Duration
 
 	ExitedAt time.Duration // of the first process
@@ -91,6 +92,7 @@ type state struct {
 
 	TerminatedTheRest bool // see job.terminateTheRest
 	NamedLeftovers    bool // see job.nameLeftovers
+	NamedSpared       bool // see job.nameSpared
 	Notes             []string
 
 	Over     bool

@@ -26,8 +26,9 @@ type run struct {
 	jobSignals chan os.Signal // see catchJobSignals
 	exits      chan os.Signal // SIGCHLD
 
-	state       state            // the latest one
-	job         *job             // nil while the watchdog runs it
+	state       state // the latest one
+	job         *job  // nil while the watchdog runs it
+	takenOverAt time.Time
 	firstStatus *unix.WaitStatus // set if the first process was reaped here before the takeover
 
 	sentLeaseEnd  time.Duration
@@ -95,6 +96,9 @@ func (r *run) loop() {
 		r.checkLease()
 		r.checkTerminal()
 		if r.job != nil {
+			if time.Since(r.takenOverAt) > noticeDelay { // the signal that killed the watchdog may be ending the job too
+				r.job.notef("the watchdog process is gone: if holdfast is killed or suspended now, the command runs on without the lock")
+			}
 			r.job.look()
 			r.job.act()
 			r.update(r.job.clone())
@@ -194,9 +198,7 @@ func (r *run) reap() {
 
 // takeOver runs the job in the supervisor, which has inherited the children of the dead watchdog.
 func (r *run) takeOver() {
-	if !r.ending() {
-		r.logf("the watchdog process is gone: if holdfast is killed or suspended now, the command runs on without the lock")
-	}
+	r.takenOverAt = time.Now()
 	r.link.awaitExit() // its socket closes before its children move
 
 	r.job = newJob(r.plan, r.state.clone(), r.isSubreaper, r.link.now)

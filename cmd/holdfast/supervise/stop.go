@@ -171,7 +171,7 @@ func (j *job) wake(processes []process) {
 func (j *job) terminateTheRest(members []process) {
 	j.TerminatedTheRest = true
 	if !j.ending() {
-		j.notef("some of its processes are still running (%s): terminating the command", names(members))
+		j.notef("terminating the processes that the command has left behind: %s", names(members))
 		j.oweTERM(members...)
 	}
 

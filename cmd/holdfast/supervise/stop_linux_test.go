@@ -4,6 +4,8 @@ package supervise
 
 import (
 	"fmt"
+	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -49,6 +51,38 @@ func TestTargetsOfEachKillMode(t *testing.T) {
 			p.expectSignals("worker", p.worker)
 		}
 	})
+}
+
+// A shell runs its trap only when its step has ended.
+func TestStepOfATrappingShellIsStopped(t *testing.T) {
+	script := `trap "echo cleanup; exit 1" TERM; ` + inShell("echo ready; exec sleep 600") + "; echo next"
+	type user struct {
+		wrapper []string
+		script  string
+	}
+	each(t, map[string]user{
+		"same user": {[]string{"env"}, script},
+		// Docker drops this capability.
+		"other user": {[]string{"setpriv", "--bounding-set", "-sys_ptrace"}, "exec setpriv --reuid 65534 " + inShell(script)},
+	}, func(t *testing.T, u user) {
+		if u.wrapper[0] == "setpriv" && os.Getuid() != 0 {
+			t.Skip("this case needs root")
+		}
+		tr := start(t, setup{}, u.script, within(u.wrapper...))
+		tr.expect("ready")
+		tr.signal(unix.SIGTERM)
+		tr.expect("cleanup")
+	})
+}
+
+func TestSlowStopNamesTheSparedProcesses(t *testing.T) {
+	t.Parallel()
+	p := startPool(t, setup{KillAfter: 100 * time.Millisecond}, worker)
+	p.signal(unix.SIGTERM)
+	p.expectLog(fmt.Sprintf("[%d]; if the stop never reaches them, use --kill-mode group", p.worker))
+	if log := p.read("log"); strings.Contains(log, fmt.Sprintf("[%d]", p.master)) {
+		t.Errorf("the master is named: %s", log)
+	}
 }
 
 func TestSparedWorkerGetsTheStopAsAnOrphan(t *testing.T) {
@@ -129,17 +163,19 @@ func TestSparedWorkerGetsSIGTERMHalfwayToTheKill(t *testing.T) {
 }
 
 // The manual reloads a server with "pkill -HUP -P PID".
-func TestSIGHUPToTheWatchdogIsAReload(t *testing.T) {
-	t.Parallel()
-	tr := start(t, setup{}, "echo $PPID; "+worker+` & trap "echo reloaded; reloaded=1" HUP; until [ "$reloaded" ]; do wait; done; exit 0`)
-	watchdog := tr.pid()
-	step := tr.pid()
-	tr.expectHeld()
-	_ = unix.Kill(watchdog, unix.SIGHUP)
-	tr.expect("reloaded")
-	tr.expectSignals("worker", step)
-	kill(t, step, unix.SIGKILL)
-	tr.expectResult(Result{})
+func TestSignalToTheWatchdogIsNoStop(t *testing.T) {
+	each(t, map[string]syscall.Signal{"HUP": unix.SIGHUP, "USR2": unix.SIGUSR2, "TTIN": unix.SIGTTIN, "WINCH": unix.SIGWINCH}, func(t *testing.T, sig syscall.Signal) {
+		server := fmt.Sprintf(`trap "echo reloaded; exit 0" %d; %s`, sig, idle)
+		tr := start(t, setup{}, "echo $PPID; "+worker+" & "+server)
+		watchdog := tr.pid()
+		step := tr.pid()
+		tr.expectHeld()
+		_ = unix.Kill(watchdog, sig)
+		tr.expect("reloaded")
+		tr.expectSignals("worker", step)
+		kill(t, step, unix.SIGKILL)
+		tr.expectResult(Result{})
+	})
 }
 
 func TestTaskThatBeginsAfterAStopKeepsTheKey(t *testing.T) {

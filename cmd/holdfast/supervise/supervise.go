@@ -131,7 +131,7 @@ func (r *run) makePlan() plan {
 	p := plan{
 		Path: r.cmd.Path, Args: r.cmd.Args, Env: r.cmd.Env, Group: r.link.group, Foreground: r.tty.startInForeground(),
 		Mode: r.cmd.KillMode, KillAfter: min(r.cmd.KillAfter, longestLimit), AtMost: min(r.cmd.AtMost, longestLimit),
-		LeaseEnd: r.leaseEnd(), IgnoresHUP: signal.Ignored(unix.SIGHUP),
+		LeaseEnd: r.leaseEnd(), UnderNohup: signal.Ignored(unix.SIGHUP),
 	}
 	p.Session, _ = unix.Getsid(0)
 	p.Lead, p.Margin = Lead(r.cmd.Lease, r.cmd.KillAfter)

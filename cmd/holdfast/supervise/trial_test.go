@@ -221,7 +221,11 @@ func (tr *trial) expectHeld() {
 func (tr *trial) expectLog(parts ...string) {
 	tr.Helper()
 	for _, part := range parts {
-		eventually(tr.T, "the log contains "+part, func() bool { return strings.Contains(tr.read("log"), part) })
+		isLogged := func() bool { return strings.Contains(tr.read("log"), part) }
+		eventually(tr.T, "the log contains "+part, func() bool { return tr.read("result") != "" || isLogged() })
+		if !isLogged() {
+			tr.Fatalf("the run has ended, and its log lacks %q", part)
+		}
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 type watchdog struct {
 	*job
 	signals    chan os.Signal // those of Caught
+	ttySignals chan os.Signal // apart from those, so that a burst of SIGWINCH cannot crowd out an interrupt
 	onTerminal bool           // it has joined the command's group, to receive what is typed
 
 	reports  chan state // the latest state that the supervisor has not been sent yet
@@ -36,11 +37,11 @@ func RunWatchdog(fd int) error {
 
 	// The command inherits the default action for each signal that is caught here. It can therefore read the terminal
 	// even inside $(...) of an interactive bash, which ignores SIGTTIN there.
-	w := &watchdog{signals: make(chan os.Signal, 16), reports: make(chan state, 1)}
+	w := &watchdog{signals: make(chan os.Signal, 16), ttySignals: make(chan os.Signal, 16), reports: make(chan state, 1)}
 	exits := make(chan os.Signal, 1)
 	signal.Notify(w.signals, Caught()...)
 	signal.Notify(exits, unix.SIGCHLD)
-	signal.Notify(make(chan os.Signal, 1), unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU)
+	signal.Notify(w.ttySignals, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGWINCH)
 	isSubreaper := becomeSubreaper()
 	_ = os.WriteFile("/proc/self/comm", []byte(WatchdogName), 0)
 
@@ -138,6 +139,11 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 		case sig := <-w.signals:
 			w.look()
 			w.handleSignal(sig)
+		case sig := <-w.ttySignals:
+			w.look()
+			if !w.onTerminal { // it comes from "pkill -P": gunicorn and nginx take orders by these signals
+				w.signalFirst(sig.(syscall.Signal))
+			}
 		case <-exits:
 			w.look()
 		case <-timer.C:

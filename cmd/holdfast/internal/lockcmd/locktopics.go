@@ -70,41 +70,45 @@ The key is held until the whole job has exited. If processes outlast the
 command by a second, holdfast names them. What happens to them depends on how
 the command has ended:
   - After exit code 0, they may run for as long as they like.
-  - After a failure, they get SIGTERM after --kill-after, and SIGKILL after as
-    long again.
-  - After a stop, they get its signal, and SIGTERM after --kill-after if they
-    have had none. One that ignores SIGTERM is killed then, and one that handles
-    it may take as long as it needs.
-  - A lost lock and --at-most lead to SIGKILL for the whole job.
+  - After a failure, they get SIGTERM after --kill-after, and SIGKILL after
+    twice that time.
+  - After a stop, they get the same signal. After --kill-after, they get SIGTERM
+    if they have had none. One that ignores SIGTERM is killed then, and one that
+    handles it may take as long as it needs.
+  - A lost lock and --at-most lead to SIGKILL for the whole job, and to exit
+    code 74, even if the command itself has succeeded.
 
 Daemons:
   - A daemon is a process that has outlived its parent, and has left the session
     or ignores SIGHUP. So is a helper that reads from a daemon's pipe, such as
     tee. holdfast names the daemons, and neither signals nor waits for them.
   - Start a service with "setsid -f PROGRAM", which makes it a daemon at once.
-    With a plain &, it keeps the key. Under "nohup PROGRAM &" or "setsid PROGRAM
-    &", it dies if the script is stopped or killed while it is still its parent.
-  - nohup makes no daemon of a program that handles SIGHUP, as Node.js does, or
-    if holdfast itself runs under nohup.
+    With a plain &, it keeps the key. A service under "nohup PROGRAM &" or
+    "setsid PROGRAM &" is a step until the script exits, so it dies if the script
+    is stopped or killed.
+  - nohup has no such effect on a program that handles SIGHUP, as Node.js does.
+    Nor does it if the command itself ignores SIGHUP.
   - A program's own fork counts as its worker if the program stays for over half
     a second. It is then terminated after a failure, even if it has detached
     itself. Start such a slow server with "setsid -f" too.
 
 A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT to holdfast. Before the command
 has started, it prevents the start. --kill-mode selects the processes that get
-the signal at once. Any other gets it when its parent has exited.
+the signal at once. The other processes get it when their parents have exited.
   auto   SIGTERM goes to the command's first process, which can then stop its
          own workers. It also goes to each shell that traps it, and to that
-         shell's steps. The other signals go to all processes, except those
-         that a program has moved to another process group.
+         shell's steps. SIGINT, SIGHUP and SIGQUIT go to all processes, except
+         those that a program has moved to another process group.
   mixed  Only the first process gets the signal, as with Kubernetes. Use this
          for a script whose trap sets a flag and lets the running step finish,
-         or passes SIGTERM on to a program that aborts at a second one. With
-         nested locks, give the flag to the innermost.
-  group  All processes get the signal. Use this for a program that catches
-         SIGTERM, and neither passes it on nor exits.
-After a lost lock or --at-most, auto sends SIGTERM to the remaining processes
-halfway to the SIGKILL. Ctrl-C reaches the whole foreground group in each mode.
+         or passes SIGTERM on to a program that aborts at a second one. Also use
+         it for a worker that must finish tasks which are scripts with a trap.
+         With nested locks, give the flag to the innermost.
+  group  All processes get the signal. Use this for a program that handles or
+         blocks SIGTERM, and then waits for its children without passing it on.
+After a lost lock or --at-most, auto also sends SIGTERM to the other processes
+halfway to the SIGKILL. A program that got one from its launcher then has two.
+Ctrl-C reaches the whole foreground group in each mode.
 
 Signals:
   - A signal that is repeated within 500 ms counts once, because timeout(1)

@@ -118,6 +118,6 @@ func checkRoom(key string, r *lockRequest, parents []client.Holder) error {
 	if limit > 1 {
 		why = fmt.Sprintf("the parents alone fill its limit of %d", limit)
 	}
-	return exit.Errorf(exit.Timeout, `acquire %q: a parent "holdfast lock" holds this key (token %d) until its command exits, `+
+	return exit.Errorf(exit.Timeout, `acquire %q: a parent "holdfast lock" holds this key (token %d) until its job has ended, `+
 		"and %s; remove the inner lock or use another key", key, parents[0].Token, why)
 }
