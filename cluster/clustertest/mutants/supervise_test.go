@@ -54,6 +54,10 @@ var superviseMutants = []mutant{
 	{"orphan gets no signal", "cmd/holdfast/supervise/stop.go",
 		"j.sparesAllButFirst() && !j.isFirst(member)", "!j.isFirst(member)",
 		"./cmd/holdfast/supervise", "TestSecondStopDoesNotFreeTheKey"},
+	// On a starved host, a process that was started during the first SIGKILL runs on beside the next holder.
+	{"wait after SIGKILL counts from the first", "cmd/holdfast/supervise/job.go",
+		"\t\tj.kill()\n\t\tj.giveUpIfStuck(members)\n", "\t\tj.giveUpIfStuck(members)\n\t\tj.kill()\n",
+		"./cmd/holdfast/supervise", "TestEachProcessGetsSIGKILLBeforeTheRunGivesUp"},
 	// Under timeout(1), a program aborts at its second SIGTERM.
 	{"repeated signal is a new stop", "cmd/holdfast/supervise/stop.go",
 		"j.now-j.LastStopAt < sameStopWindow", "false",

@@ -91,10 +91,9 @@ func (j *job) act() {
 		if len(daemons) > 0 {
 			j.notef("these daemons go on without the lock: %s", names(daemons))
 		}
-	case j.killed() && j.now-j.KilledAt > waitAfterKill:
-		j.Over = true
-		j.Remains = true
-		j.notef("a process of the command is still running %v after SIGKILL: %s", waitAfterKill, names(members))
+	case j.killed():
+		j.kill()
+		j.giveUpIfStuck(members)
 	default:
 		j.keepDeadlines(members)
 	}
@@ -113,7 +112,7 @@ func (j *job) keepDeadlines(members []process) {
 		j.end("the maximum hold is over")
 		j.Overran = j.ending()
 	}
-	if j.killed() || j.now >= j.killTime() {
+	if j.now >= j.killTime() {
 		j.kill()
 		return
 	}
@@ -131,6 +130,15 @@ func (j *job) keepDeadlines(members []process) {
 		j.hurryOrphans(members)
 	}
 	j.passOn(members)
+}
+
+// giveUpIfStuck ends the run if SIGKILL has had no effect for waitAfterKill.
+func (j *job) giveUpIfStuck(members []process) {
+	if j.now-j.KilledAt > waitAfterKill {
+		j.Over = true
+		j.Remains = true
+		j.notef("a process of the command is still running %v after SIGKILL: %s", waitAfterKill, names(members))
+	}
 }
 
 // leaseLimit returns when the job is terminated unless the lease is renewed. A supervisor that runs orders that
@@ -256,15 +264,16 @@ func names(processes []process) string {
 	return strings.Join(list, ", ")
 }
 
-// send signals one process. It reports a first process that it may not signal.
-func (j *job) send(p process, sig syscall.Signal) {
+// send signals one process, and returns whether that succeeded. It reports a first process that it may not signal.
+func (j *job) send(p process, sig syscall.Signal) bool {
 	j.activeAt = j.now
 	if p.pid < 0 {
-		_ = signalGroup(-p.pid, sig)
-		return
+		return signalGroup(-p.pid, sig) == nil
 	}
+
 	err := unix.Kill(p.pid, sig)
 	if err == unix.EPERM && p.pid == j.First {
 		j.notef("cannot signal the command: it runs as another user; put sudo before holdfast, not after it")
 	}
+	return err == nil
 }

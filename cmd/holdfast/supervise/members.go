@@ -25,6 +25,7 @@ type facts struct {
 
 	Owed        syscall.Signal // the stop signal that it has been spared so far, or 0
 	HadTERM     bool
+	HadKILL     bool
 	HandlesTERM bool // at a stop. Some programs ignore SIGTERM once their shutdown has begun.
 }
 

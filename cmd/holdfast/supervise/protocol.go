@@ -88,7 +88,7 @@ type state struct {
 
 	EndedAt  time.Duration // when the job was terminated because of its lease or its maximum hold
 	Overran  bool          // it was the maximum hold
-	KilledAt time.Duration
+	KilledAt time.Duration // when a process last got its first SIGKILL
 
 	TerminatedTheRest bool // see job.terminateTheRest
 	NamedLeftovers    bool // see job.nameLeftovers

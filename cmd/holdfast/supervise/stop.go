@@ -201,7 +201,10 @@ func (j *job) kill() {
 		j.KilledAt = j.now
 	}
 	for _, p := range j.tree.all(members...) {
-		j.send(p, unix.SIGKILL)
+		if j.send(p, unix.SIGKILL) && !j.factsOf(p).HadKILL {
+			j.KilledAt = j.now
+			j.remember(p, func(f *facts) { f.HadKILL = true })
+		}
 	}
 }
 
