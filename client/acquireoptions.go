@@ -119,10 +119,10 @@ func WithoutRenewal() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.renew = false; return a }}
 }
 
-// WithRenewalUntilRelease treats the time until [Lock.Release] like a function under [Client.Do]. It is for adapters
-// whose framework always unlocks, but cannot interrupt its job. A loss is signaled as usual, yet the client still tries
-// to renew the grant, so that no other holder starts beside the job after an outage or [Client.Close]. The caller must
-// release the lock even after a loss or Close, or the key stays taken until the process exits.
+// WithRenewalUntilRelease treats the time until [Lock.Release] like a function under [Client.Do]. The client then tries
+// to renew the grant even after the program has been told of a loss (see [Lock]), and after [Client.Close]. It is for work
+// that watches its lock but is slow to stop, and for adapters, which share their client. The caller must release the
+// lock even after a loss or Close, or the key stays taken until the process exits.
 func WithRenewalUntilRelease() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
 		a.renew = true

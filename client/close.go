@@ -97,6 +97,7 @@ func (c *Client) signalIfIdle() {
 func (c *Client) endLocks() {
 	locks := slices.Collect(maps.Values(c.locks))
 	for _, l := range locks {
+		l.markToldLocked() // the program has ended the lock itself
 		l.finish(lost)
 	}
 

@@ -47,6 +47,7 @@
 // An unanswered renewal does not lose the lock. The client retries, following leader changes, until the
 // deadline. [Hooks] distinguish a lock in jeopardy from a lost one. A lock that is found expired is not
 // released automatically, so the rest of the server-side lease protects its holder while it stops.
+// A holder that has not been told of the loss does not stop, so the client goes on renewing its grant; see [Lock].
 //
 // On Linux, macOS and Windows the client's clock keeps running during a suspend. After a suspend or a process
 // pause, Lost and Context react within 250 ms, and [Lock.Err] is accurate immediately. If a sandbox denies

@@ -22,6 +22,11 @@ const (
 // A Lock is a granted lock on one key. The client renews it in the background every third of its lease, and at
 // least every 85 s, until it is released or lost, so always call [Lock.Release], even on a lock that is no
 // longer needed. A Lock is safe for concurrent use.
+//
+// A grant can outlive an outage in which its lock was lost. The client then goes on renewing the grant, so that no other
+// holder starts beside the work, until the lock is released, the client is closed, or the program has been told of the
+// loss. The program has been told once [Lock.Err] or [Lock.Keep] has reported the loss, or if it has called [Lock.Lost],
+// [Lock.Context] or [Lock.Expires], or has set [Hooks.Lost]. It must then stop its work; see also [WithRenewalUntilRelease].
 type Lock struct {
 	c          *Client
 	key        string
@@ -41,6 +46,7 @@ type Lock struct {
 	overdueAt       time.Duration // when renewCall is overdue
 	inJeopardy      bool          // see Hooks.Jeopardy
 	guardsJob       bool          // a job runs under it and may outlast it; see Do and WithRenewalUntilRelease
+	told            bool          // see markTold
 	warningsStarted bool          // see warnWhileRenewed
 	timer                         // for renewal and expiry
 	lostReason      error         // nil if it was lost because the client was closed
@@ -48,6 +54,7 @@ type Lock struct {
 	nextRenewal     time.Duration // when the next renewal is due
 	renewCall       *call         // the background renewal in flight
 	maximum         *maximumHold  // nil without WithAtMost
+	set             *Locks        // nil unless AcquireAll has got all its keys
 	onNearExpiry    func()        // called once, warningLead before validUntil
 	lostCh          chan struct{}
 	ctx             context.Context
@@ -81,7 +88,7 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 func (k *acquisition) newLock() *Lock {
 	l := &Lock{
 		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, slot: uint16(k.reply.Slot), generation: k.generation,
-		lease: k.lease, renews: k.renew, minimumDue: k.minimumDue, guardsJob: k.guardsJob,
+		lease: k.lease, renews: k.renew, minimumDue: k.minimumDue, guardsJob: k.guardsJob, told: k.c.cfg.hooks.Lost != nil,
 		validUntil: k.validUntil, nextRenewal: k.leaseStart + renewalInterval(seconds(k.lease)),
 	}
 	if k.atLeast > 0 {
@@ -124,6 +131,8 @@ func (l *Lock) Lease() time.Duration { return seconds(l.lease) }
 // than the time at which the cluster may grant the key to another client. Call Expires again instead of
 // storing the result, because a [time.Time] does not account for system suspend.
 func (l *Lock) Expires() time.Time {
+	l.markTold()
+
 	now := time.Now() // read first, so that a pause between the two reads makes the result early, not late
 	l.c.lock()
 	defer l.c.unlock()
@@ -139,6 +148,8 @@ func (l *Lock) Expires() time.Time {
 // without a renewal, the cluster reported that the grant has ended, it reached the limit of [WithAtMost], or the
 // client was closed. [Lock.Release] does not close it.
 func (l *Lock) Lost() <-chan struct{} {
+	l.markTold()
+
 	l.c.lock()
 	defer l.c.unlock()
 
@@ -157,6 +168,15 @@ func (l *Lock) Lost() <-chan struct{} {
 //
 // At the limit of [WithAtMost], the error wraps [ErrLost] and names the limit: match it with [errors.Is], not ==.
 func (l *Lock) Err() error {
+	err := l.check()
+	if err != nil {
+		l.markTold()
+	}
+	return err
+}
+
+// check is Err for the client's own use, which tells the program nothing.
+func (l *Lock) check() error {
 	l.c.lock()
 	defer l.c.unlock()
 	l.checkExpiry(l.c.now())
@@ -170,6 +190,12 @@ func (l *Lock) Err() error {
 //
 // At the limit of [WithAtMost], the cause wraps [ErrLost] and names the limit: match it with [errors.Is], not ==.
 func (l *Lock) Context() context.Context {
+	l.markTold()
+	return l.context()
+}
+
+// context is Context for the client's own use, which tells the program nothing.
+func (l *Lock) context() context.Context {
 	l.c.lock()
 	defer l.c.unlock()
 
@@ -202,9 +228,9 @@ func (l *Lock) lose(why error) {
 }
 
 // lostUnderJob reports whether the lock is lost for its caller, while its grant may live on under a running job. A
-// grant outlives an outage of the cluster and Close, so renewals keep other holders out until that job ends. A lost
-// lock without a job is never renewed, because a program may drop its handle without releasing it. Requires c.mu.
-func (l *Lock) lostUnderJob() bool { return l.state == lost && l.guardsJob && !l.endedOnServer }
+// grant outlives an outage of the cluster and Close, so renewals keep other holders out until that job ends.
+// Requires c.mu.
+func (l *Lock) lostUnderJob() bool { return l.state == lost && l.mayHaveJob() && !l.endedOnServer }
 
 // renewable reports whether a renewal may be sent. Requires c.mu.
 func (l *Lock) renewable() bool { return l.state == held || (l.lostUnderJob() && l.renews) }

@@ -72,6 +72,7 @@ func (m *maximumHold) onTimer(now time.Duration) {
 	}
 
 	if !l.lostUnderJob() {
+		l.forget() // it may have been renewed until now because its program was not told of an earlier loss
 		return
 	}
 	if expiry := m.end + l.Lease(); now < expiry {

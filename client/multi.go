@@ -134,7 +134,7 @@ func (m *multiAcquire) acquireEach(parent context.Context, locks *Locks) *Error 
 	// the transport.
 	ctx, cancel := context.WithTimeout(parent, m.waitLeft()+transportTimeout)
 	defer cancel()
-	defer context.AfterFunc(locks.Context(), cancel)()
+	defer context.AfterFunc(locks.ctx, cancel)()
 
 	for i, key := range m.keys {
 		l, err := m.clients[i].Acquire(ctx, key, append(m.opts, WithWait(m.waitLeft()), asPartOfSet())...)
@@ -169,7 +169,7 @@ func (m *multiAcquire) complete(ctx context.Context, locks *Locks) *Error {
 		leaseTooShort := m.config.atLeast > l.Lease()
 		partlyUsed := i < len(locks.locks)-1 // only the last key still has its whole lease
 		extend := leaseTooShort || (m.config.atLeast > 0 && partlyUsed)
-		timeout := l.joinSet(m.config, extend)
+		timeout := l.joinSet(locks, m.config, extend)
 		if extend {
 			extensions.Go(func() { errs[i] = l.extendToMinimum(ctx, timeout) })
 		}
@@ -186,11 +186,12 @@ func (m *multiAcquire) complete(ctx context.Context, locks *Locks) *Error {
 }
 
 // joinSet undoes asPartOfSet. It returns how long AcquireAll may wait for the lease to be extended.
-func (l *Lock) joinSet(config acquireConfig, extend bool) time.Duration {
+func (l *Lock) joinSet(set *Locks, config acquireConfig, extend bool) time.Duration {
 	l.c.lock()
 	defer l.c.unlock()
 
 	now := l.c.now()
+	l.set = set
 	l.renews = config.renew
 	l.minimumDue = extend
 	if config.atLeast > 0 {

@@ -19,6 +19,7 @@ type Locks struct {
 	cancel    context.CancelCauseFunc
 	lostCh    chan struct{}
 	closeLost func()
+	told      sync.Once // see markTold
 }
 
 func newLocks() *Locks {
@@ -31,7 +32,7 @@ func newLocks() *Locks {
 // add appends l, whose end then ends the set.
 func (s *Locks) add(l *Lock) {
 	s.locks = append(s.locks, l)
-	ctx := l.Context()
+	ctx := l.context()
 	context.AfterFunc(ctx, func() {
 		cause := context.Cause(ctx)
 		if !errors.Is(cause, ErrReleased) {
@@ -56,17 +57,32 @@ func (s *Locks) Token(key string) uint64 {
 
 // Context returns a context that is cancelled when any of the locks is lost or released, with the same cause
 // as its [Lock.Context].
-func (s *Locks) Context() context.Context { return s.ctx }
+func (s *Locks) Context() context.Context {
+	s.markTold()
+	return s.ctx
+}
 
 // Lost returns a channel that is closed when any of the locks is lost. [Locks.Release] does not close it.
-func (s *Locks) Lost() <-chan struct{} { return s.lostCh }
+func (s *Locks) Lost() <-chan struct{} {
+	s.markTold()
+	return s.lostCh
+}
 
 // Err returns nil while all of the locks are held. Otherwise it returns the [Lock.Err] of a lost lock, or
 // [ErrReleased] if none was lost. Like Lock.Err, it reads the clock.
 func (s *Locks) Err() error {
+	err := s.check()
+	if err != nil {
+		s.markTold()
+	}
+	return err
+}
+
+// check is Err for the client's own use, which tells the program nothing.
+func (s *Locks) check() error {
 	var result error
 	for _, l := range s.locks {
-		if err := l.Err(); errors.Is(err, ErrReleased) {
+		if err := l.check(); errors.Is(err, ErrReleased) {
 			result = err
 		} else if err != nil {
 			return err
@@ -104,7 +120,7 @@ func (s *Locks) Release(ctx context.Context) error {
 
 // releaseEach returns the result of release for each lock.
 func (s *Locks) releaseEach(ctx context.Context, release func(*Lock, context.Context) error) []error {
-	cause := s.Err()
+	cause := s.check()
 	if cause == nil {
 		cause = ErrReleased
 	}

@@ -200,6 +200,9 @@ func (l *Lock) markEnded(why error) {
 func (l *Lock) Keep(ctx context.Context) error {
 	start := l.c.now()
 	err := l.keepNow(ctx, start)
+	if errors.Is(err, ErrNotHeld) {
+		l.markTold()
+	}
 	l.c.reportDone(wire.OpKeep, l.key, start, err)
 	return err
 }

@@ -51,7 +51,7 @@ func (s *Locks) warnWhileRenewed() {
 }
 
 // renewedForJob reports whether the client renews the grant until a job ends. Requires c.mu.
-func (l *Lock) renewedForJob() bool { return l.guardsJob && l.renews && l.renewable() }
+func (l *Lock) renewedForJob() bool { return l.mayHaveJob() && l.renews && l.renewable() }
 
 // onTimer logs a warning and schedules the next, for as long as the lock is renewed.
 func (w *stillRenewedWarning) onTimer(now time.Duration) {

@@ -157,6 +157,9 @@ final class Adapter {
 
     private HeldLock keep(HeldLock lock) {
         LOCKS.put(id, lock);
+        if (flag("unwatched") || flag("forget")) {
+            return lock;
+        }
         return lock.onLost(loss -> OUT.println("{\"lost\":" + id + "}"));
     }
 

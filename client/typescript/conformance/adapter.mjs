@@ -55,9 +55,9 @@ function lockOptions(command) {
   };
 }
 
-function remember(id, lock) {
+function remember({ id, unwatched }, lock) {
   locks.set(id, lock);
-  lock.signal.addEventListener("abort", () => print({ lost: id }));
+  if (!unwatched) lock.signal.addEventListener("abort", () => print({ lost: id }));
   return lock;
 }
 
@@ -96,15 +96,15 @@ const commands = {
   },
   async acquire(command) {
     if (command.forget) return acquireAndForget(command);
-    const { token, slot } = remember(command.id, await client.acquire(command.key, lockOptions(command)));
+    const { token, slot } = remember(command, await client.acquire(command.key, lockOptions(command)));
     return { token, slot };
   },
   async acquire_all(command) {
-    remember(command.id, await client.acquireAll(command.keys, lockOptions(command)));
+    remember(command, await client.acquireAll(command.keys, lockOptions(command)));
   },
   campaign({ id, key, lease_ms: leaseMs, at_most_ms: atMostMs }) {
     return client.campaign(key, { leaseMs, atMostMs }, async (lock) => {
-      print({ id, token: remember(id, lock).token });
+      print({ id, token: remember({ id }, lock).token });
       const fails = await new Promise((resolve) => endings.set(id, resolve));
       if (fails) throw failure;
     });

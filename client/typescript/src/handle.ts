@@ -1,8 +1,9 @@
 // What `acquire` and `acquireAll` return. The client refers to a handle only weakly, so it can tell when no code can
-// release the lock any more.
+// release the lock any more. The program learns of a loss through the handle, which reports that to the lock.
 
 import type { Lock, LockSet, ReleaseOptions } from "./api";
 import { onDispose } from "./dispose";
+import { NotHeldError } from "./errors";
 import type { HeldLock } from "./lock";
 import type { HeldLockSet } from "./lockset";
 
@@ -14,15 +15,23 @@ class Handle {
   }
 
   get held(): boolean {
-    return this.#target.held;
+    const { held } = this.#target;
+    if (!held) this.#target.markTold();
+    return held;
   }
 
   get signal(): AbortSignal {
+    this.#target.markTold();
     return this.#target.signal;
   }
 
-  renew(): Promise<void> {
-    return this.#target.renew();
+  async renew(): Promise<void> {
+    try {
+      await this.#target.renew();
+    } catch (error) {
+      if (error instanceof NotHeldError) this.#target.markTold();
+      throw error;
+    }
   }
 
   release(options?: ReleaseOptions): Promise<void> {

@@ -3,6 +3,7 @@
 // A job is a function or an `await using` block whose end will release the lock. A lock ends in up to three steps:
 //   - Its holder is told to stop (#signalLoss). For a function, that comes shortly before the lease deadline.
 //   - It is no longer held (#ended). The grant of a job that still runs is renewed all the same, to keep others out.
+//     So is that of a handle whose program has not been told of the loss (markTold), because its work goes on too.
 //   - The client stops renewing and tracking it (#finish).
 
 import type { Grant } from "./acquire";
@@ -61,6 +62,7 @@ export class HeldLock implements Lock {
   /** How long before the deadline the signal aborts. */
   #warningLeadMs = 0;
   #guardsJob = false;
+  #told: boolean;
   #lost?: LockLostError;
   #onLoss?: (error: LockLostError) => void;
   #ended = false;
@@ -79,6 +81,7 @@ export class HeldLock implements Lock {
     this.#runtime = runtime;
     this.#grant = grant;
     this.#settings = settings;
+    this.#told = runtime.observer.hasLostHook;
     this.#validUntil = leaseDeadline(grant.leaseStart, settings.leaseMs);
     this.#nextRenewal = grant.leaseStart + renewalInterval(settings.leaseMs);
 
@@ -165,6 +168,16 @@ export class HeldLock implements Lock {
     this.#guardsJob = true;
   }
 
+  /**
+   * Records that the program knows of a loss, or has the means to learn of one. It may then drop a lost lock without
+   * releasing it, so only a job's is still renewed (rule renew-until-told).
+   */
+  markTold(): void {
+    if (this.#told) return;
+    this.#told = true;
+    if (this.#ended && !this.#guardsJob) this.#finish();
+  }
+
   /** Makes the signal abort early enough for a function under the lock to stop. */
   notifyNearExpiry(): void {
     this.#warningLeadMs = warningLead(this.#settings.leaseMs);
@@ -180,10 +193,10 @@ export class HeldLock implements Lock {
     this.#onLoss = callback;
   }
 
-  /** Follows the loss of any key of its set. It lets this key expire, unless the end of a job will release it. */
+  /** Follows the loss of any key of its set. It lets this key expire, unless a job may still run under it. */
   loseWithSet(): void {
     this.#warnWhileRenewed();
-    if (this.#guardsJob) return;
+    if (this.#mayHaveJob) return;
     this.#autoRenew = false;
     this.#minimumDue = undefined;
   }
@@ -212,7 +225,7 @@ export class HeldLock implements Lock {
   /** Ends the lock for its holder. The grant of a job that still runs goes on being renewed. */
   giveUp(why: string): void {
     if (this.#ended) return;
-    if (this.#guardsJob && this.#autoRenew) void this.#renewAfterLoss(why);
+    if (this.#mayHaveJob && this.#autoRenew) void this.#renewAfterLoss(why);
     else this.lose(why);
   }
 
@@ -244,6 +257,10 @@ export class HeldLock implements Lock {
 
   #warnWhileRenewed(): void {
     this.#stillRenewed ??= new StillRenewedWarning(this.key, this.#settings.leaseMs);
+  }
+
+  get #mayHaveJob(): boolean {
+    return this.#guardsJob || !this.#told;
   }
 
   /** Whether its handle was garbage collected, so that no code can release it. */
@@ -413,7 +430,9 @@ export class HeldLock implements Lock {
       if (now() < time) await until(undefined, time, [signal], promptlyAt);
     };
     if (!this.#renewing) await untilDue(this.#nextRenewal);
-    while (!signal.aborted && !this.#unreachable) {
+    while (!signal.aborted) {
+      const dropped = this.#told && this.#unreachable;
+      if (dropped) break;
       if (now() >= this.#maximumHoldEnd) {
         // Stay tracked while the grant may last, so that even a closed client releases it when the job ends.
         await until(undefined, this.#maximumHoldEnd + leaseMs, [signal]);
@@ -422,8 +441,9 @@ export class HeldLock implements Lock {
 
       let next = now() + renewalAttemptTimeout(leaseMs);
       try {
-        // A closed client does not keep the process alive. Only a search without a deadline lets it exit.
-        if (this.#runtime.closing) await this.#runtime.connector.awaitLeader(Infinity, [signal], 0);
+        // Neither a closed client nor a handle keeps the process alive. Only a search without a deadline lets it exit.
+        const mayExit = this.#runtime.closing || !this.#guardsJob;
+        if (mayExit) await this.#runtime.connector.awaitLeader(Infinity, [signal], 0);
         const deadline = Math.min(now() + TRANSPORT_TIMEOUT_MS, this.#maximumHoldEnd);
         const start = await keep(this.#runtime.connector, this.#grant, leaseMs, deadline, [signal]);
         next = start + renewalInterval(leaseMs);

@@ -70,6 +70,11 @@ export class HeldLockSet implements LockSet {
     this.#locks.forEach((lock) => lock.guardJob());
   }
 
+  markTold(): void {
+    this.#locks.forEach((lock) => lock.markTold());
+    if (this.lost) this.#locks.forEach((lock) => lock.loseWithSet());
+  }
+
   notifyNearExpiry(): void {
     this.#locks.forEach((lock) => lock.notifyNearExpiry());
   }

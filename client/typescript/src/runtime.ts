@@ -28,6 +28,7 @@ interface Tracked {
   checkExpiry(): void;
   reportLeak(): void;
   warnIfStillRenewed(): void;
+  markTold(): void;
   giveUp(why: string): void;
   lose(why: string): void;
   release(): Promise<void>;
@@ -37,7 +38,7 @@ export class Runtime {
   readonly connector: Connector;
   readonly releaser: Releaser;
   readonly observer: Observer;
-  /** Those that are held, or lost but still taken for a function or block. */
+  /** Those that are held, or lost but still taken for work that may be running. */
   readonly locks = new Set<Tracked>();
 
   readonly #closing = new AbortController();
@@ -144,6 +145,7 @@ export class Runtime {
   async #close(): Promise<void> {
     this.#closing.abort(new ClosedError("the client is closed"));
     const locks = [...this.locks];
+    locks.forEach((lock) => lock.markTold()); // the program ends them itself
     locks.forEach((lock) => lock.giveUp("the client was closed"));
     if (this.connector.config.releaseOnClose) {
       const withHandles = locks.filter((lock) => lock.handle);

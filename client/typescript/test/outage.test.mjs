@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Client, LockLostError } from "../dist/index.js";
 import { eventually, run, runScript } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
@@ -93,6 +94,49 @@ describe("after an outage", { concurrency: true }, () => {
   });
 });
 
+describe("a lock that its caller releases", { concurrency: true }, () => {
+  for (const [form, acquire] of Object.entries({
+    acquire: (client) => client.acquire("a", OPTIONS),
+    acquireAll: (client) => client.acquireAll(["a", "b"], OPTIONS),
+  })) {
+    for (const [sign, tell] of Object.entries({
+      held: (lock) => assert.ok(!lock.held),
+      signal: (lock) => assert.ok(lock.signal.aborted),
+      renew: (lock) => assert.rejects(lock.renew(), LockLostError),
+    })) {
+      it(`the lock of ${form} is renewed until ${sign} reports its loss`, async (t) => {
+        const { leader, client } = await start(t);
+        const lock = await acquire(client);
+        await outlast(leader, { get held() { return lock.toJSON().held; }, signal: AbortSignal.abort() });
+
+        await tell(lock);
+        await client.ping(); // any keep in flight has arrived
+        let keeps = 0;
+        leader.on.L = () => keeps++;
+        await sleep(OPTIONS.leaseMs / 2);
+        assert.equal(keeps, 0);
+      });
+    }
+  }
+
+  it("a key whose sibling is broken is renewed until the program checks", async (t) => {
+    const { leader, client } = await start(t);
+    let keeps = 0;
+    leader.on.L = ({ subject, reply }) => {
+      if (subject === 2n) keeps++;
+      reply(subject === 1n ? "N" : "K");
+    };
+    const locks = await client.acquireAll(["broken", "kept"], OPTIONS);
+    await eventually(() => keeps >= 3);
+
+    assert.ok(!locks.held);
+    await client.ping();
+    const before = keeps;
+    await sleep(OPTIONS.leaseMs / 2);
+    assert.equal(keeps, before);
+  });
+});
+
 describe("a process whose connection attempts hang", { concurrency: true }, () => {
   /** Runs code that must exit by itself, although the leader goes down at the first request with this op. */
   async function exits(t, op, code) {
@@ -113,6 +157,10 @@ describe("a process whose connection attempts hang", { concurrency: true }, () =
   it("exits with an unanswered release", (t) => exits(t, "R", `
     const lock = await client.acquire("k", { leaseMs: 600_000 });
     await assert.rejects(lock.release());`));
+
+  it("exits with a lost lock that is still renewed", (t) => exits(t, "L", `
+    const lock = await client.acquire("k", { leaseMs: 4500 });
+    while (lock.toJSON().held) await new Promise((resolve) => setTimeout(resolve, 100));`));
 
   it("exits after close, with a block that never ends", (t) => exits(t, "L", `
     globalThis.lock = await client.acquire("k", { leaseMs: 4500 });

@@ -36,6 +36,7 @@ type Command struct {
 	AtMostMS  int      `json:"at_most_ms,omitempty"`
 	NoRenew   bool     `json:"no_renew,omitempty"`
 	Forget    bool     `json:"forget,omitempty"`
+	Unwatched bool     `json:"unwatched,omitempty"`
 	Target    int      `json:"target,omitempty"`
 	DelayMS   int      `json:"delay_ms,omitempty"`
 	Fail      bool     `json:"fail,omitempty"`

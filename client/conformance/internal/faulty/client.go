@@ -85,8 +85,15 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 		if cmd.Forget && c.has("ends-when-collected") {
 			l.end()
 		}
+		toldByHook := c.config.Hooks && !c.has("hook-tells-nothing")
+		l.unaware.Store(cmd.Unwatched && !toldByHook && !c.has("unwatched-lock-expires"))
 		c.locks.Store(cmd.ID, []*lock{l})
-		go l.monitor(func() { emit(adapter.Reply{Lost: cmd.ID}) })
+		go l.monitor(func() {
+			emit(adapter.Reply{Lost: cmd.ID})
+			if l.unaware.Load() {
+				l.warnWhileRenewed()
+			}
+		})
 		if c.has("float-token") {
 			return adapter.Reply{Token: l.token &^ (1<<11 - 1)}
 		}
@@ -94,11 +101,15 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 	case "acquire_all":
 		return adapter.Reply{Error: c.acquireAll(ctx, cmd)}
 	case "check":
-		return adapter.Reply{Held: allHeld(target)}
+		return adapter.Reply{Held: c.check(target)}
 	case "release":
 		var kind string
 		for _, l := range target {
+			lostUnnoticed := l.unaware.Load() && !l.held()
 			kind = l.release(max(millis(cmd.DelayMS), time.Until(l.holdUntil)))
+			if lostUnnoticed {
+				kind = adapter.NotHeld
+			}
 			c.events.Done("release", l.key, kind == "")
 			if kind == adapter.NotHeld && !c.has("release-hides-loss") {
 				c.events.Add("lost " + l.key)
@@ -245,11 +256,32 @@ func (c *Client) close() {
 	for _, stored := range c.locks.Range {
 		locks, _ := stored.([]*lock)
 		for _, l := range locks {
-			if l.end(); c.has("close-releases") {
+			l.end()
+			if !c.has("unwatched-lock-outlasts-close") {
+				l.unaware.Store(false)
+			}
+			if c.has("close-releases") {
 				l.release(0)
 			}
 		}
 	}
+}
+
+func (c *Client) hasLeader() bool {
+	s, _ := c.connect(time.Now().Add(tick))
+	return s != nil
+}
+
+// check answers the program, which thereby learns of a loss.
+func (c *Client) check(locks []*lock) bool {
+	held := allHeld(locks)
+	tells := !held && !c.has("check-tells-nothing") || c.has("any-check-tells")
+	if tells {
+		for _, l := range locks {
+			l.unaware.Store(false)
+		}
+	}
+	return held
 }
 
 func allHeld(locks []*lock) bool {

@@ -22,6 +22,7 @@ type lock struct {
 	holdUntil time.Time
 	manual    atomic.Bool // renewals have been turned off
 	scoped    atomic.Bool // a function runs under the lock
+	unaware   atomic.Bool // the program has not been told of a loss
 
 	mu       sync.Mutex
 	deadline time.Time
@@ -78,7 +79,7 @@ func (l *lock) monitor(lost func()) {
 func (l *lock) warnWhileRenewed() {
 	for interval := l.lease; !l.c.has("no-warning"); interval *= 2 {
 		time.Sleep(interval)
-		if !l.scoped.Load() && !l.c.has("endless-warnings") {
+		if !l.scoped.Load() && !l.unaware.Load() && !l.c.has("endless-warnings") {
 			return
 		}
 		log.Printf("%q is still renewed; see holdfast break", l.key)
@@ -88,9 +89,12 @@ func (l *lock) warnWhileRenewed() {
 func (l *lock) renew() {
 	for !l.c.has("no-renewal") {
 		time.Sleep(l.lease / 3)
-		wanted := l.held() || l.scoped.Load() || l.c.has("renew-lost-handles")
+		wanted := l.held() || l.scoped.Load() || l.unaware.Load() || l.c.has("renew-lost-handles")
 		if !wanted || l.manual.Load() {
 			return
+		}
+		if l.unaware.Load() && !l.held() && !l.c.hasLeader() {
+			continue // a keep that waited for a leader could not be withdrawn when the program is told
 		}
 		l.keepFor(l.lease)
 	}
@@ -118,6 +122,7 @@ func (l *lock) keepFor(lease time.Duration) string {
 
 // release returns the kind of error.
 func (l *lock) release(delay time.Duration) string {
+	l.unaware.Store(false)
 	if l.c.has("held-until-released") {
 		defer l.end()
 	} else {

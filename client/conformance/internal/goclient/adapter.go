@@ -48,13 +48,13 @@ func (a *Adapter) Handle(ctx context.Context, cmd adapter.Command, emit func(ada
 			a.client = nil
 			runtime.GC()
 		} else {
-			a.hold(cmd.ID, lock, emit)
+			a.hold(cmd, lock, emit)
 		}
 		return reply
 	case "acquire_all":
 		locks, err := a.client.AcquireAll(ctx, cmd.Keys, options(cmd)...)
 		if err == nil {
-			a.hold(cmd.ID, locks, emit)
+			a.hold(cmd, locks, emit)
 		}
 		return result(err)
 	case "campaign":
@@ -146,11 +146,14 @@ func (a *Adapter) campaign(ctx context.Context, cmd adapter.Command, emit func(a
 	}, options(cmd)...)
 }
 
-func (a *Adapter) hold(id int, lock held, emit func(adapter.Reply)) {
-	a.locks.Store(id, lock)
+func (a *Adapter) hold(cmd adapter.Command, lock held, emit func(adapter.Reply)) {
+	a.locks.Store(cmd.ID, lock)
+	if cmd.Unwatched {
+		return
+	}
 	go func() {
 		<-lock.Lost()
-		emit(adapter.Reply{Lost: id})
+		emit(adapter.Reply{Lost: cmd.ID})
 	}()
 }
 

@@ -127,6 +127,16 @@ class Call(Acquire):
         super().__init__(network.engine, keys, options.Spec(**given))  # type: ignore[misc]
         self.group.job = job
         self.group.campaigning = campaigning
+        self.group.unaware = not (job or self.on_lost or network.hooks.lost)
+
+    def mark_told(self) -> None:
+        """Record that the program knows of a loss, or has the means to learn of one (rule renew-until-told)."""
+        if not self.group.unaware:
+            return
+
+        self.group.unaware = False
+        if self.failure():  # the core handles a later loss by itself
+            self.network.post(self.group.end_renewals_if_lost)
 
     def observe(self, op: str) -> Observed:
         return Observed(self.network.hooks, op, self.keys)
@@ -199,6 +209,7 @@ class BaseSignal:
     def __init__(self, call: Call, early: bool) -> None:
         self._call = call
         self._early = early  # it is `expiring`, as opposed to `lost`
+        call.mark_told()
 
     def is_set(self) -> bool:
         if self._early:
@@ -233,7 +244,10 @@ class BaseLock:
     @property
     def held(self) -> bool:
         """Whether the lock is valid at this instant."""
-        return self._call.failure() is None and not self._call.leases[0].released
+        if self._call.failure():
+            self._call.mark_told()
+            return False
+        return not self._call.leases[0].released
 
     def check(self) -> None:
         """Raise LockLost unless the lock is valid at this instant."""
@@ -252,7 +266,11 @@ class BaseLock:
         def steps() -> Steps[None]:
             for each in self._call.leases:
                 until = each.engine.now() + TRANSPORT_TIMEOUT
-                yield from each.renewer.renew(length or each.renewer.length, until)
+                try:
+                    yield from each.renewer.renew(length or each.renewer.length, until)
+                except LockLost:
+                    self._call.mark_told()
+                    raise
 
         return steps()
 

@@ -28,5 +28,5 @@ A job is the block or function that runs under a lock. Concepts and rules have t
     holders              listing and watching
 
 The core has no mutex: one thread calls it, and it reaches the network only through a session.Network. Other
-threads may only use Lease.failure, Lease.expiring and Lease.give_up.
+threads may only use Lease.failure, Lease.expiring and Lease.give_up, and clear Group.unaware.
 """

@@ -22,7 +22,15 @@ class Group:
         self.leases: list[Lease] = []
         self.job: object = None  # the thread or task whose block or function releases them, if there is one
         self.campaigning = False  # that function is a campaign's
+        self.unaware = False  # the caller has to release them, and has not been told of a loss
         self.handle: Callable[[], object] | None = None  # a weak reference to the lock that the caller has to release
+
+    def end_renewals_if_lost(self) -> None:
+        """Follow the end of `unaware`: the program may now drop a lost lock without releasing it."""
+        for lease in self.leases:
+            if lease.lost_reason:
+                lease.signal_loss(lease.lost_reason)
+                return
 
     def warn_if_leaked(self) -> None:
         """Warn once if no code can release the lock. It stays held, because work may depend on it."""
@@ -117,6 +125,7 @@ class Lease:
     def client_closed(self) -> None:
         """Lose the lock as in an outage: the grant of a job that still runs goes on being renewed."""
         self.renewer.task.daemon = True  # closing neither cancels it nor waits for it
+        self.group.unaware = False
         self.signal_loss("the client was closed")
 
     def signal_loss(self, reason: str) -> None:
@@ -131,7 +140,8 @@ class Lease:
 
     def _renewed_for_job(self) -> bool:
         """Report whether the renewals outlast a loss, because a job may still be running."""
-        return bool(self.group.job) and self.renewer.renews
+        may_have_job = bool(self.group.job) or self.group.unaware
+        return may_have_job and self.renewer.renews
 
     def warn_while_renewed(self) -> None:
         """Start the warnings about a job that was told to stop. Later calls do nothing."""

@@ -1,4 +1,4 @@
-"""The renewals of a lease (PROTOCOL.md, "renew", "renew-after-loss" and "minimum-hold")."""
+"""The renewals of a lease (PROTOCOL.md, "renew", "renew-after-loss", "renew-until-told" and "minimum-hold")."""
 
 import math
 from typing import TYPE_CHECKING
@@ -87,7 +87,7 @@ class Renewer:
             yield min(renew_at, lease.valid_until, now + HOLDER_POLL)
 
         if lease.lost_reason:
-            lease.signal_loss(lease.lost_reason)  # cancels this task unless a job runs under the lock
+            lease.signal_loss(lease.lost_reason)  # cancels this task unless a job may run under the lock
             yield from self._renew_after_loss()
 
     def _renew_in_background(self) -> Steps[None]:

@@ -54,9 +54,13 @@ final class Acquire extends Job<Hold> {
         return releaser == Releaser.SCOPE;
     }
 
+    boolean releasedByCaller() {
+        return releaser == Releaser.CALLER;
+    }
+
     /** Reports whether a release is sure to follow the work, so that renewals may go on after a loss. */
     boolean renewsAfterLoss() {
-        return options.renews() && (releaser != Releaser.CALLER || options.renewsAfterLoss());
+        return options.renews() && (!releasedByCaller() || options.renewsAfterLoss());
     }
 
     /** Reports whether closing the client leaves the release to the end of the work (renew-after-close). */

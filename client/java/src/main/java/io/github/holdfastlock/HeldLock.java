@@ -16,9 +16,11 @@ import java.util.function.Function;
  * A granted lock on one or several keys. It is renewed in the background until it is closed or lost, belongs to no
  * thread, and is not reentrant.
  *
- * <p>The client cannot tell that a lock is in try-with-resources, so it does not renew that lock after a loss, and the
- * next holder may start while the block still runs. {@link HoldfastClient#withLock(String, HoldfastClient.Work)} and
- * {@link LockOptions#withRenewalUntilRelease} renew until the work has ended.
+ * <p>A grant can outlive an outage in which its lock was lost. The client then goes on renewing the grant, so that no
+ * other holder starts beside the work, until the lock or the client is closed, or the program has been told of the
+ * loss. The program has been told once a check or a renewal has reported the loss or {@link #isExpiring}, or if it has
+ * set {@link #onLost}, {@link #onExpiring} or {@link Hooks#lost}. It must then stop its work; see also
+ * {@link LockOptions#withRenewalUntilRelease}.
  */
 public final class HeldLock implements AutoCloseable {
     private static final long POLL = 100 * MILLI;
@@ -75,12 +77,16 @@ public final class HeldLock implements AutoCloseable {
 
     /** Reports whether the lock is valid now. This reads the clock, so it is right after a pause. */
     public boolean isHeld() {
-        return hold.held();
+        boolean held = hold.held();
+        if (!held) {
+            hold.markTold();
+        }
+        return held;
     }
 
     /** Throws {@link LockLostException} if the lock was lost, and {@link NotHeldException} if it was released. */
     public void check() {
-        if (!hold.held()) {
+        if (!isHeld()) {
             LockLostException loss = hold.loss();
             throw loss != null ? loss : new NotHeldException("the lock on " + hold + " was released");
         }
@@ -88,7 +94,11 @@ public final class HeldLock implements AutoCloseable {
 
     /** Reports whether the work must stop: the lock has ended, or has come within its grace period of ending. */
     public boolean isExpiring() {
-        return hold.expiring();
+        boolean expiring = hold.expiring();
+        if (expiring) {
+            hold.markTold();
+        }
+        return expiring;
     }
 
     /** Reports whether it is expiring for another reason than its own release. */
@@ -114,6 +124,7 @@ public final class HeldLock implements AutoCloseable {
     /** Runs the callback once, on a worker thread, when the lock starts expiring or is lost. A release does not. */
     public HeldLock onExpiring(Runnable callback) {
         Objects.requireNonNull(callback, "callback");
+        hold.markTold();
         hold.warning.then(callback);
         return this;
     }
@@ -121,6 +132,7 @@ public final class HeldLock implements AutoCloseable {
     /** Runs the callback once, on a worker thread, when the lock is lost, or at once if it has been. */
     public HeldLock onLost(Consumer<? super LockLostException> callback) {
         Objects.requireNonNull(callback, "callback");
+        hold.markTold();
         hold.lost.then(() -> callback.accept(hold.loss()));
         return this;
     }

@@ -17,8 +17,8 @@ import java.util.stream.Collectors;
 /**
  * Renews and releases the grants of one call. The loss of one is the loss of all, and an end is final.
  *
- * <p>Once the call has returned, its list of grants is fixed, and any thread may use held, expiring, loss, giveUp
- * and settleCallbacks.
+ * <p>Once the call has returned, its list of grants is fixed, and any thread may use held, expiring, loss, giveUp,
+ * markTold and settleCallbacks.
  */
 final class Hold extends Task {
     /** Even a long lease is renewed this often, because only a renewal reveals that the lock was broken. */
@@ -65,6 +65,7 @@ final class Hold extends Task {
     /** That the holder must stop, and that it has lost the lock. Neither happens after a release. */
     final Signal warning;
     final Signal lost;
+    private volatile boolean told;
     private volatile boolean warned;
     private boolean inJeopardy;
     private boolean leakReported;
@@ -77,6 +78,7 @@ final class Hold extends Task {
         options = call.options;
         warning = new Signal(engine.workers);
         lost = new Signal(engine.workers);
+        told = engine.events.hasLostHook;
     }
 
     void add(Grant grant) {
@@ -129,6 +131,18 @@ final class Hold extends Task {
     /** Returns why it was lost, or null if it is held or was released. */
     LockLostException loss() {
         return isLost() ? new LockLostException("lost the lock on " + this + ": " + endReason.get()) : null;
+    }
+
+    /** Records that the program knows of a loss, or has the means to learn of one. It allocates nothing. */
+    void markTold() {
+        if (told) {
+            return;
+        }
+
+        told = true;
+        if (isLost()) {
+            engine.loop.rescan = true; // a renewal may be waiting for a leader, and would then start a whole new lease
+        }
     }
 
     /** Stops considering it held, because its release was requested. */
@@ -248,17 +262,24 @@ final class Hold extends Task {
         return awaitsWork() && Clock.now() < maximumAt;
     }
 
-    /** Reports whether work still runs that is sure to release the lock, and the cluster may have kept the grant. */
+    /** Reports whether work may still run that will release the lock, and the cluster may have kept the grant. */
     boolean awaitsWork() {
         boolean ranOut = Clock.now() >= Math.max(maximumAt, validUntil());
         boolean released = RELEASED.equals(endReason.get()) || releasing;
-        boolean working = call.result != null && !released && !leaked();
-        return working && call.renewsAfterLoss() && mayBeGranted() && !ranOut;
+        boolean releaseFollows = call.renewsAfterLoss() && !leaked();
+        boolean working = call.result != null && !released && (releaseFollows || unaware());
+        return working && mayBeGranted() && !ranOut;
+    }
+
+    /** Reports whether the caller's work would go on after a loss, for lack of any sign of it (renew-until-told). */
+    private boolean unaware() {
+        return call.releasedByCaller() && options.renews() && !told && !engine.closing();
     }
 
     /** Starts the warnings once the work is told to stop. That is final, even if a late renewal saves the lock. */
     private void warnWhileRenewed() {
-        if (stillRenewed == null && call.done && expiring() && renewedForWork()) {
+        boolean mustStop = call.done && (call.renewsAfterLoss() ? expiring() : isLost());
+        if (stillRenewed == null && mustStop && renewedForWork()) {
             stillRenewed = new StillRenewedWarning(this);
             stillRenewed.wake();
         }

@@ -167,8 +167,7 @@ public final class HoldfastClient implements AutoCloseable {
     }
 
     /**
-     * Waits for the key, also through a failover, and returns the lock. Prefer {@link #withLock(String, Work)}: a
-     * {@link HeldLock} is not renewed after a loss, even in try-with-resources.
+     * Waits for the key, also through a failover, and returns the lock, which the caller must close.
      *
      * @throws LockTimeoutException if the key stayed taken for the whole wait
      */

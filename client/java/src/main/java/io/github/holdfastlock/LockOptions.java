@@ -132,10 +132,10 @@ public final class LockOptions {
     }
 
     /**
-     * Keeps renewing a {@link HeldLock} until it is closed, as withLock does, even if it was lost in an outage or by
-     * {@link HoldfastClient#close}. The lock stays lost, but if the cluster has kept the grant, no other holder starts
-     * while the work finishes. Use it only where the lock is sure to be closed, as in try-with-resources. It has no
-     * effect {@link #withoutRenewal}. A Lock view needs it only to keep its key after the client is closed.
+     * Keeps renewing a {@link HeldLock} until it is closed, as withLock does, even after the program has been told of a
+     * loss, and after {@link HoldfastClient#close}. The lock stays lost, but if the cluster has kept the grant, no
+     * other holder starts while the work finishes. Use it only where the lock is sure to be closed. It has no effect
+     * {@link #withoutRenewal}. A Lock view needs it only to keep its key after the client is closed.
      */
     public LockOptions withRenewalUntilRelease() {
         return with(copy -> copy.renewAfterLoss = true);

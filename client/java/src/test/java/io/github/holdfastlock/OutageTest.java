@@ -50,7 +50,7 @@ class OutageTest {
 
     @Test
     void aLostLockIsRenewedOnlyWhileItsWorkRuns() throws Exception {
-        HeldLock plain = client.lock("plain", SHORT);
+        HeldLock plain = client.lock("plain", SHORT).onLost(loss -> { });
         HeldLock optedIn = client.lock("opted in", SHORT.withRenewalUntilRelease());
         HeldLock pair = client.lockAll(List.of("broken", "intact"), SHORT.withRenewalUntilRelease());
         try (var other = node.client()) {
@@ -91,6 +91,34 @@ class OutageTest {
         assertTrue(optedIn.hold.grants.get(0).release.done, "the process could exit before the release");
         assertThrows(LockLostException.class, pair::close);
         client.lockAll(guarded, LONG).close();
+    }
+
+    @Test
+    void aLostHandleIsRenewedUntilItsProgramIsTold() throws Exception {
+        HeldLock unaware = client.lock("unaware", SHORT);
+        unaware.check(); // a check that finds no loss tells nothing
+        assertFalse(unaware.isExpiring());
+        client.lock("onExpiring", SHORT).onExpiring(() -> { });
+        HeldLock checked = client.lock("check", SHORT);
+        HeldLock polled = client.lock("isExpiring", SHORT);
+        HeldLock renewed = client.lock("renew", SHORT);
+
+        var withoutLostHook = HoldfastClient.builder().endpoints(node.endpoint).hooks(new Hooks() { });
+        try (var warnings = new Warnings(); var metered = withoutLostHook.connect()) {
+            HeldLock otherHooks = metered.lock("other hooks", SHORT);
+            client.renew("renew", renewed.token(), Duration.ofSeconds(6)); // so that it is the last to expire
+            node.kill();
+            Node.eventually(() -> losses(warnings) >= 6);
+            assertThrows(LockLostException.class, checked::check);
+            assertTrue(polled.isExpiring());
+            assertThrows(LockLostException.class, renewed::renew);
+
+            node.start();
+            client.lockAll(List.of("onExpiring", "check", "isExpiring", "renew"), LONG).close();
+            assertTrue(taken("unaware") && taken("other hooks"));
+            assertThrows(LockLostException.class, otherHooks::close);
+        }
+        assertThrows(LockLostException.class, unaware::close);
     }
 
     @Test

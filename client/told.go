@@ -1,0 +1,54 @@
+package client
+
+// The client cannot see the work that runs under a lock from Acquire. Until the program has been told of a loss, it
+// must assume that the work goes on, so it renews a lost lock as it does a job's. A program that has been told may drop
+// the lock without a release, and renewals would then keep the key taken for ever. This is the rule renew-until-told in
+// wire/PROTOCOL.md.
+
+// markTold records that the program knows of a loss, or has the means to learn of one. The caller must not hold c.mu.
+func (l *Lock) markTold() {
+	l.c.lock()
+	l.markToldLocked()
+	set := l.set
+	l.c.unlock()
+
+	if set != nil {
+		set.markTold()
+	}
+}
+
+// markTold marks every lock, because the loss of one key is the loss of all.
+func (s *Locks) markTold() {
+	s.told.Do(func() {
+		for _, l := range s.locks {
+			l.c.lock()
+			l.markToldLocked()
+			l.c.unlock()
+		}
+	})
+}
+
+// markToldLocked is markTold for this lock alone. It ends the renewals of a lock that is already lost, unless they are
+// a job's. Requires c.mu.
+func (l *Lock) markToldLocked() {
+	if l.told {
+		return
+	}
+
+	l.told = true
+	if l.state != lost || l.lostUnderJob() {
+		return
+	}
+
+	l.forget()
+	if l.renewCall != nil {
+		l.c.dropCall(l.renewCall, ErrNotHeld) // it may be waiting for a leader, and would then start a whole new lease
+	}
+}
+
+// mayHaveJob reports whether work may go on under the lock after a loss, and is then followed by a release.
+// Requires c.mu.
+func (l *Lock) mayHaveJob() bool {
+	unaware := l.renews && !l.told
+	return l.guardsJob || unaware
+}

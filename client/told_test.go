@@ -1,0 +1,121 @@
+package client
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// handle is what Lock and Locks have in common.
+type handle interface {
+	Err() error
+	Lost() <-chan struct{}
+	Context() context.Context
+	Expires() time.Time
+	Release(context.Context) error
+}
+
+// firstLock returns the lock of a handle's first key.
+func firstLock(h handle) *Lock {
+	if set, ok := h.(*Locks); ok {
+		return set.All()[0]
+	}
+	return h.(*Lock)
+}
+
+// renewsAfterOutage brings a:1 back, and reports whether a keep reaches it within the lease.
+func (w *network) renewsAfterOutage(lease time.Duration) bool {
+	var renewed atomic.Bool
+	w.add("a:1")
+	go func() {
+		select {
+		case p := <-w.nodes["a:1"].accept:
+			p.serve(func(p *peer, req wire.Request) {
+				p.alive(req)
+				if req.Op == wire.OpKeep {
+					renewed.Store(true)
+				}
+			})
+		case <-w.t.Context().Done():
+		}
+	}()
+
+	time.Sleep(lease)
+	return renewed.Load()
+}
+
+func TestLostLockIsRenewedUntilTheProgramIsTold(t *testing.T) {
+	const lease = 3 * time.Second
+	forms := map[string]func(*Client, *peer, ...AcquireOption) handle{
+		"Acquire": func(cl *Client, p *peer, opts ...AcquireOption) handle { return p.mustAcquire(cl, "a", 7, opts...) },
+		"AcquireAll": func(cl *Client, p *peer, opts ...AcquireOption) handle {
+			var set *Locks
+			done := background(func() (err error) {
+				set, err = cl.AcquireAll(context.Background(), []string{"a", "b"}, opts...)
+				return err
+			})
+			p.grant(p.expect(wire.OpAcquire), 7)
+			p.grant(p.expect(wire.OpAcquire), 8)
+			if err := <-done; err != nil {
+				p.t.Fatal(err)
+			}
+			return set
+		},
+	}
+
+	done, cancel := context.WithCancel(context.Background())
+	cancel() // so that Keep does not wait for a leader
+
+	// A use comes before or after the loss.
+	uses := map[string]struct {
+		use                     func(handle)
+		tellsBefore, tellsAfter bool
+	}{
+		"Token":         {func(h handle) { firstLock(h).Token() }, false, false},
+		"Err":           {func(h handle) { _ = h.Err() }, false, true},
+		"Err of a key":  {func(h handle) { _ = firstLock(h).Err() }, false, true},
+		"Keep":          {func(h handle) { _ = firstLock(h).Keep(done) }, false, true},
+		"Lost":          {func(h handle) { h.Lost() }, true, true},
+		"Lost of a key": {func(h handle) { firstLock(h).Lost() }, true, true},
+		"Context":       {func(h handle) { h.Context() }, true, true},
+		"Expires":       {func(h handle) { h.Expires() }, true, true},
+	}
+
+	for form, hold := range forms {
+		for name, u := range uses {
+			for _, when := range []string{"before", "after", "until release"} {
+				t.Run(form+"/"+name+"/"+when, func(t *testing.T) {
+					bubble(t, func(t *testing.T) {
+						w := newNetwork(t, "a:1")
+						cl, p := w.open(WithLogger(slog.New(slog.DiscardHandler)))
+						opts := []AcquireOption{WithLease(lease)}
+						if when == "until release" {
+							opts = append(opts, WithRenewalUntilRelease())
+						}
+						h := hold(cl, p, opts...)
+						defer h.Release(t.Context())
+						w.remove("a:1")
+						_ = p.conn.Close()
+
+						if when == "before" {
+							u.use(h)
+						}
+						time.Sleep(10 * lease)
+						if when != "before" {
+							u.use(h)
+						}
+
+						told := (when == "before" && u.tellsBefore) || (when == "after" && u.tellsAfter)
+						if renewed := w.renewsAfterOutage(lease); renewed == told {
+							t.Errorf("renewed: %v, want %v", renewed, !told)
+						}
+					})
+				})
+			}
+		}
+	}
+}
