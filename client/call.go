@@ -314,9 +314,7 @@ func (k *call) unsentError() (kind, cause error) {
 	switch {
 	case k.session != nil && k.session.awaitsPong:
 		return ErrUnavailable, errNoReply
-	case hasLeader && k.op == wire.OpAcquire:
-		return ErrTimeout, errStillQueued
-	case hasLeader: // not ErrTimeout: the call was not waiting for a lock
+	case hasLeader: // not ErrTimeout, which callers take to mean that the key is held
 		return ErrUnavailable, errStillQueued
 	}
 	return ErrUnavailable, k.c.whyNoLeader()

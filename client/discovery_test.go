@@ -294,7 +294,7 @@ func TestNothingIsSentAfterSendDeadline(t *testing.T) {
 		begin := time.Now()
 		second := acquire(t.Context(), cl, "second", WithWait(pingAfter))
 		r := <-second
-		wantErr(t, r.err, ErrTimeout)
+		wantErr(t, r.err, ErrUnavailable)
 		if d := time.Since(begin); d != pingAfter {
 			t.Errorf("took %v", d)
 		}

@@ -11,8 +11,7 @@ import (
 
 // Errors returned by this package. Test for them with [errors.Is].
 var (
-	// ErrTimeout means that the wait expired and the lock was definitely not granted. Usually the key was
-	// held throughout; the request may also have been queued in this client behind thousands of others.
+	// ErrTimeout means that the leader has answered that the key stayed taken, and the lock was definitely not granted.
 	// After a retry, an earlier attempt may yet take the key; see [WithRetry].
 	ErrTimeout = errors.New("timed out waiting for the lock")
 	// ErrBusy means that the server rejected the acquire because it is at capacity, or because an operator has paused
@@ -33,8 +32,8 @@ var (
 	// ErrAtLeast accompanies ErrRefused when the cluster refuses to keep the key for the time given to
 	// [WithAtLeast], because that exceeds its --max-lease. The client releases the key.
 	ErrAtLeast = errors.New("minimum hold refused")
-	// ErrUnavailable means that no leader could be reached in time. The request was definitely not
-	// executed.
+	// ErrUnavailable means that the request reached no leader in time, and was definitely not executed. It may also
+	// have been queued in this client behind thousands of others, or its wait may have been too short to send it.
 	ErrUnavailable = errors.New("no leader could be reached")
 	// ErrClosed means that the client was closed. An acquire was definitely not granted.
 	ErrClosed = errors.New("client is closed")

@@ -265,7 +265,7 @@ func TestSuspensionBeforeTimersFire(t *testing.T) {
 		if r := <-first; r.err != nil {
 			t.Error(r.err)
 		}
-		wantErr(t, (<-second).err, ErrTimeout)
+		wantErr(t, (<-second).err, ErrUnavailable)
 	})
 }
 

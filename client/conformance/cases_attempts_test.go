@@ -27,6 +27,42 @@ var attemptCases = []testCase{
 		second.Answer(wire.OpBusy)
 		a.fails(adapter.Indeterminate)
 	}},
+	{"timeout-means-taken:outage-until-after-the-wait", func(c *trial) {
+		n := c.connected()
+		a := c.acquire(command{Key: "k", WaitMS: 2000, Retry: true})
+		r := c.sent(n, a)
+		n.Restart(leaderless)
+		sleepUntil(r.At.Add(2500 * time.Millisecond))
+		n.Announce(leader)
+		a.fails(adapter.Unavailable, adapter.Indeterminate)
+	}},
+	{"timeout-means-taken:no-leader", func(c *trial) {
+		n := c.connected()
+		c.hold(n, "warm-up", long, 1)
+		n.Restart(leaderless)
+		settle()
+		c.acquire(command{Key: "k", WaitMS: 1000, Retry: true}).fails(adapter.Unavailable)
+	}},
+	{"timeout-means-taken:later-key", func(c *trial) {
+		n := c.connected()
+		a := c.send("acquire_all", command{Keys: []string{"a", "b"}, WaitMS: 2000, LeaseMS: long})
+		c.await("an acquire", func() bool { return a.done() || len(n.Requests("A")) > 0 })
+		if a.done() {
+			a.optional()
+		}
+		first := c.sent(n, a)
+		sleepUntil(first.At.Add(2300 * time.Millisecond))
+		first.Grant(7)
+
+		// The client may give the second key an immediate attempt.
+		c.await("the result", func() bool { return a.done() || len(n.Requests("A")) > 1 })
+		if second := c.poll(n, "A"); second != nil {
+			second.Answer(wire.OpTimeout)
+			a.fails(adapter.Timeout)
+		} else {
+			a.fails(adapter.Unavailable)
+		}
+	}},
 	{"new-attempt:new-owner-same-deadline", func(c *trial) {
 		n := c.connected()
 		a, first, second := c.secondAttempt(n, long)
@@ -41,7 +77,7 @@ var attemptCases = []testCase{
 		r := c.sent(n, a)
 		sleepUntil(r.At.Add(2300 * time.Millisecond))
 		r.Session.Reset()
-		a.fails(adapter.Indeterminate, adapter.Timeout)
+		a.fails(adapter.Indeterminate)
 		c.once(r)
 	}},
 	{"earlier-attempts:released", func(c *trial) { earlierAttempt(c, c.connected()) }},

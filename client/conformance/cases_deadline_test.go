@@ -83,7 +83,7 @@ var deadlineCases = []testCase{
 		n.Set(leader)
 		c.await("the result", func() bool { return a.done() || len(n.Requests("A")) > 1 })
 		c.once(r)
-		a.fails(adapter.Timeout, adapter.Unavailable)
+		a.fails(adapter.Unavailable)
 		c.hold(n, "next", long, 1)
 		c.once(r)
 	}},
@@ -98,7 +98,7 @@ var deadlineCases = []testCase{
 		c.resume()
 		c.await("the result", func() bool { return a.done() || len(target.Requests("A")) > 0 })
 		c.once(r)
-		a.fails(adapter.Timeout, adapter.Unavailable)
+		a.fails(adapter.Unavailable)
 	}},
 	{"wait-zero:finds-a-connection", func(c *trial) {
 		n := c.connected()

@@ -122,6 +122,7 @@ var faults = []fault{
 	{"release-any-holder", "orphans:only-its-own", "another holder's grant"},
 	{"attempt-keeps-owner", "new-attempt:new-owner-same-deadline", "the owner of the first"},
 	{"unconfirmed-timeout", "attempt-timeout:unconfirmed", "want indeterminate"},
+	{"outage-is-timeout", "timeout-means-taken:outage-until-after-the-wait", "want unavailable"},
 	{"no-renewal", "renew:beyond-the-lease", "not kept"},
 	{"ends-when-collected", "renew:without-a-reference", "renewals stopped"},
 	{"discard-late-reply", "overdue-renewal:late-kept", "did not extend"},

@@ -60,15 +60,15 @@ def test_a_call_without_a_leader_is_unavailable(outage, wait, stall):
 
 def test_a_wait_that_ends_unsent_beside_a_leader_says_so():
     error = error_after_stall(connected(), wait=0.05, stall=0.06)
-    assert type(error) is holdfast.Timeout and "before the request was sent" in str(error)
+    assert type(error) is holdfast.Unavailable and "before the request was sent" in str(error)
 
 
 def test_an_immediate_attempt_that_was_never_sent_is_no_timeout():
     assert type(error_after_stall(connected(), wait=0, stall=6)) is holdfast.Unavailable
 
 
-@pytest.mark.parametrize("fails, error", [(False, holdfast.Timeout), (True, holdfast.Unavailable)])
-def test_a_later_key_without_any_wait_left(fails, error):
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_later_key_without_any_wait_left(fails):
     leader = Leader()
     call = Acquire(leader.engine, [b"a", b"b"], Spec(wait=1, limit=2))
     leader.engine.start(call.task)
@@ -77,14 +77,14 @@ def test_a_later_key_without_any_wait_left(fails, error):
     if fails:
         leader.hang_up()
     leader.advance()
-    assert type(call.task.error) is error and len(leader.owners) == 1
+    assert type(call.task.error) is holdfast.Unavailable and len(leader.owners) == 1
 
 
 @pytest.mark.parametrize("wait", [0.05, 2])
 @pytest.mark.parametrize("left", [0.001, 0.045])  # the wait ends in the pause before a new attempt, or after it
 @pytest.mark.parametrize("granted", [False, True])
-@pytest.mark.parametrize("outage, error", [(1, holdfast.Timeout), (10, holdfast.Indeterminate)])
-def test_a_wait_that_ends_in_a_failover_times_out_only_if_the_next_leader_confirms(wait, left, granted, outage, error):
+@pytest.mark.parametrize("outage, error", [(1, holdfast.Unavailable), (10, holdfast.Indeterminate)])
+def test_a_wait_that_ends_in_a_failover_is_definite_only_if_a_leader_confirms(wait, left, granted, outage, error):
     leader = Leader()
     call = leader.acquire(wait=wait, limit=2)
     leader.advance(wait - left)

@@ -202,3 +202,9 @@ def test_crash_and_outage(coordination: Any, connect: Connect, tmp_path: Path) -
         assert not holder.release()
         assert waiting.result(60)
         assert waiter.release()
+
+
+def test_a_wait_that_is_too_short_to_be_sent_still_asks_the_leader(connect: Connect, cluster: Cluster) -> None:
+    first, second = (connect(cluster).get_lock("short wait") for _ in range(2))
+    assert first._acquire_within(1e-9, shared=False)
+    assert not second._acquire_within(1e-9, shared=False)

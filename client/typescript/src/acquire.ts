@@ -119,11 +119,10 @@ export class Acquisition {
     // The owner is chosen at the first write, or each process restored from an image of this one would repeat it.
     let owner = 0n;
 
-    for (let first = true; ; first = false) {
+    for (;;) {
       aborted(this.signals)?.throwIfAborted();
       if (now() >= this.#sendDeadline) {
-        // Callers take the timeout of an immediate attempt to mean that the key is held.
-        if (first && this.settings.waitMs > 0) throw this.#timeout();
+        // This is no timeout, which callers take to mean that the key is held (rule timeout-means-taken).
         throw new UnavailableError(`${this.#name}: no leader took the request in time`);
       }
 

@@ -13,8 +13,8 @@ export abstract class HoldfastError extends Error {
 }
 
 /**
- * The wait ended, and the caller does not hold the lock. After a retry, a grant to an earlier attempt that still
- * waits for a disk can keep the key taken for a lease.
+ * The leader has answered that the key stayed taken, and the caller does not hold the lock. After a retry, a grant to
+ * an earlier attempt that still waits for a disk can keep the key taken for a lease.
  */
 export class TimeoutError extends HoldfastError {
   readonly code = "timeout";

@@ -38,6 +38,9 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 	a.setDeadlines(start)
 	for ; ; a.resent = true {
 		s, kind := c.connect(a.sendBy)
+		if s == nil && c.has("outage-is-timeout") {
+			return nil, adapter.Timeout
+		}
 		if s == nil {
 			return nil, a.failure(kind)
 		}

@@ -22,6 +22,7 @@ import holdfast
 __all__ = ["HoldfastDriver", "HoldfastLock"]
 
 LONGEST_WAIT = 24 * 3600  # of one request, in seconds
+SHORT_WAIT = 1  # can end before a healthy client has sent its request, whereas a wait of 0 is always sent
 RETRY_PAUSE = 0.2  # a full server answers Busy at once
 
 log = logging.getLogger(__name__)
@@ -92,18 +93,21 @@ class HoldfastLock(locking.Lock):
                     log.warning("still waiting: %s", error)
                     warned = True
 
-                # A tiny wait could time out before it is sent, as if the lock were taken. A wait of 0 is always sent.
-                time.sleep(RETRY_PAUSE if remaining > 2 * RETRY_PAUSE else remaining)
+                time.sleep(min(RETRY_PAUSE, remaining))
 
     def _acquire_within(self, wait: float, shared: bool) -> bool:
-        # tooz cannot interrupt its caller. Unlike client.acquire, an open block keeps the key taken through an
-        # outage that outlasts the lease.
+        # tooz cannot interrupt its caller. An open block keeps the key taken through an outage that outlasts the
+        # lease, even after is_still_owner has reported the loss.
         block = ExitStack()
         scope = self._driver.client.lock(self._key, wait=wait, lease=self._driver.lease, shared=shared)
         try:
             lock = block.enter_context(scope)
         except holdfast.Timeout:
             return False
+        except holdfast.Unavailable:
+            if not 0 < wait < SHORT_WAIT:
+                raise
+            return self._acquire_within(0, shared)
 
         grant = Grant(lock, block, threading.get_ident())
         with self._mutex:

@@ -6,7 +6,7 @@ class Error(Exception):
 
 
 class Timeout(Error):
-    """The key stayed taken for the whole wait, and the caller does not hold the lock.
+    """The leader has answered that the key stayed taken, and the caller does not hold the lock.
 
     After a retry, a grant to an earlier attempt that still waits for a disk can keep the key taken for a lease.
     """

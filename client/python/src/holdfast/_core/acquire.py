@@ -164,10 +164,9 @@ class Acquire:
             orphans.detach()
 
     def _check_wait_left(self) -> None:
-        """Raise Timeout if earlier keys or a stall of this process have used up the wait.
+        """Raise Unavailable if earlier keys or a stall of this process have used up the wait.
 
-        Callers take that to mean that the key is held. So a call without a responsive leader, and any immediate
-        attempt, goes on to ask for a session, and fails there as unavailable.
+        A call without a responsive leader goes on to ask for a session, and fails there with the reason for that.
         """
         wait_ended = self.spec.wait > 0 and self.engine.now() >= self.send_until
         if not wait_ended:
@@ -175,8 +174,8 @@ class Acquire:
 
         leader = self.engine.sessions.leader()
         if leader and not leader.suspected():
-            raise Timeout(f"the wait of {self.spec.wait:g} s ended before the request was sent; "
-                          "lengthen it, or use wait=0")
+            raise Unavailable(f"the wait of {self.spec.wait:g} s ended before the request was sent; "
+                              "lengthen it, or use wait=0")
 
     def _may_retry(self) -> bool:
         still_waiting = self.spec.wait > 0 and self.engine.now() < self.send_until
@@ -189,11 +188,11 @@ class Acquire:
 
     def _account_for_orphans(self, error: Error, orphans: Orphans) -> Steps[Error]:
         """Return the call's error. A definite failure of the last attempt says nothing about the earlier ones."""
-        wait_ended = isinstance(error, (Timeout, Unavailable)) and self.engine.now() >= self.send_until
+        wait_ended = isinstance(error, Unavailable) and self.engine.now() >= self.send_until
         if wait_ended or isinstance(error, Timeout):
             confirmed = yield from orphans.confirm_timeout(self.deadline)
             if confirmed:
-                return self._timeout() if wait_ended else error
+                return error
         return Indeterminate(f"an earlier attempt may hold the key, and then: {error}")
 
     def _timeout(self) -> Timeout:

@@ -19,8 +19,8 @@ final class Acquire extends Job<Hold> {
     final long deadline;
     /** The only thread that can release the lock, or null. */
     final Thread thread;
-    /** Whether the leader has answered that the key stayed taken. */
-    boolean foundTaken;
+    /** Whether the wait has ended without an answer, although a leader can be asked now. */
+    boolean missedLeader;
 
     private final Releaser releaser;
     private final long began = Clock.now();

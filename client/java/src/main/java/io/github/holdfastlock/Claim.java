@@ -25,8 +25,8 @@ final class Claim extends Job<Grant> {
     private int attempts;
     private long notBefore = PAST;
     private boolean givenUp;
-    /** Whether the last attempt has timed out, and the earlier ones are being checked. */
-    private boolean confirming;
+    /** How the wait has ended, while the earlier attempts are being checked. */
+    private HoldfastException confirming;
 
     // The attempt in progress. It keeps its owner until a node may have executed it, and is never sent after that.
     private long owner;
@@ -56,7 +56,7 @@ final class Claim extends Job<Grant> {
 
     @Override
     void advance() {
-        if (confirming) {
+        if (confirming != null) {
             confirm();
         } else if (renewal != null) {
             awaitRenewal();
@@ -88,12 +88,12 @@ final class Claim extends Job<Grant> {
             return;
         }
 
-        // The timeout of an immediate attempt would be taken to mean that the key is held. That attempt, and any
-        // without a responsive leader, fails as unavailable when it asks for a session.
+        // An attempt without a responsive leader fails when it asks for a session, with the reason for that.
         Session leader = engine.sessions.leader();
         boolean waitEnded = options.waitNanos() > 0 && now >= call.sendUntil;
         if (waitEnded && leader != null && !leader.suspected()) {
-            throw sentBefore ? timeout() : unsentTimeout();
+            call.missedLeader = true;
+            throw unsent();
         }
 
         boolean prompt = now - began < Connector.RECENT_CALL;
@@ -174,7 +174,6 @@ final class Claim extends Job<Grant> {
         if (reply instanceof Reply.Granted granted) {
             granted(granted);
         } else if (reply instanceof Reply.Timeout) {
-            call.foundTaken = true;
             throw timeout();
         } else if (reply instanceof Reply.Busy busy) {
             throw new BusyException(busy.cause() + "; try again later");
@@ -233,9 +232,11 @@ final class Claim extends Job<Grant> {
         return new LockTimeoutException(wait > 0 ? "not granted within " + Text.duration(wait) : "the key is taken");
     }
 
-    private LockTimeoutException unsentTimeout() {
-        return new LockTimeoutException("the wait of " + Text.duration(options.waitNanos())
-                + " ended before the request was sent; lengthen it, or use tryLock");
+    /** This is no timeout, which callers take to mean that the key is held (timeout-means-taken). */
+    private UnavailableException unsent() {
+        String when = sentBefore ? "during a leader change" : "before the request was sent";
+        return new UnavailableException("the wait of " + Text.duration(options.waitNanos()) + " ended " + when
+                + "; lengthen it, or use tryLock");
     }
 
     /** Ends the attempt, and decides whether another follows (new-attempt, attempt-timeout). */
@@ -261,8 +262,8 @@ final class Claim extends Job<Grant> {
                 super.fail(cause);
             }
         } else if (waitEnded) {
-            // A timeout promises that nothing is held, which has yet to be shown for the earlier attempts.
-            confirming = true;
+            // A definite error promises that nothing is held, which has yet to be shown for the earlier attempts.
+            confirming = cause;
             orphans.confirmFor(this);
             wake();
         } else {
@@ -283,7 +284,8 @@ final class Claim extends Job<Grant> {
 
     private void confirm() {
         if (orphans.cleared()) {
-            super.fail(timeout());
+            call.missedLeader = confirming instanceof UnavailableException;
+            super.fail(confirming);
         } else if (givenUp || timedOut(call.deadline)) {
             super.fail(unconfirmed("the wait ended"));
         } else {

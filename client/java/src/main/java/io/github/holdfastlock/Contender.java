@@ -28,10 +28,10 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
         try {
             return await(call);
         } catch (LockTimeoutException e) {
-            boolean leaderWasAsked = call.foundTaken || wait == 0;
-            return leaderWasAsked ? null : attempt(0);
+            return null;
         } catch (UnavailableException e) {
-            if (wait == 0 || wait >= SHORT_WAIT) {
+            boolean leaderMayAnswer = call.missedLeader || wait < SHORT_WAIT;
+            if (wait == 0 || !leaderMayAnswer) {
                 throw e;
             }
             return attempt(0);
