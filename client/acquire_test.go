@@ -276,3 +276,27 @@ func pinged(cl *Client, p *peer) error {
 	}
 	return <-done
 }
+
+// A number without a unit is in nanoseconds.
+func TestDurationsBelowAMillisecond(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cl, p := newNetwork(t, "a:1").open()
+		p.exact = true
+		for _, hold := range []time.Duration{1, 300, time.Millisecond - 1} {
+			_, err := cl.Acquire(t.Context(), "k", WithAtLeast(hold))
+			wantErr(t, err, ErrRefused)
+			_, err = cl.AcquireAll(t.Context(), []string{"a", "b"}, WithAtLeast(hold))
+			wantErr(t, err, ErrRefused)
+		}
+
+		for wait, wantMS := range map[time.Duration]uint32{30: 0, time.Millisecond - 1: 0, time.Millisecond: 1} {
+			got := acquire(t.Context(), cl, "k", WithWait(wait), WithAtLeast(time.Millisecond), WithValue("v"))
+			req := p.expect(wire.OpAcquireExt)
+			if req.WaitMS != wantMS {
+				t.Errorf("a wait of %v was sent as %d ms, want %d", wait, req.WaitMS, wantMS)
+			}
+			p.reply(wire.Reply{Op: wire.OpTimeout, Owner: req.Owner})
+			wantErr(t, (<-got).err, ErrTimeout)
+		}
+	})
+}

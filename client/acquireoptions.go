@@ -33,7 +33,7 @@ type AcquireOption struct {
 
 // WithWait sets how long to wait for the key, from 0 to 24 h. The default is 30 s, and 0 makes one
 // immediate attempt. The wait is rounded up to milliseconds, or to whole seconds if the leader speaks only protocol
-// version 1.
+// version 1. A wait below a millisecond counts as 0: it is too short to send a request, and may be the rest of a deadline.
 func WithWait(d time.Duration) AcquireOption {
 	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
 		a.wait = time.Duration(o.number)
@@ -78,7 +78,7 @@ func WithValue(v string) AcquireOption {
 	return AcquireOption{text: v, set: func(a acquireConfig, o AcquireOption) acquireConfig { a.value = o.text; return a }}
 }
 
-// WithAtLeast keeps the key taken for at least d after the grant, from 0 to 24 h, however soon the lock is
+// WithAtLeast keeps the key taken for at least d after the grant, 0 or from 1 ms to 24 h, however soon the lock is
 // released. The release is delayed for what remains of d; see [Lock.ReleaseAfter]. Outages and stalls of the cluster
 // prolong the hold, so keep d well below a scheduled job's interval, or its next run may be skipped.
 //
@@ -166,6 +166,10 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 		}
 	}
 
+	if belowMillisecond(a.wait) {
+		a.wait = 0
+	}
+
 	var err error
 	switch {
 	case a.wait < 0 || a.wait > MaxExtendedWait:
@@ -174,6 +178,8 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 		err = fmt.Errorf("limit %d is out of range, use 1 to %d", a.limit, wire.MaxLimit)
 	case a.atLeast < 0 || a.atLeast > MaxExtendedLease:
 		err = fmt.Errorf("minimum hold %s is out of range, use 0 to 24h", a.atLeast)
+	case belowMillisecond(a.atLeast):
+		err = fmt.Errorf("minimum hold %s is below a millisecond, give it a unit, as in %d*time.Second", a.atLeast, a.atLeast)
 	case a.atMost < 0:
 		err = fmt.Errorf("maximum hold time %s is negative, use 0 for no limit", a.atMost)
 	case a.atMost > 0 && a.atMost < a.atLeast:
@@ -183,6 +189,9 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 	}
 	return a, cmp.Or(err, checkLease(a.lease), wire.ValidKey(key))
 }
+
+// belowMillisecond reports whether d is positive but tiny, as a number without a unit is.
+func belowMillisecond(d time.Duration) bool { return d > 0 && d < time.Millisecond }
 
 func (a *acquireConfig) wireLimit() uint32 {
 	if a.shared {

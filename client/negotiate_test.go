@@ -20,7 +20,7 @@ func TestVersion1Server(t *testing.T) {
 			t.Fatalf("%v after %v", err, took)
 		}
 		ctx := t.Context()
-		for _, opt := range []AcquireOption{WithWait(time.Hour), WithLease(MaxLease + 1), WithLimit(2), WithShared(), WithValue("v"), WithAtLeast(1)} {
+		for _, opt := range []AcquireOption{WithWait(time.Hour), WithLease(MaxLease + 1), WithLimit(2), WithShared(), WithValue("v"), WithAtLeast(time.Second)} {
 			wantErr(t, cl.Do(ctx, "k", nil, opt), ErrRefused, ErrUnsupported)
 		}
 		_, err = cl.Holders(ctx, "k")
