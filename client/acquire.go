@@ -49,7 +49,8 @@ func (c *Client) TryAcquire(ctx context.Context, key string, opts ...AcquireOpti
 
 // Acquire waits until key is free and returns a [Lock], which the caller must release. Waiters are served
 // in the order in which they reach the leader. Locks are not reentrant: if this client already holds the
-// key, Acquire waits like any other caller.
+// key, Acquire waits like any other caller. If a "holdfast lock" that runs this program holds the key, the error is
+// [ErrRefused].
 //
 // [ErrTimeout], [ErrBusy], [ErrRefused], [ErrUnavailable], [ErrClosed] and ctx.Err() all mean that the lock
 // was definitely not granted. [ErrIndeterminate] means that it may have been: the caller must not enter the
@@ -122,6 +123,11 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	k.waitEnd = now + config.wait
 	k.deadline = now + config.wait + transportTimeout
 
+	var enclosing []enclosingGrant
+	if k.relay == nil { // a gateway's callers are other programs
+		enclosing = c.enclosingGrants(key)
+	}
+
 	ctxErr := ctx.Err() // outside c.mu: a custom context may call into this client
 	c.lock()
 	defer c.unlock()
@@ -132,6 +138,8 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 		k.reject(ctxErr, nil)
 	case c.closed:
 		k.reject(ErrClosed, nil)
+	case len(enclosing) > 0:
+		k.submitUnlessEnclosed(enclosing)
 	default:
 		c.submit(&k.call)
 	}

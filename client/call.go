@@ -18,7 +18,7 @@ const (
 	queued                        // in session.out; no byte has been sent
 	possiblySent                  // passed to Write; in session.pending
 	granted                       // acquire only: the grant has arrived, Ticket.collect has not checked it yet
-	backingOff                    // acquire with retries only: between two attempts
+	backingOff                    // acquire only: between two attempts, or held back by submitUnlessEnclosed
 	confirming                    // acquire with retries only: timed out; checking that no earlier attempt holds the key
 	settled                       // the outcome is final
 )

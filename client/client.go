@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -34,6 +35,8 @@ type Client struct {
 	eventsDone chan struct{} // closed when the last event has been delivered
 	ctx        context.Context
 	cancel     context.CancelFunc
+
+	enclosing []enclosingGrant // from the environment; constant
 
 	tickets  ticketPool
 	watchers atomic.Int64 // running Watch iterations
@@ -130,6 +133,7 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		orphans:    make(map[*orphan]bool),
 		scratch:    make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen),
 		generation: 1,
+		enclosing:  parseEnclosing(os.Getenv(envEnclosing)),
 	}
 	c.connector = newConnector(c, names)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -159,6 +163,19 @@ func (c *Client) Cluster() ClusterInfo {
 
 // submit starts a call. Requires c.mu.
 func (c *Client) submit(k *call) {
+	c.register(k)
+
+	// Skip the list unless that would overtake an urgent call, or one of the same kind.
+	if s := c.pickSession(k.op); s != nil && c.urgent.n == 0 && c.listFor(k.op).n == 0 {
+		s.add(k, k.start)
+		return
+	}
+	c.enqueue(k)
+	c.assignCalls(k.start)
+}
+
+// register counts a call as open, and starts its timer. Requires c.mu.
+func (c *Client) register(k *call) {
 	if k.c == nil { // the call of a Ticket has it already, and the Ticket reads it without c.mu
 		k.c = c
 	}
@@ -176,14 +193,6 @@ func (c *Client) submit(k *call) {
 		firstCheck = min(k.start+k.attemptTimeout, firstCheck)
 	}
 	c.timers.schedule(&k.timer, firstCheck)
-
-	// Skip the list unless that would overtake an urgent call, or one of the same kind.
-	if s := c.pickSession(k.op); s != nil && c.urgent.n == 0 && c.listFor(k.op).n == 0 {
-		s.add(k, k.start)
-		return
-	}
-	c.enqueue(k)
-	c.assignCalls(k.start)
 }
 
 // enqueue queues a call until a session is available, or settles it if it was abandoned or its send

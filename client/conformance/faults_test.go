@@ -63,6 +63,8 @@ var faults = []fault{
 	{"redirect-is-evidence", "evidence:stale-redirect", "without evidence"},
 	{"one-second-handshake", "handshake-time:distant-node", "open failed"},
 	{"fixed-handshake-time", "handshake-time:settable", "open failed"},
+	{"ignore-wrapper", "enclosing-lock:refused", "without a look at the holders"},
+	{"any-holder-is-the-wrapper", "enclosing-lock:room-or-another-holder", "without sending an acquire"},
 	{"restart-deadline", "one-deadline:kept-across-redirects", "extended the deadline"},
 	{"no-transport-time", "one-deadline:waits-for-the-reply", "before the total deadline"},
 	{"newline-first", "framing:newlines-in-headers", "open failed"},

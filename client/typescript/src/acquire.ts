@@ -2,6 +2,7 @@
 
 import { TRANSPORT_TIMEOUT_MS } from "./call";
 import { RECENT_CALL_MS } from "./connector";
+import { enclosingGrants, refuseIfEnclosed } from "./enclosing";
 import {
   BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError,
 } from "./errors";
@@ -58,6 +59,12 @@ export class Acquisition {
   }
 
   async run(): Promise<Grant> {
+    const { key, settings: { limit }, signals, runtime } = this;
+    const enclosing = enclosingGrants(runtime.enclosing, key);
+    if (enclosing.length > 0) {
+      await refuseIfEnclosed(runtime.connector, enclosing, { key, limit, deadline: this.#sendDeadline, signals });
+    }
+
     try {
       for (let failures = 0; ; failures++) {
         try {

@@ -3,6 +3,7 @@
 import type { Operation } from "./api";
 import type { Config } from "./config";
 import { Connector } from "./connector";
+import { readEnclosing } from "./enclosing";
 import { BusyError, ClosedError } from "./errors";
 import type { Observer } from "./observer";
 import { startTimer } from "./realtime";
@@ -38,6 +39,7 @@ export class Runtime {
   readonly connector: Connector;
   readonly releaser: Releaser;
   readonly observer: Observer;
+  readonly enclosing = readEnclosing();
   /** Those that are held, or lost but still taken for work that may be running. */
   readonly locks = new Set<Tracked>();
 

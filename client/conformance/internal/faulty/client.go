@@ -72,6 +72,9 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 	case "open":
 		return adapter.Reply{Error: c.open(cmd)}
 	case "acquire":
+		if c.enclosed(cmd) {
+			return adapter.Reply{Error: adapter.Refused, Message: "a parent holdfast lock holds this key"}
+		}
 		l, kind := c.acquire(ctx, cmd, time.Now())
 		if l != nil || !c.has("only-successes-reported") {
 			c.events.Done("acquire", cmd.Key, l != nil)

@@ -18,6 +18,7 @@ from ._core.grant import Grant
 from ._core.lease import release_all
 from ._core.options import Duration
 from ._core.scheduler import Steps, log
+from ._enclosing import enclosing_grants
 from ._hooks import Hooks, Observed, ObservedAcquire
 from ._network import Network
 from ._settings import ClientOptions, Settings, read_environment
@@ -125,6 +126,7 @@ class Call(Acquire):
             raise TypeError("on_lost must be a function that takes the error")
 
         super().__init__(network.engine, keys, options.Spec(**given))  # type: ignore[misc]
+        self.enclosing = enclosing_grants(keys)
         self.group.job = job
         self.group.campaigning = campaigning
         self.group.unaware = not (job or self.on_lost or network.hooks.lost)

@@ -29,7 +29,7 @@ class LockLost(NotHeld):
 
 
 class Refused(Error):
-    """The server rejected the request and did not execute it. `code` is the protocol's refusal code."""
+    """The request was rejected and not executed. `code` is the protocol's refusal code, or 0 if there is none."""
 
     def __init__(self, message: str, code: int = 0) -> None:
         super().__init__(message)

@@ -5,7 +5,7 @@ import random
 from functools import partial
 from logging import DEBUG
 
-from ..errors import Busy, Error, Indeterminate, LockLost, Timeout, Unavailable, Unsupported
+from ..errors import Busy, Error, Indeterminate, LockLost, Refused, Timeout, Unavailable, Unsupported
 from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
 from .grant import Grant
@@ -40,6 +40,7 @@ class Acquire:
         # An immediate attempt has no wait to spend on finding the leader, so it may use the time for the transport.
         self.send_until = self.began + spec.wait if spec.wait else self.deadline
 
+        self.enclosing: dict[bytes, dict[int, int]] = {}  # by key, the tokens and owners of parent processes
         self.group = Group()
         self.leases = self.group.leases
         self.current_key = keys[0]  # the latest that the call has asked for
@@ -146,6 +147,8 @@ class Acquire:
 
         try:
             self._check_wait_left()
+            if key in self.enclosing:
+                yield from self._refuse_if_enclosed(key, self.enclosing[key])
             while True:
                 try:
                     return (yield from self._attempt(key, orphans, again=retries > 0))
@@ -176,6 +179,27 @@ class Acquire:
         if leader and not leader.suspected():
             raise Unavailable(f"the wait of {self.spec.wait:g} s ended before the request was sent; "
                               "lengthen it, or use wait=0")
+
+    def _refuse_if_enclosed(self, key: bytes, owners: dict[int, int]) -> Steps[None]:
+        """Raise Refused if the program's own wrappers leave no room, because a timeout would pass for a rival's run.
+
+        The environment alone proves nothing: a grant may have ended, or belong to another cluster.
+        """
+        def build(session: Session, owner: int) -> bytes:
+            require_version2(session, "listing holders")
+            return wire.encode_holders(owner, key, wait_ms=0, holders_version=0, after=min(owners) - 1)
+
+        try:
+            outcome = yield from self.engine.call(build, self.send_until)
+        except Refused:  # the acquire reports its own outcome
+            return
+
+        holders = outcome.reply.holders if isinstance(outcome.reply, wire.Page) else ()
+        parents = [holder for holder in holders if owners.get(holder.token) == holder.owner and not holder.released]
+        limits = [self.spec.limit] + [parent.limit for parent in parents if parent.limit]
+        if len(parents) >= min(limits):
+            raise Refused('a parent "holdfast lock" holds this key until this program exits; '
+                          "remove one of the two locks, or use another key")
 
     def _may_retry(self) -> bool:
         still_waiting = self.spec.wait > 0 and self.engine.now() < self.send_until

@@ -20,6 +20,9 @@ final class Claim extends Job<Grant> {
     private final LockOptions options;
     private final Key key;
     private final long began;
+    /** Null unless the grants of the program's wrappers have yet to be checked, which the listing does. */
+    private Enclosing enclosing;
+    private Call listing;
     /** Null until an attempt has been indeterminate. */
     private Orphans orphans;
     private int attempts;
@@ -47,6 +50,7 @@ final class Claim extends Job<Grant> {
         this.began = began;
         options = call.options;
         cleanup = true;
+        enclosing = Enclosing.of(key);
     }
 
     void giveUp() {
@@ -58,6 +62,8 @@ final class Claim extends Job<Grant> {
     void advance() {
         if (confirming != null) {
             confirm();
+        } else if (enclosing != null && !givenUp) {
+            checkEnclosing();
         } else if (renewal != null) {
             awaitRenewal();
         } else if (request == null) {
@@ -67,6 +73,22 @@ final class Claim extends Job<Grant> {
         } else {
             answered(request.reply);
         }
+    }
+
+    private void checkEnclosing() {
+        if (listing == null) {
+            listing = enclosing.listing(engine, call.sendUntil).started(this::wake);
+        }
+        if (!listing.done) {
+            return;
+        }
+
+        // Without a page, the acquire reports its own outcome.
+        if (listing.error == null && listing.result.reply instanceof Reply.Page page) {
+            enclosing.requireRoom(page, options.holderLimit());
+        }
+        enclosing = null;
+        wake();
     }
 
     private void awaitRenewal() {
@@ -299,6 +321,9 @@ final class Claim extends Job<Grant> {
 
     @Override
     void ended() {
+        if (listing != null) {
+            listing.cancel();
+        }
         if (orphans != null) {
             orphans.callEnded();
         }

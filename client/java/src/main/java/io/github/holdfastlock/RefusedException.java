@@ -1,6 +1,6 @@
 package io.github.holdfastlock;
 
-/** The server rejected the request and did not execute it. */
+/** The request was rejected and not executed. */
 public class RefusedException extends HoldfastException {
     private static final long serialVersionUID = 1;
 
@@ -12,7 +12,7 @@ public class RefusedException extends HoldfastException {
         this.code = code;
     }
 
-    /** Returns the protocol's refusal code, such as 9 for a request that the access rules forbid. */
+    /** Returns the protocol's refusal code, such as 9 for a request that the access rules forbid, or 0. */
     public int code() {
         return code;
     }

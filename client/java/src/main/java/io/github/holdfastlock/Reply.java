@@ -32,7 +32,8 @@ interface Reply {
     record State(char op, long owner, long token, long holder) implements Reply { }
 
     /** One page of a key's holders. The following page starts after next, which is 0 on the last. */
-    record Page(char op, long owner, long version, int waiters, long next, List<Holder> holders) implements Reply { }
+    record Page(char op, long owner, long version, int waiters, long next, List<Holder> holders, List<Long> owners)
+            implements Reply { }
 
     /** The session uses version 1. */
     record HelloOk(char op, long owner) implements Reply { }

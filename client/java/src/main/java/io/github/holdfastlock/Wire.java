@@ -218,7 +218,13 @@ final class Wire {
         requireInRange(version != 0, PAGE);
 
         String json = text(in, PAGE, MAX_PAGE);
-        return json == null ? null : new Reply.Page(PAGE, owner, version, waiters, next, parseHolders(json));
+        if (json == null) {
+            return null;
+        }
+
+        var owners = new ArrayList<Long>();
+        List<Holder> holders = parseHolders(json, owners);
+        return new Reply.Page(PAGE, owner, version, waiters, next, holders, owners);
     }
 
     private static int u8(ByteBuffer in) {
@@ -254,11 +260,13 @@ final class Wire {
         return null;
     }
 
-    private static List<Holder> parseHolders(String text) throws InvalidReply {
+    /** Returns the holders, and adds the owner of each one's acquire to owners. */
+    private static List<Holder> parseHolders(String text, List<Long> owners) throws InvalidReply {
         try {
             var holders = new ArrayList<Holder>();
             for (Object element : as(List.class, Json.parse(text))) {
                 Map<?, ?> holder = as(Map.class, element);
+                owners.add(Long.parseUnsignedLong(as(String.class, holder.get("owner"))));
                 holders.add(new Holder(
                         Long.parseUnsignedLong(as(String.class, holder.get("token"))),
                         as(Double.class, holder.get("slot")).intValue(),
