@@ -177,7 +177,7 @@ func (h handshaker) connect(ctx context.Context, address string) (net.Conn, erro
 }
 
 // probeLeader sends the hello, the secret and a ping, and reads the replies. Only the leader sends a pong.
-// They go in one write, unless the node's identity could be wrong: then the secret waits for the welcome.
+// They go in one write, unless the secret has to wait for the reply to the hello; see withholdsSecret.
 // nextStep restarts the time limit.
 func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) error {
 	cfg := h.cfg
@@ -190,7 +190,8 @@ func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) er
 	}
 
 	var buf []byte
-	if cfg.label != "" || version == wire.Version2 {
+	withholdSecret := h.withholdsSecret(version)
+	if cfg.label != "" || version == wire.Version2 || withholdSecret {
 		buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpHello, Version: version, Owner: helloOwner, Text: []byte(cfg.label)})
 	}
 	firstWrite := len(buf)
@@ -199,7 +200,6 @@ func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) er
 		return err
 	}
 	buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpPing, Owner: pingOwner})
-	withholdSecret := cfg.secret != nil && version != wire.Version && h.expect.restricts()
 	if !withholdSecret {
 		firstWrite = len(buf)
 	}
@@ -225,9 +225,6 @@ func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) er
 				return err
 			}
 			awaitsWelcome = false
-			if firstWrite < len(buf) {
-				_, _ = nc.conn.Write(buf[firstWrite:])
-			}
 		}
 
 		// A node that has subscribed the session answers the probe with a view, whether it leads or not.
@@ -246,6 +243,10 @@ func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) er
 			return nil
 		case reply.Op == wire.OpRefused:
 			return refusal(&reply)
+		case answersHello && withholdSecret:
+			withholdSecret = false
+			nextStep()
+			_, _ = nc.conn.Write(buf[firstWrite:])
 		case answersHello, answersSecret: // the answer to the ping follows
 		case answersPing && nc.peer.version2() && !nc.peer.hasID():
 			// The node leads, so it has joined a cluster since its welcome. The next handshake shows which.
@@ -258,6 +259,13 @@ func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) er
 			return fmt.Errorf("unexpected reply %q during the handshake", byte(reply.Op))
 		}
 	}
+}
+
+// withholdsSecret reports whether the secret must wait for the reply to the hello: because the node's identity could be
+// wrong, or because the node may expect TLS, in which case the secret would cross the network in clear text for nothing.
+func (h handshaker) withholdsSecret(version uint8) bool {
+	checksIdentity := version != wire.Version && h.expect.restricts()
+	return h.cfg.secret != nil && (checksIdentity || h.cfg.tls == nil)
 }
 
 // checkWelcome checks the first reply after a version 2 hello and returns the server's identity. A server that

@@ -74,6 +74,14 @@ var identityCases = []testCase{
 		c.rejects(n, command{Cluster: "main", Secret: secret}, n)
 		c.none(n, "U", "the secret went to another cluster")
 	}},
+	{"withhold-secret:without-tls", func(c *trial) { unansweredHello(c, c.node(silent)) }},
+	{"withhold-secret:without-tls-in-version-1", func(c *trial) { unansweredHello(c, c.node(silent, version1)) }},
+	{"withhold-secret:sent-after-the-hello-of-version-1", func(c *trial) {
+		n := c.node(version1)
+		c.open(command{Secret: secret}, n)
+		c.hold(n, "k", long, 7)
+		c.require(c.next(n, "U").Key == secret, "the secret is wrong")
+	}},
 	{"mixed-endpoints:two-clusters", func(c *trial) {
 		first, second := c.node(), c.node(otherID)
 		if c.tryOpen(command{}, first, second) != "" {
@@ -160,4 +168,11 @@ func formerLeader(replace func(*script.Config)) func(*trial) {
 		later := target.Requests(lockRequests)[before:]
 		c.require(len(later) == 0, "a request went to a node that must be rejected: %v", later)
 	}
+}
+
+// unansweredHello connects without TLS to a node that does not answer the hello, as one that expects TLS does not.
+func unansweredHello(c *trial, n *script.Node) {
+	c.rejects(n, command{Secret: secret}, n)
+	c.none(n, "U", "the secret was sent in clear text before the hello was answered")
+	c.next(n, "H")
 }

@@ -62,7 +62,7 @@ export class Handshake {
       await this.#roundTrip(session.connection.connected);
       connected = !session.error;
       await this.#roundTrip(session.connection.opened, "connected, but the TLS handshake timed out");
-      await this.#greet(session, version, probeOwner);
+      await this.#greet(session, version, Boolean(security), probeOwner);
       return session;
     } catch (error) {
       session.close(new Error("the handshake failed"));
@@ -88,7 +88,7 @@ export class Handshake {
     }
   }
 
-  async #greet(session: Session, version: number, probeOwner?: bigint): Promise<void> {
+  async #greet(session: Session, version: number, encrypted: boolean, probeOwner?: bigint): Promise<void> {
     const { label } = this.config;
     const secret = this.config.secret();
     const sendRest = () => ({
@@ -98,9 +98,10 @@ export class Handshake {
     const helloOwner = version === 2 ? STANDBY_OWNER : undefined; // which subscribes to announcements
     const hello = session.send(() => ({ op: RequestOp.Hello, version, label }), helloOwner);
 
-    // Pipelining saves a round trip, but a secret must wait until the identity is checked (rule withhold-secret).
+    // Pipelining saves a round trip, but a secret must wait until the identity is checked, and until the node has
+    // shown that it expects no TLS (rule withhold-secret).
     const expectsIdentity = this.expected.name !== "" || this.expected.cluster !== undefined;
-    const withholdSecret = secret !== undefined && expectsIdentity;
+    const withholdSecret = secret !== undefined && (expectsIdentity || !encrypted);
     const pipelined = withholdSecret ? undefined : sendRest();
 
     const welcome = await this.#roundTrip(replyTo(hello));

@@ -161,6 +161,9 @@ func (c *Client) hello(addr string) *session {
 		if s == nil {
 			return nil
 		}
+		if c.has("secret-with-the-hello") && c.config.Secret != "" {
+			time.AfterFunc(tick, func() { s.call(wire.Request{Op: wire.OpSecret, Text: []byte(c.config.Secret)}) })
+		}
 		rep := s.call(wire.Request{Op: wire.OpHello, Version: version})
 		if rep.Op == wire.OpWelcome || rep.Op == wire.OpHelloOK {
 			s.version2, s.id, s.name, s.oldest = rep.Op == wire.OpWelcome, rep.ClusterID, string(rep.Text), rep.Version

@@ -218,6 +218,7 @@ class Network:
         def prepare() -> None:
             try:
                 self.engine.config.secret, tls = self.settings.credentials(warn)
+                self.engine.config.encrypted = tls is not None
                 task = Task(self._connect(session, tls), daemon=True)
                 self.post(partial(self.engine.start, task))
             except Exception as error:

@@ -118,7 +118,8 @@ class Handshake:
 
         if secret:
             identity_matters = bool(self.config.cluster_name) or not self.record.endpoint
-            if version == 2 and identity_matters:  # the rule withhold-secret
+            node_may_expect_tls = not self.config.encrypted
+            if (version == 2 and identity_matters) or node_may_expect_tls:  # the rule withhold-secret
                 yield from self._exchange(session, version, frames)
                 frames = {}
             secret_owner = new_owner()

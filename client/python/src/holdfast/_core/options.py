@@ -23,6 +23,7 @@ class Config:
     secret: bytes = b""  # the driver updates it before each connection
     cluster_name: str = ""
     connect_timeout: float = CONNECT_TIMEOUT
+    encrypted: bool = False  # the driver's connections use TLS
 
     def __repr__(self) -> str:
         return f"Config({self.endpoints})"  # without the secret

@@ -169,7 +169,8 @@ final class Dialer extends Task {
             send(Frame.hello(owner, version, engine.config.label()));
 
             boolean checksIdentity = skipsLookup || !address.endpoint || !engine.config.clusterName().isEmpty();
-            if (session.secret != null && version == 2 && checksIdentity) {
+            boolean nodeMayExpectTls = !session.secured();
+            if (session.secret != null && ((version == 2 && checksIdentity) || nodeMayExpectTls)) {
                 return; // the rest follows once the welcome has been checked (withhold-secret)
             }
         }
