@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
@@ -82,6 +83,18 @@ var identityCases = []testCase{
 		c.hold(n, "k", long, 7)
 		c.require(c.next(n, "U").Key == secret, "the secret is wrong")
 	}},
+	{"secret-in-endpoint:query", invalidEndpoint("a:1?secret=SECRET", "a:1?...")},
+	{"secret-in-endpoint:any-parameter", invalidEndpoint("tcp://a:1/?x=SECRET,SECRET SECRET", "tcp://a:1/?...")},
+	{"secret-in-endpoint:fragment", invalidEndpoint("a:1#SECRET", "a:1#...")},
+	{"secret-in-endpoint:option", invalidEndpoint("a:1,Password=SECRET", "Password=...")},
+	{"secret-in-endpoint:password-and-query", invalidEndpoint("u:SECRET@a:1?x=SECRET", "...@a:1?...")},
+	{"secret-in-endpoint:at-sign-in-the-query", invalidEndpoint("a:1?x=SECRET@SECRET", "...")},
+	{"secret-in-endpoint:question-mark-in-the-password", invalidEndpoint("u:SECRET?SECRET@a:1", "...")},
+	{"secret-in-endpoint:password", invalidEndpoint("u:"+pastedSecret+"@a:1", "...@a:1")},
+	{"secret-in-endpoint:path", invalidEndpoint("a:1/"+pastedSecret, "a:1/hf_...")},
+	{"secret-in-endpoint:port", invalidEndpoint("a:"+pastedSecret, "a:hf_...")},
+	{"secret-in-endpoint:host", invalidEndpoint(pastedSecret, "hf_...")},
+	{"secret-in-endpoint:ordinary-mistake", invalidEndpoint("a:1/chroot", "a:1/chroot")},
 	{"mixed-endpoints:two-clusters", func(c *trial) {
 		first, second := c.node(), c.node(otherID)
 		if c.tryOpen(command{}, first, second) != "" {
@@ -175,4 +188,16 @@ func unansweredHello(c *trial, n *script.Node) {
 	c.rejects(n, command{Secret: secret}, n)
 	c.none(n, "U", "the secret was sent in clear text before the hello was answered")
 	c.next(n, "H")
+}
+
+// pastedSecret has the form of the secrets that "holdfast secret" makes.
+var pastedSecret = "hf_SECRET" + strings.Repeat("a", 37)
+
+// invalidEndpoint requires that the endpoint is refused with an error that has the text shown, but not "SECRET".
+func invalidEndpoint(endpoint, shown string) func(*trial) {
+	return func(c *trial) {
+		message := c.send("open", command{Endpoints: []string{endpoint}}).reply().Message
+		c.require(!strings.Contains(message, "SECRET"), "the error has a secret: %s", message)
+		c.require(strings.Contains(message, shown), "the error does not quote %s: %s", shown, message)
+	}
 }

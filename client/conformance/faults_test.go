@@ -90,6 +90,7 @@ var faults = []fault{
 	{"no-secret", "secret:on-every-session", "does not start with the hello and the secret"},
 	{"eager-secret", "withhold-secret:redirect", "the secret went to another cluster"},
 	{"secret-with-the-hello", "withhold-secret:without-tls", "in clear text"},
+	{"quote-queries", "secret-in-endpoint:query", "the error has a secret"},
 	{"first-refusal-is-final", "bad-secret:one-node", "open failed"},
 	{"no-ping", "pong-first:no-pong", "must be rejected"},
 	{"first-endpoint-only", "all-endpoints:paused-full-and-dead", "open failed"},

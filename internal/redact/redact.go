@@ -1,5 +1,5 @@
 // Package redact keeps secrets out of messages when a user has put one in place of a path, or into an address. It
-// only words errors: a value that works is never refused. The Python, TypeScript and Java clients have the same rules.
+// refuses no value that works. The Python, TypeScript and Java clients have the same rules.
 package redact
 
 import (
@@ -15,9 +15,19 @@ import (
 // maxQuotedPath is the length in bytes above which a value is more likely a key in base64 than a path.
 const maxQuotedPath = 255
 
-// secretOrPEM matches any text with a PEM block, or with a result of secure.NewSecret, as in the quotes that
-// "docker --env-file" keeps. A part of a longer name does not count, or ordinary paths would match.
-var secretOrPEM = regexp.MustCompile(`(^|[^\w-])hf_[\w-]{43}($|[^\w-])|-----BEGIN`)
+// secret matches any text with a result of secure.NewSecret, as in the quotes that "docker --env-file" keeps. A part of
+// a longer name does not count, or ordinary paths would match.
+const secret = `(?:^|[^\w-])(hf_)[\w-]{43}(?:$|[^\w-])`
+
+// option matches the start of a query, of a fragment, or of an option as in the connection strings of other products.
+const option = `([?#]|(?i:password|pwd|secret|token)=)`
+
+var (
+	secretOrPEM = regexp.MustCompile(secret + `|-----BEGIN`)
+	optionStart = regexp.MustCompile(option)
+	// secretStart captures the text of an address after which a secret may follow.
+	secretStart = regexp.MustCompile(option + `|` + secret)
+)
 
 // CheckPaths returns an error without the value if one of the values may be a secret and names no file. Call it before
 // the files are first read, and before their paths are made absolute. Later errors may then quote the paths.
@@ -38,16 +48,15 @@ func CheckPaths(values ...string) error {
 }
 
 // NoPassword is the remedy for AddressError wherever an address cannot have credentials.
-const NoPassword = "use host:port, without a user name or password"
+const NoPassword = "use host:port, without credentials or options"
 
-// AddressError returns err, unless the addresses contain "@". It then returns an error that quotes them only from the
-// last "@", and does not wrap err, which may quote any part of a password.
+// AddressError returns err, unless a part of the addresses may be a secret: what precedes the last "@", or what follows
+// secretStart. It then returns an error that quotes only the rest, and does not wrap err, which may quote any part.
 //
 // For a list, pass the invalid item and all that follow it: a comma or space in a password splits its address.
 func AddressError(err error, remedy string, addresses ...string) error {
 	list := strings.Join(addresses, ",")
-	at := strings.LastIndexByte(list, '@')
-	if err == nil || at < 0 {
+	if err == nil || withoutSecrets(list) == list {
 		return err
 	}
 
@@ -55,8 +64,27 @@ func AddressError(err error, remedy string, addresses ...string) error {
 	if len(addresses) > 1 { // the quoted part may be valid, as a proxy's URL after a mistyped address
 		kind = "list of addresses"
 	}
-	return fmt.Errorf("%q is not a valid %s (its start is omitted, because it may have a password); %s", "..."+list[at:], kind, remedy)
+	return fmt.Errorf("%q is not a valid %s (a part is omitted, because it may be a secret); %s", withoutSecrets(list), kind, remedy)
 }
+
+// withoutSecrets returns the addresses with "..." in place of each part that may be a secret.
+func withoutSecrets(list string) string {
+	if at := strings.LastIndexByte(list, '@'); at >= 0 {
+		if optionStart.MatchString(list[:at]) {
+			return "..." // the "@" may end a password, or be a part of the option's value
+		}
+		list = "..." + list[at:]
+	}
+
+	if match := secretStart.FindStringSubmatchIndex(list); match != nil {
+		end := max(match[3], match[5]) // only one of the two groups has matched
+		list = list[:end] + "..."
+	}
+	return list
+}
+
+// IsSecret reports whether a host name is really a secret. A lookup would send it to a DNS server, and then quote it.
+func IsSecret(host string) bool { return secretOrPEM.MatchString(host) }
 
 // URL returns a valid address with "xxxxx" in place of its password, or unchanged if it has none.
 func URL(address string) string {

@@ -29,8 +29,8 @@ const PeerPortNotice = "this is the peer port: use the client port (7420 by defa
 // which means the local machine.
 //
 // It returns an error for an address that is ambiguous or can never be dialed. The error begins with the quoted
-// address, so the caller only has to prefix where it came from. It omits what precedes an "@", which may be a
-// password. No host name is resolved.
+// address, so the caller only has to prefix where it came from. It omits any part that may be a secret.
+// No host name is resolved.
 func NormalizeEndpoint(endpoint string, defaultPort int) (string, error) {
 	host, port, err := splitEndpoint(strings.TrimSpace(endpoint), strconv.Itoa(defaultPort))
 	if err == nil {
@@ -88,6 +88,8 @@ func checkHost(host string) error {
 	switch {
 	case host == "" || isIP(host):
 		return nil
+	case redact.IsSecret(host):
+		return errors.New("it is a secret")
 	case isDigits(host) && len(host) <= 5:
 		return fmt.Errorf("%s is a number, not a host", host)
 	case strings.Contains(host, ":"), strings.Contains(host, ".") && isDigits(strings.ReplaceAll(host, ".", "")):

@@ -9,6 +9,10 @@ const EXAMPLE = `10.0.0.1:${DEFAULT_PORT}`;
 const HOST_AND_PORT = /^(?:\[(.+)\]|([\w.-]*))(?::(\d+))?$/;
 /** At the end of an IPv6 address, this is more likely a port than the last group. */
 const LIKELY_PORT = /:\d{4,5}$/;
+/** The start of a query, of a fragment, or of an option as in the connection strings of other products. */
+const OPTION_START = /[?#]|(?:password|pwd|secret|token)=/i;
+/** A secret may follow an option's start, or its own prefix. */
+const SECRET_START = new RegExp(`${OPTION_START.source}|(?<![\\w-])hf_(?=[\\w-]{43}(?![\\w-]))`, "i");
 
 export interface Address {
   host: string;
@@ -36,6 +40,7 @@ function parseAddress(input: string): Address {
   const host = (bracketedHost ?? plainHost) || "localhost";
   const port = Number(portText ?? DEFAULT_PORT);
 
+  if (SECRET_START.test(host)) throw invalid("it has a secret"); // a lookup would send it to a DNS server
   const meantAsIp = bracketedHost !== undefined || /^[\d.]+$/.test(host);
   if (meantAsIp && !isIP(host)) throw invalid(`${quote(host)} is neither a host name nor an IP address`);
   if (port < 1 || port > 65535) throw invalid("the port is not between 1 and 65535");
@@ -54,13 +59,23 @@ export function parseEndpoints(endpoints: unknown): Address[] {
   try {
     return items.map(parseAddress);
   } catch (error) {
-    // A separator in a password splits its address, so any item before the last "@" may be secret.
-    const list = items.join(",");
-    const at = list.lastIndexOf("@");
-    if (at < 0) throw error;
-    throw new RefusedError(`${quote(`...${list.slice(at)}`)} is not a valid address (its start is omitted, because it `
-      + "may have a password); use host:port, without a user name or password");
+    const list = items.join(","); // a separator in a password splits its address
+    const shown = withoutSecrets(list);
+    if (shown === list) throw error;
+    throw new RefusedError(`${quote(shown)} is not a valid address (a part is omitted, because it may be a secret); `
+      + "use host:port, without credentials or options");
   }
+}
+
+/** Returns the addresses with "..." in place of what precedes the last "@", and of what follows SECRET_START. */
+function withoutSecrets(list: string): string {
+  const at = list.lastIndexOf("@");
+  // The "@" may end a password, or be a part of an option's value.
+  if (at >= 0 && OPTION_START.test(list.slice(0, at))) return "...";
+
+  const shown = at < 0 ? list : `...${list.slice(at)}`;
+  const start = SECRET_START.exec(shown);
+  return start ? `${shown.slice(0, start.index)}${start[0]}...` : shown;
 }
 
 /** Parses an address that a node has sent. */

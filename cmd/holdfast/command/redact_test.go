@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 
@@ -30,6 +31,11 @@ func TestErrorsOmitPastedSecrets(t *testing.T) {
 		addresses = append(addresses, "tcp://user:"+secret+inside+secret+"@127.0.0.1:1")
 	}
 
+	queries := []string{"http://user@127.0.0.1:1/?x=SECRET"}
+	for _, end := range []string{"?x=SECRET", "/?x=SECRET,SECRET", "#SECRET", ";password=SECRET"} {
+		queries = append(queries, "user@127.0.0.1:1"+end)
+	}
+
 	env, root := newTree()
 	for _, line := range []string{"serve --check-config", "redis-gateway", "ping", "status", "healthcheck"} {
 		cmd, _, err := root.Find(strings.Fields(line))
@@ -44,7 +50,11 @@ func TestErrorsOmitPastedSecrets(t *testing.T) {
 				values = contents
 				want = "give the path of a file"
 			case strings.Contains(setting.Kind, "host:port"):
-				values = addresses
+				values = slices.Clone(addresses)
+				id := map[string]string{"peers": "n1="}[setting.Name]
+				for _, query := range queries {
+					values = append(values, id+query)
+				}
 				want = `"...@127.0.0.1`
 			}
 
@@ -52,7 +62,8 @@ func TestErrorsOmitPastedSecrets(t *testing.T) {
 				var out bytes.Buffer
 				args := append(strings.Fields(line), "--"+setting.Name+"="+value)
 				code := Run(t.Context(), args, environ, Streams{Out: &out, Err: &out})
-				if code == ExitOK || strings.Contains(out.String(), secret) || !strings.Contains(out.String(), want) {
+				leaks := strings.Contains(out.String(), secret) || strings.Contains(out.String(), "SECRET")
+				if code == ExitOK || leaks || !strings.Contains(out.String(), want) {
 					t.Errorf("%q: exit code %d: %s", args, code, &out)
 				}
 			}
@@ -63,7 +74,7 @@ func TestErrorsOmitPastedSecrets(t *testing.T) {
 func TestErrorsOmitPasswordsInNodeAddresses(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, start := range []string{"certs certs --peers ", "setup prod --peers n1=", "drill --nodes n1="} {
-		for _, address := range []string{"user:PASSWORD@127.0.0.1", "tcp://user:PASSWORD=@127.0.0.1:1", "user:PASSWORD,x@127.0.0.1"} {
+		for _, address := range []string{"user:PASSWORD@127.0.0.1", "tcp://user:PASSWORDx=@127.0.0.1:1", "user:PASSWORD,x@127.0.0.1"} {
 			code, _, stderr := runAdmin(t, start+address)
 			if code != ExitUsage || strings.Contains(stderr, "PASSWORD") || !strings.Contains(stderr, "...@") {
 				t.Errorf("%s: exit code %d: %s", start+address, code, stderr)

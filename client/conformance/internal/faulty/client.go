@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,6 +71,11 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 	target, _ := stored.([]*lock)
 	switch cmd.Op {
 	case "open":
+		if address, _, hasQuery := strings.Cut(cmd.Endpoints[0], "?"); hasQuery && c.has("quote-queries") {
+			return adapter.Reply{Error: adapter.Refused, Message: cmd.Endpoints[0]}
+		} else if hasQuery {
+			return adapter.Reply{Error: adapter.Refused, Message: address + "?..."}
+		}
 		return adapter.Reply{Error: c.open(cmd)}
 	case "acquire":
 		if c.enclosed(cmd) {

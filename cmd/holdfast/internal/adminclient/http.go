@@ -16,12 +16,16 @@ import (
 )
 
 // AddressForms is the remedy for redact.AddressError if an admin address is invalid.
-const AddressForms = "write each address as host:port, or as an http:// or https:// URL whose password is percent-encoded"
+const AddressForms = "write each address as host:port, or as an http:// or https:// URL without a query, whose password is percent-encoded"
 
 // NormalizeEndpoint validates an admin address and adds the default port. An http or https URL
 // keeps its usual meaning, including its default port and its path, because it may name a reverse proxy.
 // The error may quote a password, so pass it through redact.AddressError.
 func NormalizeEndpoint(endpoint string) (string, error) {
+	if strings.ContainsAny(endpoint, "?#") { // the path of a request could not follow it
+		return "", fmt.Errorf("%q is not a valid address: it has a query or a fragment", endpoint)
+	}
+
 	scheme, _, hasScheme := strings.Cut(strings.ToLower(endpoint), "://")
 	if hasScheme && (scheme == "http" || scheme == "https") {
 		u, err := url.Parse(endpoint)

@@ -235,7 +235,7 @@ func invalidNode(items []string) error {
 		withoutUsers = append(withoutUsers, sshUser.ReplaceAllString(item, "$1"))
 	}
 	err := fmt.Errorf("%q is not name=host:port", items[0])
-	return redact.AddressError(err, "use name=host:port, without a user name or password", withoutUsers...)
+	return redact.AddressError(err, "use name=host:port, without credentials or options", withoutUsers...)
 }
 
 // complete fills in the defaults: the nodes and the stop and start commands of a "holdfast dev".

@@ -45,8 +45,8 @@ func TestDrillQuotesTheInvalidNode(t *testing.T) {
 		"a=h1,root@b=h2:1":                 `"a=h1" is not`,
 		"root@a=u:PASSWORD@h1,root@b=h2:1": `"...@h1`,
 		"a=tcp://u:PASSWORD,x=y@h1:1":      `"...@h1:1"`,
-		"tcp://u:PASSWORD@h1?db=1":         `"...@h1?db=1"`,
-		"tcp://u:PASSWORD,x@h1?db=1":       `"...@h1?db=1"`,
+		"tcp://u:PASSWORD@h1?db=1":         `"...@h1?..."`,
+		"tcp://u:PASSWORD,x@h1?db=1":       `"...@h1?..."`,
 	} {
 		cfg := drillConfig{nodes: strings.Split(list, ",")}
 		err := cfg.complete(false)

@@ -94,7 +94,7 @@ func listenAddr(addr string, defaultPort int) (string, error) {
 }
 
 // peerForm is the remedy for an item of --peers that contains "@".
-const peerForm = "use id=host:port, without a user name or password"
+const peerForm = "use id=host:port, without credentials or options"
 
 // ParsePeer parses an item of --peers: "id=address", or "id: address" as in YAML.
 func ParsePeer(item string) (cluster.Peer, error) {

@@ -14,6 +14,9 @@ DEFAULT_PORT = 7420
 DAY = 86400
 CONNECT_TIMEOUT = 1.0  # for each step: connecting, TLS, the hello, and the rest of the handshake
 _HOST = re.compile(r"(\w[\w-]{0,62}\.)*\w[\w-]{0,62}\.?", re.ASCII)
+# In an address, a secret may follow the start of a query, of a fragment or of such an option, or its own prefix.
+_OPTION_START = re.compile(r"[?#]|(?i:password|pwd|secret|token)=")
+_SECRET_START = re.compile(_OPTION_START.pattern + r"|(?<![\w-])hf_(?=[\w-]{43}(?![\w-]))", re.ASCII)
 
 
 @dataclass
@@ -127,16 +130,27 @@ def endpoints(values: str | Iterable[str]) -> list[str]:
     if not parts:
         raise ValueError(f"no endpoints, pass the address of at least one node, as in 10.0.0.1:{DEFAULT_PORT}")
 
-    # A separator in a password splits its address, so any part before the last "@" may be secret.
-    _, at, tail = ",".join(parts).rpartition("@")
+    whole = ",".join(parts)  # a separator in a password splits its address
+    shown = _without_secrets(whole)
     try:
         return list(dict.fromkeys(endpoint(part) for part in parts))
     except ValueError:
-        if not at:
+        if shown == whole:
             raise
-    # Raised outside the handler, so that __context__ does not keep the error that quotes the password.
-    raise ValueError(f"endpoint {'...@' + tail!r} is not a valid address (its start is omitted, because it may have "
-                     "a password); use host:port, without a user name or password")
+    # Raised outside the handler, so that __context__ does not keep the error that quotes the secret.
+    raise ValueError(f"endpoint {shown!r} is not a valid address (a part is omitted, because it may be a secret); "
+                     "use host:port, without credentials or options")
+
+
+def _without_secrets(addresses: str) -> str:
+    """Return the addresses with "..." in place of what precedes the last "@", and of what follows _SECRET_START."""
+    before, at, after = addresses.rpartition("@")
+    if _OPTION_START.search(before):
+        return "..."  # the "@" may end a password, or be a part of the option's value
+
+    shown = "...@" + after if at else after
+    start = _SECRET_START.search(shown)
+    return shown[:start.end()] + "..." if start else shown
 
 
 def _one_line(value: str) -> str:
@@ -166,6 +180,9 @@ def split_address(address: str) -> tuple[str, int]:
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     host = host or "localhost"
+
+    if _SECRET_START.search(host):  # a lookup would send it to a DNS server, and then quote it
+        raise ValueError("it has a secret")
 
     # Digits alone are a mistyped IP address, or a port without its host.
     is_name = _HOST.fullmatch(host) and not host.replace(".", "").isdigit()

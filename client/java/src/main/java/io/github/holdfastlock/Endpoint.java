@@ -13,6 +13,11 @@ record Endpoint(String host, int port) {
 
     private static final Pattern ADDRESS = Pattern.compile(
             "(?i:tcp://)?(?:\\[(?<v6>[^\\]]+)\\]|(?<name>[\\w.-]*))(?::(?<port>\\d{1,5}))?/*");
+    /** The start of a query, of a fragment, or of an option as in the connection strings of other products. */
+    private static final Pattern OPTION_START = Pattern.compile("[?#]|(?i:password|pwd|secret|token)=");
+    /** A secret may follow an option's start, or its own prefix. */
+    private static final Pattern SECRET_START = Pattern.compile(
+            OPTION_START.pattern() + "|(?<![\\w-])hf_(?=[\\w-]{43}(?![\\w-]))");
 
     /** Parses addresses that are separated by commas or white space. */
     static List<Endpoint> parseAll(String list) {
@@ -24,7 +29,8 @@ record Endpoint(String host, int port) {
             try {
                 endpoints.add(parse(part));
             } catch (IllegalArgumentException e) {
-                throw list.contains("@") ? invalidWithPassword(list) : e;
+                String shown = withoutSecrets(list); // a separator in a password splits its address
+                throw shown.equals(list) ? e : invalidWithSecret(shown);
             }
         }
 
@@ -53,7 +59,8 @@ record Endpoint(String host, int port) {
         boolean badIpv4 = host.matches("[\\d.]+") && !host.matches("((25[0-5]|2[0-4]\\d|1?\\d?\\d)(\\.(?!$)|$)){4}");
         boolean badIpv6 = v6 != null && !isIpv6(v6);
         boolean badPort = port < 1 || port > 65535;
-        if (badIpv4 || badIpv6 || badPort) {
+        boolean isSecret = SECRET_START.matcher(host).find(); // a lookup would send it to a DNS server
+        if (badIpv4 || badIpv6 || badPort || isSecret) {
             throw invalid(text);
         }
 
@@ -73,11 +80,22 @@ record Endpoint(String host, int port) {
                 + " is not a valid address; use host or host:port, as in 10.0.0.1:7420 or [fd00::1]:7420");
     }
 
-    /** A separator in a password splits its address, so all of the list before the last "@" may be secret. */
-    private static IllegalArgumentException invalidWithPassword(String list) {
-        return new IllegalArgumentException("endpoint " + Text.quote("..." + list.substring(list.lastIndexOf('@')))
-                + " is not a valid address (its start is omitted, because it may have a password); "
-                + "use host:port, without a user name or password");
+    private static IllegalArgumentException invalidWithSecret(String shown) {
+        return new IllegalArgumentException("endpoint " + Text.quote(shown)
+                + " is not a valid address (a part is omitted, because it may be a secret); "
+                + "use host:port, without credentials or options");
+    }
+
+    /** Returns the addresses with "..." in place of what precedes the last "@", and of what follows SECRET_START. */
+    private static String withoutSecrets(String list) {
+        int at = list.lastIndexOf('@');
+        if (at >= 0 && OPTION_START.matcher(list.substring(0, at)).find()) {
+            return "..."; // the "@" may end a password, or be a part of the option's value
+        }
+
+        String shown = at < 0 ? list : "..." + list.substring(at);
+        Matcher start = SECRET_START.matcher(shown);
+        return start.find() ? shown.substring(0, start.end()) + "..." : shown;
     }
 
     /** The generated method is linked on its first call, which would delay the first failover. */
