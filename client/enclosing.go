@@ -4,7 +4,7 @@ package client
 // machine's run, and do nothing. So its acquire is refused. This is the rule enclosing-lock in wire/PROTOCOL.md.
 
 import (
-	"fmt"
+	"bytes"
 	"net/url"
 	"os"
 	"slices"
@@ -16,6 +16,17 @@ import (
 
 // envEnclosing lists the grants of the enclosing "holdfast lock" processes.
 const envEnclosing = "_HOLDFAST_LOCKS"
+
+// watchdogName is the name of the process through which "holdfast lock" runs its job.
+const watchdogName = "job-watchdog"
+
+// The indexes of the fields that follow the name in /proc/PID/stat, and SIGHUP in its mask of ignored signals.
+const (
+	statParent  = 1
+	statSession = 3
+	statIgnored = 30
+	hangupBit   = 1
+)
 
 // An enclosingGrant is an entry of envEnclosing.
 type enclosingGrant struct {
@@ -48,26 +59,54 @@ func (c *Client) enclosingGrants(key string) (grants []enclosingGrant) {
 	return grants
 }
 
-// detachedFrom reports whether this process is known not to descend from the given one, as happens to a background job
-// when its parent exits. That cannot be known without Linux's /proc, or from another PID namespace.
-func detachedFrom(process string) bool {
-	ancestor, namespace, _ := strings.Cut(process, "@")
+// detachedFrom reports whether the wrapper with the given PID@NAMESPACE is known not to wait for this process, because
+// this process does not descend from it, or belongs to a daemon. That cannot be known without Linux's /proc, or from
+// another PID namespace.
+func detachedFrom(wrapperID string) bool {
+	wrapperPID, namespace, _ := strings.Cut(wrapperID, "@")
 	own, err := os.Readlink("/proc/self/ns/pid")
 	if err != nil || namespace != own {
 		return false
 	}
 
-	for pid := strconv.Itoa(os.Getppid()); pid != ancestor; {
+	wrapper, _ := readProcess(wrapperPID)
+	var child process
+	for pid := strconv.Itoa(os.Getpid()); pid != wrapperPID; pid = child.parent {
 		if pid == "0" || pid == "1" {
 			return true
 		}
-		status, _ := os.ReadFile("/proc/" + pid + "/status")
-		_, field, _ := strings.Cut(string(status), "\nPPid:")
-		if _, err := fmt.Sscan(field, &pid); err != nil {
+		p, ok := readProcess(pid)
+		if !ok {
 			return false
 		}
+
+		// A daemon is an orphan, and therefore the child of a watchdog.
+		adopted := p.name == watchdogName && child != process{}
+		if adopted && (child.session != wrapper.session || (child.ignoresHangup && !wrapper.ignoresHangup)) {
+			return true
+		}
+		child = p
 	}
 	return false
+}
+
+// A process is a part of /proc/PID/stat.
+type process struct {
+	name, parent, session string
+	ignoresHangup         bool
+}
+
+func readProcess(pid string) (process, bool) {
+	stat, _ := os.ReadFile("/proc/" + pid + "/stat")
+	start := bytes.IndexByte(stat, '(')
+	end := bytes.LastIndexByte(stat, ')')
+	fields := strings.Fields(string(stat[end+1:]))
+	if start < 0 || len(fields) <= statIgnored {
+		return process{}, false
+	}
+
+	ignored, _ := strconv.ParseUint(fields[statIgnored], 10, 64)
+	return process{string(stat[start+1 : end]), fields[statParent], fields[statSession], ignored&hangupBit != 0}, true
 }
 
 // submitUnlessEnclosed holds the acquire back until the leader has listed the key's holders. The environment alone

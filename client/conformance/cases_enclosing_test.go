@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"os/signal"
+	"path/filepath"
 	"strings"
 	"syscall"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/client/internal/script"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -70,6 +73,22 @@ var enclosingCases = []testCase{
 	{"enclosing-lock:detached", func(c *trial) {
 		c.hold(c.wrapped(processID(99999999)), wrappedKey, long, 8)
 	}},
+	{"enclosing-lock:daemon-in-its-own-session", func(c *trial) {
+		c.command = c.underWatchdog("setsid -w " + inShell(c.command))
+		c.hold(c.wrapped(processID(os.Getpid())), wrappedKey, long, 8)
+	}},
+	{"enclosing-lock:daemon-that-ignores-hangups", func(c *trial) {
+		if signal.Ignored(syscall.SIGHUP) {
+			c.t.Skip("the suite, which acts as the wrapper, ignores SIGHUP too")
+		}
+		c.command = c.underWatchdog("nohup " + inShell(inShell(c.command)))
+		c.hold(c.wrapped(processID(os.Getpid())), wrappedKey, long, 8)
+	}},
+	{"enclosing-lock:session-that-the-job-awaits", func(c *trial) { // as under su
+		c.command = c.underWatchdog(inShell("setsid -w " + inShell(c.command)))
+		n := c.wrapped(processID(os.Getpid()))
+		c.acquireWrapped(n, command{}, wire.Holder{Token: 7, Owner: wrapperOwner, Limit: 1}).fails(adapter.Refused)
+	}},
 	{"enclosing-lock:version-1", func(c *trial) {
 		c.hold(c.wrapped(processID(os.Getpid()), version1), wrappedKey, long, 8)
 	}},
@@ -78,6 +97,17 @@ var enclosingCases = []testCase{
 		c.acquire(command{Key: wrappedKey, WaitMS: 1500}).fails(adapter.Unavailable)
 		c.none(n, "A", "the acquire was sent, and could have timed out on the wrapper")
 	}},
+}
+
+// inShell returns a command that runs line in a shell of its own. The "exit" keeps the shell from replacing itself with line.
+func inShell(line string) string { return "sh -c " + quote(line+"; exit") }
+
+// underWatchdog returns a command that runs line as the child of a process with the name of the wrapper's watchdog.
+func (c *trial) underWatchdog(line string) string {
+	watchdog := filepath.Join(c.t.TempDir(), supervise.WatchdogName)
+	err := os.Symlink("/bin/sh", watchdog)
+	c.require(err == nil, "%v", err)
+	return quote(watchdog, "-c", line+"; exit")
 }
 
 func processID(pid int) string {

@@ -9,6 +9,16 @@ import type { Signals } from "./time";
 import { ReplyOp, RequestOp } from "./wire";
 import type { Holder } from "./wire";
 
+/** The name of the process through which `holdfast lock` runs its job. */
+const WATCHDOG = "job-watchdog";
+
+interface Process {
+  name: string;
+  parent: number;
+  session: number;
+  ignoresHangup: boolean;
+}
+
 export interface EnclosingGrant {
   key: string;
   token: bigint;
@@ -47,21 +57,39 @@ export function enclosingGrants(all: readonly EnclosingGrant[], key: string): En
   return all.filter((grant) => grant.key === key && !isDetachedFrom(grant.holder));
 }
 
-/** Whether this process is known not to descend from the holder, as a background job whose parent has exited. */
+/** Whether the holder is known not to wait for this process, which does not descend from it or belongs to a daemon. */
 function isDetachedFrom(holder: string): boolean {
-  const [ancestor, namespace] = holder.split("@");
+  const [holderPid, namespace] = holder.split("@");
   try {
     if (namespace !== fs.readlinkSync("/proc/self/ns/pid")) return false;
 
-    let pid: string | undefined = "self";
-    while (pid !== undefined && pid !== ancestor) {
-      if (pid === "0" || pid === "1") return true;
-      pid = /^PPid:\s*(\d+)/m.exec(fs.readFileSync(`/proc/${pid}/status`, "latin1"))?.[1];
+    const adopted: Process[] = []; // a daemon is an orphan, and therefore the child of a watchdog
+    let child = readProcess(process.pid);
+    while (child.parent !== Number(holderPid)) {
+      if (child.parent <= 1) return true;
+      const parent = readProcess(child.parent);
+      if (parent.name === WATCHDOG) adopted.push(child);
+      child = parent;
     }
+
+    const wrapper = readProcess(child.parent);
+    return adopted.some((each) => each.session !== wrapper.session || (each.ignoresHangup && !wrapper.ignoresHangup));
   } catch {
-    // Without Linux's /proc, it cannot be known.
+    return false; // without Linux's /proc, it cannot be known
   }
-  return false;
+}
+
+function readProcess(pid: number): Process {
+  const stat = fs.readFileSync(`/proc/${pid}/stat`, "latin1");
+  const nameEnd = stat.lastIndexOf(")");
+  const fields = stat.slice(nameEnd + 2).split(" ").map(Number);
+  const ignoredSignals = fields[30] ?? 0;
+  return {
+    name: stat.slice(stat.indexOf("(") + 1, nameEnd),
+    parent: fields[1] ?? 0,
+    session: fields[3] ?? 0,
+    ignoresHangup: ignoredSignals % 2 === 1,
+  };
 }
 
 /**

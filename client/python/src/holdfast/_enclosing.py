@@ -1,9 +1,19 @@
 """Finds the grants of the `holdfast lock` processes that run this program (PROTOCOL.md, "enclosing-lock")."""
 
 import os
+from itertools import pairwise
+from typing import NamedTuple
 from urllib.parse import parse_qsl
 
 VARIABLE = "_HOLDFAST_LOCKS"
+WATCHDOG = b"job-watchdog"  # the name of the process through which `holdfast lock` runs its job
+
+
+class _Process(NamedTuple):
+    name: bytes
+    parent: int
+    session: int
+    ignores_hangup: bool
 
 
 def enclosing_grants(keys: list[bytes]) -> dict[bytes, dict[int, int]]:
@@ -23,17 +33,32 @@ def enclosing_grants(keys: list[bytes]) -> dict[bytes, dict[int, int]]:
     return grants
 
 
-def _detached_from(process: str) -> bool:
-    """Report whether this process is known not to descend from PID@NAMESPACE, as a job whose parent has exited."""
-    ancestor, _, namespace = process.partition("@")
+def _detached_from(wrapper_id: str) -> bool:
+    """Report whether the wrapper, as PID@NAMESPACE, is known not to wait for this process."""
+    wrapper_pid, _, namespace = wrapper_id.partition("@")
     try:
         if namespace != os.readlink("/proc/self/ns/pid"):
             return False
 
-        pid = str(os.getppid())
-        while pid not in (ancestor, "0", "1"):
-            with open(f"/proc/{pid}/status", "rb") as status:
-                pid = status.read().partition(b"\nPPid:")[2].split()[0].decode()
-    except (OSError, IndexError):
+        chain = [_read_process(os.getpid())]
+        while chain[-1].parent != int(wrapper_pid):
+            if chain[-1].parent <= 1:
+                return True
+            chain.append(_read_process(chain[-1].parent))
+        wrapper = _read_process(int(wrapper_pid))
+    except (OSError, IndexError, ValueError):
         return False
-    return pid != ancestor
+
+    # A daemon is an orphan, and therefore the child of a watchdog.
+    adopted = [child for child, parent in pairwise(chain) if parent.name == WATCHDOG]
+    return any(each.session != wrapper.session or (each.ignores_hangup and not wrapper.ignores_hangup)
+               for each in adopted)
+
+
+def _read_process(pid: int) -> _Process:
+    with open(f"/proc/{pid}/stat", "rb") as file:
+        head, _, tail = file.read().rpartition(b")")
+    fields = tail.split()
+    ignored_signals = int(fields[30])
+    return _Process(name=head.partition(b"(")[2], parent=int(fields[1]), session=int(fields[3]),
+                    ignores_hangup=bool(ignored_signals & 1))

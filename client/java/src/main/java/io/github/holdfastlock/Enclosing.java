@@ -1,6 +1,7 @@
 package io.github.holdfastlock;
 
 import static io.github.holdfastlock.Clock.SECOND;
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
@@ -11,7 +12,6 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 
 /**
  * The grants of one key that the "holdfast lock" processes around this program hold. The program would time out on
@@ -19,6 +19,8 @@ import java.util.Optional;
  */
 final class Enclosing {
     private static final String ENTRIES = System.getenv("_HOLDFAST_LOCKS");
+    /** The name of the process through which "holdfast lock" runs its job. */
+    private static final String WATCHDOG = "job-watchdog";
 
     private final Key key;
     /** The owner of each token. Tokens repeat across clusters; the random owner does not. */
@@ -58,27 +60,49 @@ final class Enclosing {
         }
     }
 
-    /** Reports whether this process is known not to descend from PID@NAMESPACE, as a job whose parent has exited. */
-    private static boolean detachedFrom(String process) {
-        String namespace;
+    /** Reports whether the wrapper, as PID@NAMESPACE, is known not to wait for this process. */
+    private static boolean detachedFrom(String wrapperId) {
         try {
-            namespace = "@" + Files.readSymbolicLink(Path.of("/proc/self/ns/pid"));
-        } catch (IOException | UnsupportedOperationException e) {
-            return false;
+            String namespace = "@" + Files.readSymbolicLink(Path.of("/proc/self/ns/pid"));
+            if (!wrapperId.endsWith(namespace)) {
+                return false;
+            }
+
+            long wrapperPid = Long.parseLong(wrapperId.substring(0, wrapperId.length() - namespace.length()));
+            List<Stat> adopted = new ArrayList<>(); // a daemon is an orphan, and therefore the child of a watchdog
+            Stat child = Stat.read(ProcessHandle.current().pid());
+            while (child.parent != wrapperPid) {
+                if (child.parent <= 1) {
+                    return true;
+                }
+                Stat parent = Stat.read(child.parent);
+                if (parent.name.equals(WATCHDOG)) {
+                    adopted.add(child);
+                }
+                child = parent;
+            }
+
+            Stat wrapper = Stat.read(wrapperPid);
+            return adopted.stream().anyMatch(wrapper::wasLeftBy);
+        } catch (IOException | UnsupportedOperationException | IndexOutOfBoundsException e) {
+            return false; // without Linux's /proc, it cannot be known
         }
-        if (!process.endsWith(namespace)) {
-            return false;
+    }
+
+    /** A part of /proc/PID/stat. */
+    private record Stat(String name, long parent, long session, boolean ignoresHangup) {
+        static Stat read(long pid) throws IOException {
+            String text = Files.readString(Path.of("/proc/" + pid + "/stat"), ISO_8859_1);
+            int nameEnd = text.lastIndexOf(')');
+            String[] fields = text.substring(nameEnd + 2).split(" ");
+            long ignoredSignals = Long.parseUnsignedLong(fields[30]);
+            return new Stat(text.substring(text.indexOf('(') + 1, nameEnd), Long.parseLong(fields[1]),
+                    Long.parseLong(fields[3]), (ignoredSignals & 1) != 0);
         }
 
-        String ancestor = process.substring(0, process.length() - namespace.length());
-        Optional<ProcessHandle> parent = ProcessHandle.current().parent();
-        while (parent.isPresent() && !ancestor.equals(Long.toString(parent.get().pid()))) {
-            if (parent.get().pid() == 1) {
-                return true;
-            }
-            parent = parent.get().parent();
+        boolean wasLeftBy(Stat descendant) {
+            return descendant.session != session || (descendant.ignoresHangup && !ignoresHangup);
         }
-        return false;
     }
 
     /** Asks for the holders, because a grant in the environment may have ended or belong to another cluster. */
