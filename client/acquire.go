@@ -25,6 +25,7 @@ type acquisition struct {
 	partOfSet bool // one key of AcquireAll, which starts the minimum and maximum hold times itself
 	limit     uint32
 	value     string
+	keepLease uint32        // of the lock's renewals, in seconds; the call's lease also covers atLeast
 	atLeast   time.Duration // see WithAtLeast
 	atMost    time.Duration // see WithAtMost
 
@@ -37,7 +38,6 @@ type acquisition struct {
 	grantedAt  time.Duration // when the grant was read
 	validUntil time.Duration // the lease deadline
 	leaseStart time.Duration // the earliest time at which the server can have started the lease
-	minimumDue bool          // the lease does not cover atLeast yet
 	renewal    *call         // see renewGrant
 }
 
@@ -111,7 +111,8 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	config, err := newAcquireConfig(key, opts)
 	k.renew = config.renew
 	k.guardsJob = config.guardsJob
-	k.lease = wholeSeconds(config.lease)
+	k.lease = wholeSeconds(config.firstLease())
+	k.keepLease = wholeSeconds(config.lease)
 	k.retry = config.retry
 	k.partOfSet = config.partOfSet
 	k.limit = config.wireLimit()

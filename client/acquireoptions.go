@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -16,12 +17,14 @@ type acquireConfig struct {
 	atMost    time.Duration
 	limit     int64
 	value     string
+	hasWait   bool // the caller has set the wait
 	shared    bool
 	renew     bool
 	retry     bool
 	guardsJob bool
 
-	partOfSet bool // see asPartOfSet
+	partOfSet  bool // see asPartOfSet
+	earlierKey bool // of a set, and not its last
 }
 
 // An AcquireOption configures one acquire.
@@ -31,12 +34,14 @@ type AcquireOption struct {
 	text   string
 }
 
-// WithWait sets how long to wait for the key, from 0 to 24 h. The default is 30 s, and 0 makes one
-// immediate attempt. The wait is rounded up to milliseconds, or to whole seconds if the leader speaks only protocol
-// version 1. A wait below a millisecond counts as 0: it is too short to send a request, and may be the rest of a deadline.
+// WithWait sets how long to wait for the key, from 0 to 24 h. The default is 30 s, or less with [WithAtLeast], and
+// 0 makes one immediate attempt. The wait is rounded up to milliseconds, or to whole seconds if the leader speaks only
+// protocol version 1. A wait below a millisecond counts as 0: it is too short to send a request, and may be the rest of a
+// deadline.
 func WithWait(d time.Duration) AcquireOption {
 	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
 		a.wait = time.Duration(o.number)
+		a.hasWait = true
 		return a
 	}}
 }
@@ -82,17 +87,11 @@ func WithValue(v string) AcquireOption {
 // released. The release is delayed for what remains of d; see [Lock.ReleaseAfter]. Outages and stalls of the cluster
 // prolong the hold, so keep d well below a scheduled job's interval, or its next run may be skipped.
 //
-// A job that several machines start with [Client.Do] then runs only once, also through a failover. If it runs every
-// 10 minutes or less often, give it a wait of 10 s, a lease of a minute and a d of 5 minutes. For another interval, take
-// all three from "Minimum hold" in docs/clients.md.
-// Both d and the lease must exceed the wait plus the difference between the machines' start times: a machine that is
-// cut off just after its grant keeps the key only for its lease.
+// A job that several machines start with [Client.Do] then runs only once, also through a failover; see "Minimum hold" in
+// docs/clients.md. For that, the default wait is at most a third of d, or 0 if d is below 3 s.
 //
-// The minimum also holds if the holder dies: if d is longer than the lease, the client extends the lease to d before
-// it returns the lock, even with [WithoutRenewal]. The key of a dead holder may then stay taken for up to d from
-// its last renewal. If the cluster does not answer within 5 s, or half the time left on the lease, the lock is
-// returned anyway and the extension continues in the background. If the cluster refuses it, the acquire fails
-// with [ErrAtLeast].
+// The minimum also holds if the holder dies or is cut off, because the first lease is at least d. Renewals use
+// [WithLease]. If the cluster refuses a lease of d, the acquire fails with [ErrAtLeast].
 func WithAtLeast(d time.Duration) AcquireOption {
 	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
 		a.atLeast = time.Duration(o.number)
@@ -157,15 +156,24 @@ func asPartOfSet() AcquireOption {
 	}}
 }
 
+// asEarlierKey acquires a key of AcquireAll that is not the last. Its first lease is the caller's, because a caller that
+// dies while it waits for the other keys has done no work.
+func asEarlierKey() AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.earlierKey = true; return a }}
+}
+
 // newAcquireConfig applies opts to the defaults, and validates the result and the key.
 func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
-	a := acquireConfig{wait: DefaultWait, lease: DefaultLease, limit: 1, renew: true}
+	a := acquireConfig{lease: DefaultLease, limit: 1, renew: true}
 	for _, o := range opts {
 		if o.set != nil { // the zero AcquireOption has no effect
 			a = o.set(a, o)
 		}
 	}
 
+	if !a.hasWait {
+		a.wait = clientconf.DefaultWait(DefaultWait, a.atLeast)
+	}
 	if belowMillisecond(a.wait) {
 		a.wait = 0
 	}
@@ -192,6 +200,15 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 
 // belowMillisecond reports whether d is positive but tiny, as a number without a unit is.
 func belowMillisecond(d time.Duration) bool { return d > 0 && d < time.Millisecond }
+
+// firstLease returns the lease of the acquire itself. It covers the minimum hold, because a holder may be cut off or
+// die before its first renewal.
+func (a *acquireConfig) firstLease() time.Duration {
+	if a.earlierKey {
+		return a.lease
+	}
+	return max(a.lease, a.atLeast)
+}
 
 func (a *acquireConfig) wireLimit() uint32 {
 	if a.shared {

@@ -145,7 +145,6 @@ package client
 //	6 dropped read possiblySent     Client.dropCall             why it was dropped
 //	7 delivered    granted          Ticket.collect              a Lock
 //	8 discarded    granted          acquisition.discardGrant    ErrIndeterminate
-//	9 no minimum   granted          acquisition.onGrantRenewed  ErrRefused with ErrAtLeast
 //
 // Their causes are:
 //
@@ -162,9 +161,8 @@ package client
 //     after the end of a session, and end this way at their deadline, or if a release or renewal is dropped.
 //  6. The caller of a query, ping or holders request has given up, or Close has ended a holders request.
 //  7. The grant has passed the final check.
-//  8. The grant is too late, its cluster was replaced, a renewal before delivery has found it ended, the caller has
+//  8. The grant is too late, its cluster was replaced, a renewal before delivery has failed, the caller has
 //     given up, or the client is closed. The client releases the grant.
-//  9. The leader has refused the renewal for WithAtLeast. The client releases the grant.
 //
 // All but the first lead to call.settle, and from there to call.conclude, which records the outcome and wakes the
 // caller. For an acquire they end only the attempt, and acquisition.endAttempt decides what follows:

@@ -30,7 +30,7 @@ var (
 	// cluster runs a release without it. The request was definitely not executed.
 	ErrUnsupported = errors.New("not supported by this cluster")
 	// ErrAtLeast accompanies ErrRefused when the cluster refuses to keep the key for the time given to
-	// [WithAtLeast], because that exceeds its --max-lease. The client releases the key.
+	// [WithAtLeast], because that exceeds its --max-lease or the client's quota.
 	ErrAtLeast = errors.New("minimum hold refused")
 	// ErrUnavailable means that the request reached no leader in time, and was definitely not executed. It may also
 	// have been queued in this client behind thousands of others, or its wait may have been too short to send it.

@@ -41,13 +41,12 @@ func ExampleWithAtLeast() {
 	}
 	defer cl.Close()
 
-	// Several machines start this job at about the same time. The wait outlasts a failover.
-	// These values suit a job that runs every 10 minutes or less often. For another interval, take all three from
-	// "Minimum hold" in docs/clients.md.
+	// Several machines start this job at about the same time. This hold suits a job that runs every 10 minutes or less
+	// often. For another interval, see "Minimum hold" in docs/clients.md.
 	err = cl.Do(ctx, "send-invoices", func(context.Context) error {
 		fmt.Println("sending the invoices")
 		return nil
-	}, client.WithWait(10*time.Second), client.WithLease(time.Minute), client.WithAtLeast(5*time.Minute))
+	}, client.WithAtLeast(5*time.Minute))
 	if errors.Is(err, client.ErrTimeout) {
 		fmt.Println("another machine has the job")
 	} else if err != nil {

@@ -51,7 +51,8 @@ func TestChoiceOfFrame(t *testing.T) {
 		want wire.Request
 	}{
 		{[]AcquireOption{WithWait(MaxWait), WithLease(MaxLease)}, wire.Request{Op: wire.OpAcquire, Wait: 255, Lease: 255}},
-		{[]AcquireOption{WithShared(), WithLimit(1), WithValue(""), WithAtLeast(time.Hour)}, wire.Request{Op: wire.OpAcquire, Wait: 30, Lease: 15}},
+		{[]AcquireOption{WithShared(), WithLimit(1), WithValue(""), WithAtLeast(MaxLease)}, wire.Request{Op: wire.OpAcquire, Wait: 30, Lease: 255}},
+		{[]AcquireOption{WithAtLeast(MaxLease + 1)}, extended(30_000, 256_000, 1, nil)},
 		{[]AcquireOption{WithWait(MaxWait + 1)}, extended(255_001, 15_000, 1, nil)},
 		{[]AcquireOption{WithLease(MaxLease + 1)}, extended(30_000, 256_000, 1, nil)},
 		{[]AcquireOption{WithWait(MaxExtendedWait), WithLease(MaxExtendedLease)}, extended(wire.MaxWaitMS, wire.MaxLeaseMS, 1, nil)},
@@ -201,7 +202,7 @@ func TestDelayedRelease(t *testing.T) {
 	} {
 		bubble(t, func(t *testing.T) {
 			cl, p, _ := openExact(t, WithReleaseOnClose())
-			lock := p.mustAcquire(cl, "k", 7, WithAtLeast(10*time.Second), WithLease(time.Minute))
+			lock := p.mustAcquire(cl, "k", 7, WithAtLeast(10*time.Second), WithLease(time.Minute), WithWait(0))
 			wantErr(t, lock.ReleaseAfter(ctx, -1), ErrRefused)
 			p.expectQuiet(c.held)
 			done := background(func() error { return c.release(cl, lock) })
@@ -226,7 +227,6 @@ func TestDelayedReleaseIsRetriedAndRefused(t *testing.T) {
 			return cl.Do(t.Context(), "k", func(context.Context) error { return nil }, WithAtLeast(time.Minute))
 		})
 		p.grant(p.expect(wire.OpAcquire), 7)
-		kept(p, p.expect(wire.OpKeep))
 		p.expect(wire.OpReleaseAfter)
 		again := p.expect(wire.OpReleaseAfter)
 		if again.DelayMS != 59_000 {

@@ -3,7 +3,6 @@ package client
 // This file takes a grant from its arrival to Ticket.collect, which delivers it.
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -19,7 +18,6 @@ func (k *acquisition) receiveGrant(now time.Duration) {
 	// The lease began waited_ms after the server read the request, which was after sentAt. The cap keeps a server
 	// that overstates the wait from extending the lease.
 	k.setLease(min(k.sentAt+milliseconds(k.reply.WaitedMS), now), k.lease)
-	k.minimumDue = k.atLeast > seconds(k.lease) && !k.partOfSet
 
 	afterLongWait := k.waitSent > MaxWait && now-k.sentAt > MaxWait
 	switch {
@@ -30,11 +28,8 @@ func (k *acquisition) receiveGrant(now time.Duration) {
 	case afterLongWait && now < k.deadline:
 		// After a wait of hours, the server's measure of that wait can differ from the client's by more than the
 		// lease, so only a renewal gives a reliable lease deadline.
-		k.validUntil = 0 // already past, so the grant is discarded unless the renewal succeeds
+		k.validUntil = 0 // already past, so the grant cannot be delivered until the renewal succeeds
 		k.renewGrant(now, min(k.deadline, now+seconds(k.lease)))
-	case k.minimumDue && now < k.deliverBy():
-		// The minimum hold must outlast a crash of the holder, so the lease has to cover it before the work starts.
-		k.renewGrant(now, now+minimumTimeout(k.deliverBy()-now))
 	default:
 		k.offerGrant(now)
 	}
@@ -49,15 +44,12 @@ func (k *acquisition) setLease(start time.Duration, lease uint32) {
 // deliverBy returns the time from which a grant is too late for the caller.
 func (k *acquisition) deliverBy() time.Duration { return min(k.deadline, k.validUntil) }
 
-// renewGrant renews a grant before it is offered, for its minimum hold if that is due. If the renewal has no
-// reply by the deadline, the grant is offered with the lease deadline that it had. Requires c.mu.
+// renewGrant renews a grant before it is offered. The grant is discarded unless that succeeds by the deadline.
+// Requires c.mu.
 func (k *acquisition) renewGrant(now, deadline time.Duration) {
 	k.renewal = &call{
 		op: wire.OpKeep, key: k.key, token: k.reply.Token, generation: k.generation, lease: k.lease,
 		start: now, deadline: deadline, attemptTimeout: attemptTimeoutFor(seconds(k.lease)), onSettle: k.onGrantRenewed,
-	}
-	if k.minimumDue {
-		k.renewal.lease = wholeSeconds(k.atLeast)
 	}
 
 	k.c.timers.schedule(&k.timer, k.deadline)
@@ -70,19 +62,12 @@ func (k *acquisition) onGrantRenewed(renewal *call) {
 	k.renewal = nil
 	k.mayHoldUntil(now + seconds(renewal.lease)) // even an unanswered renewal may have been executed
 
-	switch {
-	case renewal.kind == nil:
-		k.setLease(renewal.sentAt, renewal.lease)
-		k.minimumDue = false
-		k.offerGrant(now)
-	case errors.Is(renewal.kind, ErrRefused) && k.minimumDue:
-		k.releaseGrant()
-		k.settle(ErrRefused, minimumRefused(renewal.cause))
-	case errors.Is(renewal.kind, ErrNotHeld), now >= k.validUntil:
+	if renewal.kind != nil {
 		k.discardGrant(renewal.failure(0))
-	default: // an outage is no reason to skip the caller's work; the lock's renewals take over
-		k.offerGrant(now)
+		return
 	}
+	k.setLease(renewal.sentAt, renewal.lease)
+	k.offerGrant(now)
 }
 
 // offerGrant wakes the caller, unless it is already too late. Requires c.mu.
@@ -116,9 +101,14 @@ func (k *acquisition) releaseGrant() {
 	k.c.releaseUndelivered(grantRef{k.key, k.reply.Token, k.generation}, k.relay != nil, k.takenUntil)
 }
 
-// minimumTimeout returns how long the caller is kept waiting for the renewal that covers the minimum hold,
-// given the time that is left to deliver the lock.
-func minimumTimeout(left time.Duration) time.Duration { return min(left/2, transportTimeout) }
+// refusalCause returns the cause of a call that the leader has refused.
+func (k *call) refusalCause(reply *wire.Reply) error {
+	askedForMinimum := k.op == wire.OpAcquire && k.lease > k.acquire.keepLease
+	if askedForMinimum && reply.Code == wire.CodeBadLease {
+		return minimumRefused(refusal(reply))
+	}
+	return refusal(reply)
+}
 
-// minimumRefused returns the cause of an acquire that failed because the renewal for its minimum hold was refused.
+// minimumRefused returns the cause of an acquire that failed because the lease for its minimum hold was refused.
 func minimumRefused(refusal error) error { return fmt.Errorf("%w: %w", ErrAtLeast, terse{refusal}) }

@@ -88,14 +88,11 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 func (k *acquisition) newLock() *Lock {
 	l := &Lock{
 		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, slot: uint16(k.reply.Slot), generation: k.generation,
-		lease: k.lease, renews: k.renew, minimumDue: k.minimumDue, guardsJob: k.guardsJob, told: k.c.cfg.hooks.Lost != nil,
-		validUntil: k.validUntil, nextRenewal: k.leaseStart + renewalInterval(seconds(k.lease)),
+		lease: k.keepLease, renews: k.renew, guardsJob: k.guardsJob, told: k.c.cfg.hooks.Lost != nil,
+		validUntil: k.validUntil, nextRenewal: k.leaseStart + renewalInterval(seconds(k.keepLease)),
 	}
 	if k.atLeast > 0 {
 		l.holdUntil = k.grantedAt + k.atLeast
-	}
-	if l.minimumDue {
-		l.nextRenewal = k.leaseStart // at once, to repeat the renewal that had no reply
 	}
 	if !k.partOfSet {
 		l.startMaximum(k.grantedAt, k.atMost)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -30,137 +31,127 @@ var waysToAcquire = map[string]func(context.Context, *Client, ...AcquireOption) 
 	},
 }
 
-// An extension is an acquire with a lease of 6 s and a minimum of 60 s that has been granted, and whose keep for
-// the minimum is unanswered.
-type extension struct {
-	*peer
-	w      *network
-	keep   wire.Request
-	result chan acquireResult
-	cancel context.CancelFunc
-}
-
-// eachExtension runs f for every way to acquire.
-func eachExtension(t *testing.T, opt AcquireOption, f func(*testing.T, extension)) {
+// eachWay runs f for every way to acquire, with the acquire of a lease of 6 s and a minimum of 60 s unanswered.
+func eachWay(t *testing.T, opt AcquireOption, f func(*testing.T, *peer, wire.Request, <-chan acquireResult)) {
 	for name, way := range waysToAcquire {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				cl, p, w := openExact(t)
-				ctx, cancel := context.WithCancel(t.Context())
-				e := extension{peer: p, w: w, result: make(chan acquireResult, 1), cancel: cancel}
+				cl, p, _ := openExact(t)
+				result := make(chan acquireResult, 1)
 				go func() {
-					l, err := way(ctx, cl, WithLease(6*time.Second), WithAtLeast(time.Minute), opt)
-					e.result <- acquireResult{l, err}
+					l, err := way(t.Context(), cl, WithLease(6*time.Second), WithAtLeast(time.Minute), opt)
+					result <- acquireResult{l, err}
 				}()
-				a := p.expect(wire.OpAcquire)
-				p.grant(a, 7)
-				e.keep = p.expect(wire.OpKeep)
-				if synctest.Wait(); a.Lease != 6 || e.keep.Lease != 60 || e.keep.Token != 7 || len(e.result) > 0 {
-					t.Fatalf("acquire %+v, keep %+v, delivered: %v", a, e.keep, len(e.result) > 0)
-				}
-				f(t, e)
+				f(t, p, p.expect(wire.OpAcquire), result)
 			})
 		})
 	}
 }
 
-func (e extension) lock() *Lock {
-	e.t.Helper()
-	r := <-e.result
-	if r.err != nil {
-		e.t.Fatal(r.err)
-	}
-	return r.lock
-}
-
-// releasedAtOnce answers the release of the grant, which must have no delay, and returns the acquire's error.
-func (e extension) releasedAtOnce() error {
-	e.t.Helper()
-	e.reply(wire.Reply{Op: wire.OpReleased, Owner: e.expect(wire.OpRelease).Owner})
-	if synctest.Wait(); len(e.result) == 0 {
-		e.t.Fatal("the acquire goes on after its grant was released")
-	}
-	return (<-e.result).err
-}
-
-func TestMinimumIsCoveredBeforeDelivery(t *testing.T) {
-	eachExtension(t, AcquireOption{}, func(t *testing.T, e extension) {
-		kept(e.peer, e.keep)
-		lock := e.lock()
+func TestFirstLeaseCoversTheMinimum(t *testing.T) {
+	eachWay(t, AcquireOption{}, func(t *testing.T, p *peer, a wire.Request, result <-chan acquireResult) {
+		if a.Lease != 60 || a.Wait != 20 {
+			t.Fatalf("%+v", a)
+		}
+		p.grant(a, 7)
+		lock := (<-result).lock
 		if left := time.Until(lock.Expires()); left != time.Minute-margin(time.Minute) || lock.Lease() != 6*time.Second {
 			t.Errorf("%v left of a lease of %v", left, lock.Lease())
 		}
-		if next := e.expect(wire.OpKeep); next.Lease != 6 {
-			t.Errorf("a later renewal extends the minimum: %+v", next)
+		if next := p.expect(wire.OpKeep); next.Lease != 6 {
+			t.Errorf("a renewal extends the minimum: %+v", next)
 		}
 		background(func() error { return lock.Release(t.Context()) })
-		if release := e.expect(wire.OpReleaseAfter); release.DelayMS != 58_000 {
+		if release := p.expect(wire.OpReleaseAfter); release.DelayMS != 58_000 {
 			t.Errorf("%+v", release)
 		}
 	})
 }
 
 func TestMinimumWithoutRenewal(t *testing.T) {
-	eachExtension(t, WithoutRenewal(), func(t *testing.T, e extension) {
-		kept(e.peer, e.keep)
-		lock := e.lock()
-		if e.expectQuiet(time.Minute); lock.Err() == nil {
+	eachWay(t, WithoutRenewal(), func(t *testing.T, p *peer, a wire.Request, result <-chan acquireResult) {
+		p.grant(a, 7)
+		lock := (<-result).lock
+		if p.expectQuiet(time.Minute); lock.Err() == nil {
 			t.Error("the lock outlasts its minimum")
 		}
 	})
 }
 
 func TestMinimumRefused(t *testing.T) {
-	eachExtension(t, WithRetry(), func(t *testing.T, e extension) {
-		e.reply(wire.Reply{Op: wire.OpRefused, Owner: e.keep.Owner, Code: wire.CodeBadLease})
-		wantErr(t, e.releasedAtOnce(), ErrRefused, ErrAtLeast)
-	})
+	for code, blamesMinimum := range map[wire.Code]bool{wire.CodeBadLease: true, wire.CodeBadKey: false} {
+		eachWay(t, WithRetry(), func(t *testing.T, p *peer, a wire.Request, result <-chan acquireResult) {
+			p.reply(wire.Reply{Op: wire.OpRefused, Owner: a.Owner, Code: code})
+			if err := (<-result).err; !errors.Is(err, ErrRefused) || errors.Is(err, ErrAtLeast) != blamesMinimum {
+				t.Errorf("%v: %v", code, err)
+			}
+		})
+	}
 }
 
-func TestMinimumOfALostGrant(t *testing.T) {
-	eachExtension(t, AcquireOption{}, func(t *testing.T, e extension) {
-		e.reply(wire.Reply{Op: wire.OpNotHeld, Owner: e.keep.Owner})
-		wantOnlyIndeterminate(t, (<-e.result).err)
-	})
-}
-
-func TestMinimumCancelled(t *testing.T) {
-	eachExtension(t, WithRetry(), func(t *testing.T, e extension) {
-		if e.cancel(); e.releasedAtOnce() == nil {
-			t.Error("a cancelled acquire was delivered")
+func TestMinimumCountsInTakenUntil(t *testing.T) {
+	eachWay(t, WithWait(0), func(t *testing.T, p *peer, _ wire.Request, result <-chan acquireResult) {
+		_ = p.conn.Close()
+		e, _ := errors.AsType[*Error]((<-result).err)
+		if left := time.Until(e.TakenUntil); left < time.Minute {
+			t.Errorf("an unseen grant is said to end in %v", left)
 		}
-		e.expectQuiet(time.Minute)
 	})
 }
 
-// The caller gets the lock during an outage. The extension follows, and does not cost the lock if it is refused.
+// The caller gets the locks during an outage. The extension of the first follows, and does not cost the lock if it is
+// refused.
 func TestMinimumDuringAnOutage(t *testing.T) {
 	for _, answer := range []wire.Op{wire.OpKept, wire.OpRefused} {
-		opt := map[wire.Op]AcquireOption{wire.OpKept: WithoutRenewal()}[answer]
-		eachExtension(t, opt, func(t *testing.T, e extension) {
-			e.w.remove("a:1")
-			_ = e.conn.Close()
-			lock := e.lock()
-			e.w.add("a:1")
-			p := e.w.reconnected()
+		bubble(t, func(t *testing.T) {
+			cl, p, w := openExact(t)
+			var locks *Locks
+			done := background(func() (err error) {
+				locks, err = cl.AcquireAll(t.Context(), []string{"a", "b"}, WithLease(time.Minute), WithAtLeast(2*time.Minute), WithoutRenewal())
+				return err
+			})
+			p.grant(p.expect(wire.OpAcquire), 1)
+			p.grant(p.expect(wire.OpAcquire), 2)
+			p.expect(wire.OpKeep)
+			w.remove("a:1")
+			_ = p.conn.Close()
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
+
+			w.add("a:1")
+			p = w.reconnected()
 			keep := p.expect(wire.OpKeep)
-			if keep.Lease < 57 {
+			if keep.Token != 1 || keep.Lease < 110 {
 				t.Errorf("%+v", keep)
 			}
-			if answer == wire.OpKept {
-				kept(p, keep)
-				p.expectQuiet(50 * time.Second)
-			} else {
-				p.reply(wire.Reply{Op: wire.OpRefused, Owner: keep.Owner, Code: wire.CodeBadLease})
-				if keep = p.expect(wire.OpKeep); keep.Lease != 6 {
-					t.Errorf("%+v", keep)
-				}
-			}
-			if err := lock.Err(); err != nil {
+			p.reply(wire.Reply{Op: answer, Owner: keep.Owner, Code: map[wire.Op]wire.Code{wire.OpRefused: wire.CodeBadLease}[answer]})
+			p.expectQuiet(30 * time.Second)
+			if err := locks.Err(); err != nil {
 				t.Error(err)
 			}
 		})
 	}
+}
+
+// After a long wait, a grant is renewed before its delivery, which leaves time to cancel it.
+func TestCancelledGrantIsNotRetried(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cl, p, _ := openExact(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		result := acquire(ctx, cl, "k", WithWait(time.Hour), WithRetry())
+		a := p.expect(wire.OpAcquireExt)
+		p.expectQuiet(5 * time.Minute)
+		p.reply(wire.Reply{Op: wire.OpGranted, Owner: a.Owner, Token: 7})
+		p.expect(wire.OpKeep)
+
+		cancel()
+		p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
+		if synctest.Wait(); len(result) == 0 || (<-result).err == nil {
+			t.Fatal("the acquire goes on after it was cancelled")
+		}
+		p.expectQuiet(time.Minute)
+	})
 }
 
 // The minimum of the first key starts with the grant of the last, when less than that is left of its lease.

@@ -120,7 +120,7 @@ func (m *multiAcquire) attempt(ctx context.Context) (*Locks, *Error) {
 	// A definite error promises that no key is held for the caller, so it needs every release to be confirmed.
 	for i, err := range locks.releaseEach(context.WithoutCancel(ctx), releaseUnused) {
 		if l := locks.locks[i]; err != nil {
-			longestLease := max(l.Lease(), seconds(wholeSeconds(m.config.atLeast))) // m.complete may have extended it
+			longestLease := seconds(wholeSeconds(m.config.firstLease())) // m.complete may have extended an earlier key's
 			until := time.Now().Add(longestLease)
 			failure = indeterminateUntil(failure, until, fmt.Sprintf("the release of %q was not confirmed", l.Key()))
 		}
@@ -137,7 +137,11 @@ func (m *multiAcquire) acquireEach(parent context.Context, locks *Locks) *Error 
 	defer context.AfterFunc(locks.ctx, cancel)()
 
 	for i, key := range m.keys {
-		l, err := m.clients[i].Acquire(ctx, key, append(m.opts, WithWait(m.waitLeft()), asPartOfSet())...)
+		opts := append(m.opts, WithWait(m.waitLeft()), asPartOfSet())
+		if i < len(m.keys)-1 {
+			opts = append(opts, asEarlierKey())
+		}
+		l, err := m.clients[i].Acquire(ctx, key, opts...)
 		if err != nil {
 			failure := newError("acquire", key, err, nil)
 			errors.As(err, &failure) // prefer the *Error in err
@@ -166,9 +170,8 @@ func (m *multiAcquire) complete(ctx context.Context, locks *Locks) *Error {
 	var extensions sync.WaitGroup
 	errs := make([]error, len(locks.locks))
 	for i, l := range locks.locks {
-		leaseTooShort := m.config.atLeast > l.Lease()
-		partlyUsed := i < len(locks.locks)-1 // only the last key still has its whole lease
-		extend := leaseTooShort || (m.config.atLeast > 0 && partlyUsed)
+		earlierKey := i < len(locks.locks)-1 // the first lease of the last key covers the minimum
+		extend := m.config.atLeast > 0 && earlierKey
 		timeout := l.joinSet(locks, m.config, extend)
 		if extend {
 			extensions.Go(func() { errs[i] = l.extendToMinimum(ctx, timeout) })
@@ -197,7 +200,7 @@ func (l *Lock) joinSet(set *Locks, config acquireConfig, extend bool) time.Durat
 	if config.atLeast > 0 {
 		l.holdUntil = now + config.atLeast
 	}
-	return minimumTimeout(l.validUntil - now)
+	return min((l.validUntil-now)/2, transportTimeout) // the other half is left to deliver the lock
 }
 
 // extendToMinimum renews the lock for its minimum hold. Without a reply in time, it leaves that to a

@@ -124,7 +124,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		if reply.Code.Fatal() {
 			k.scope = ScopeSession
 		}
-		k.settle(ErrRefused, refusal(reply))
+		k.settle(ErrRefused, k.refusalCause(reply))
 	case wire.OpAcquired, wire.OpGranted:
 		k.reply = *reply
 		k.generation = s.generation

@@ -79,7 +79,7 @@ var protocolRules = []struct{ rule, tests string }{
 	{"An acquire that returns to a new leader says how long it has already waited",
 		"TestAlreadyWaited TestWaitersKeepTheirOrder"},
 	{"A minimum hold is covered by the lease before the caller gets the lock",
-		"TestMinimumIsCoveredBeforeDelivery TestMinimumOfSeveralKeys"},
+		"TestFirstLeaseCoversTheMinimum TestMinimumOfSeveralKeys"},
 	{"The compensating release is never delayed",
 		"TestUnusedGrantIsReleasedAtOnce"},
 	{"Op, wait, lease, owner and key have fixed offsets and sizes; integers are big-endian",

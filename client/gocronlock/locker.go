@@ -102,11 +102,8 @@ func (l *Locker) acquire(ctx context.Context, key string) (*client.Lock, error) 
 }
 
 func (l *Locker) attempt(ctx context.Context, key string, wait time.Duration) (*client.Lock, error) {
-	// With a shorter lease, MinHold would depend on a renewal, which a scheduler that is cut off cannot make.
-	lease := max(client.DefaultLease, l.config.MinHold)
 	// A locker cannot stop a job, so the key must stay taken through an outage that outlasts the lease.
-	return l.client.Acquire(ctx, key, client.WithWait(wait), client.WithLease(lease),
-		client.WithAtLeast(l.config.MinHold), client.WithRenewalUntilRelease())
+	return l.client.Acquire(ctx, key, client.WithWait(wait), client.WithAtLeast(l.config.MinHold), client.WithRenewalUntilRelease())
 }
 
 type jobLock struct {

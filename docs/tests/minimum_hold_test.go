@@ -2,29 +2,26 @@ package tests
 
 import (
 	"fmt"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 )
 
-const (
-	cronJob       = "deploy/kubernetes/application/cronjob.yaml"
-	holdTablePage = "docs/clients.md"
-)
+const cronJob = "deploy/kubernetes/application/cronjob.yaml"
 
-// A holdSyntax has, for one language, a pattern for each option of a recipe with a minimum hold.
-type holdSyntax struct{ hold, wait, lease string }
-
-var holdSyntaxes = map[string]holdSyntax{
-	"shell":      {`--at-least,? (\d+[smh])\b`, `--wait,? (\w+)`, `--lease,? (\w+)`},
-	"Go":         {`WithAtLeast\((\d[^)]*)`, `WithWait\(([^)]*)`, `WithLease\(([^)]*)`},
-	"Python":     {`at_least=(\d+)`, `wait=(\d+)`, `lease=(\d+)`},
-	"TypeScript": {`atLeast(Ms: \d[^,}]*)`, `wait(Ms: [^,}]*)`, `lease(Ms: [^,}]*)`},
-	"Java":       {`atLeast\((Duration[^)]*)`, `waiting\(([^)]*)`, `withLease\(([^)]*)`},
+// holdSyntaxes has, for each language, the pattern of a minimum hold in a recipe.
+var holdSyntaxes = map[string]string{
+	"shell":      `holdfast,? lock.* --at-least,? (\d+[smh])\b`,
+	"Go":         `WithAtLeast\((\d[^)]*)`,
+	"Python":     `at_least=(\d+)`,
+	"TypeScript": `atLeast(Ms: \d[^,}]*)`,
+	"Java":       `atLeast\((Duration[^)]*)`,
 }
 
 // optionDuration returns the duration that the pattern finds in a recipe, or 0 without a match.
@@ -62,36 +59,38 @@ func latestStart(manifest string, wait time.Duration) time.Duration {
 	return late
 }
 
-func TestRecipesWithAMinimumHoldFitTheirWaitAndLeaseToIt(t *testing.T) {
-	const shortestLease = 15 * time.Second // with which docs/guarantees.md promises that no job is stopped
-	// Other lines only name the option. "Change X to Y" quotes a faulty recipe before the right one.
-	isRecipe := regexp.MustCompile(`(?i)holdfast,? lock|wait(ing\(|\(|=|Ms)|--wait \d`)
-	faultyQuote := regexp.MustCompile("(?i)change `[^`]*` to")
+// Readers change a recipe's schedule and keep its hold, so each says which intervals it suits, and where to find others.
+func TestRecipesWithAMinimumHoldNeedOnlyThatAndNameTheirInterval(t *testing.T) {
+	setsMore := regexp.MustCompile(`(?i)(wait|waiting|lease)(\(|=|Ms|,? \d)`)
+	linksToRule := regexp.MustCompile(`clients\.md#minimum-hold|"Minimum hold" in `)
+	// The first has only the command's examples, and the others quote old recipes.
+	exempt := []string{"docs/reference/cli.md", "docs/reference/earlier-releases.md", "docs/upgrading.md"}
 
 	found := map[string]bool{}
 	for _, name := range append(files(t, ".md"), cronJob, "client/example_holders_test.go") {
-		text := regexp.MustCompile(`\n\s+\.`).ReplaceAllString(read(t, name), ".") // Java's chains of calls
-		for line := range strings.Lines(faultyQuote.ReplaceAllString(text, "")) {
-			for language, syntax := range holdSyntaxes {
-				hold := optionDuration(syntax.hold, line)
-				if hold == 0 || !isRecipe.MatchString(line) {
-					continue
-				}
-				found[language] = true
+		if slices.Contains(exempt, name) {
+			continue
+		}
 
-				wait := optionDuration(syntax.wait, line)
-				lease := optionDuration(syntax.lease, line)
-				switch {
-				case wait != min(10*time.Second, hold/3).Truncate(time.Second):
-					t.Errorf("%s: a wait of %v can miss a run in a failover, or repeat it: %s", name, wait, line)
-				case lease < min(time.Minute, hold):
-					t.Errorf("%s: with a lease of %v, a late machine can repeat the run of one that is cut off: %s", name, lease, line)
-				case lease < shortestLease:
-					t.Errorf("%s: with a lease of %v, a brief outage stops the job: %s", name, lease, line)
-				case lease > max(hold, shortestLease):
-					t.Errorf("%s: with a lease of %v, a crash can cost the next run: %s", name, lease, line)
-				case name == cronJob && lease <= latestStart(text, wait)+wait:
-					t.Errorf("%s: a pod can start %v late and wait for %v, which outlasts the lease of %v", name, latestStart(text, wait), wait, lease)
+		for section := range strings.SplitSeq(read(t, name), "\n##") {
+			text := strings.Join(strings.Fields(strings.NewReplacer("//", "", " # ", " ").Replace(section)), " ")
+			for line := range strings.Lines(section) {
+				for language, syntax := range holdSyntaxes {
+					hold := optionDuration(syntax, line)
+					if hold == 0 {
+						continue
+					}
+					found[language] = true
+
+					interval := fmt.Sprintf("every %.0f minutes or less often", 2*hold.Minutes())
+					switch {
+					case setsMore.MatchString(line):
+						t.Errorf("%s: the recipe overrides a default that fits its hold: %s", name, line)
+					case !strings.Contains(text, interval):
+						t.Errorf("%s: the section %.40q lacks %q", name, text, interval)
+					case !linksToRule.MatchString(text):
+						t.Errorf(`%s: the section %.40q does not lead to "Minimum hold"`, name, text)
+					}
 				}
 			}
 		}
@@ -101,55 +100,12 @@ func TestRecipesWithAMinimumHoldFitTheirWaitAndLeaseToIt(t *testing.T) {
 	}
 }
 
-// Readers change a recipe's schedule and keep its values, so each says which intervals it suits, and where the others are.
-// Copies of the table's formula would drift apart.
-func TestAdviceOnAMinimumHoldLeadsToTheTable(t *testing.T) {
-	advisesWait := regexp.MustCompile(`wait of 10 s|--wait,? 10s|WithWait\(10\*|wait=10\b|waitMs: 10_000|waiting\(Duration.ofSeconds\(10\)`)
-	namesHold := regexp.MustCompile(`(?i)minimum hold|at[-_]?least`)
-	linksToTable := regexp.MustCompile(`clients\.md#minimum-hold|"Minimum hold" in `)
-	formula := regexp.MustCompile(`a third of (the hold|it|d|--at-least)\b`)
-	// The first has the table, and the others have tests of their own or quote an old recipe.
-	exempt := []string{holdTablePage, "docs/reference/cli.md", "docs/reference/earlier-releases.md"}
-
-	for _, name := range append(files(t, ".md"), cronJob, "client/acquireoptions.go", "client/example_holders_test.go") {
-		sections := []string{read(t, name)}
-		if path.Ext(name) == ".md" {
-			sections = strings.Split(sections[0], "\n##")
-		}
-		for _, section := range sections {
-			text := strings.Join(strings.Fields(strings.NewReplacer("//", "", " # ", " ").Replace(section)), " ")
-			if name != holdTablePage && formula.MatchString(text) {
-				t.Errorf("%s: the section %.40q repeats the formula", name, text)
-			}
-			if slices.Contains(exempt, name) || !advisesWait.MatchString(text) || !namesHold.MatchString(text) {
-				continue
-			}
-
-			if !linksToTable.MatchString(text) {
-				t.Errorf("%s: the section %.40q does not lead to the table", name, text)
-			}
-			hold := 60 * optionDuration(`a d of (\d+) minutes`, text) // in the comment of WithAtLeast
-			for _, syntax := range holdSyntaxes {
-				hold = max(hold, optionDuration(syntax.hold, text))
-			}
-			want := fmt.Sprintf("every %.0f minutes or less often", 2*hold.Minutes())
-			if hold > 0 && !strings.Contains(text, want) {
-				t.Errorf("%s: the section %.40q lacks %q", name, text, want)
-			}
-		}
-	}
-}
-
-func TestHelpHasTheFirstRowsOfTheMinimumHoldTable(t *testing.T) {
-	squeeze := strings.NewReplacer(" ", "", "|", "", "min", "m").Replace
-	help := squeeze(read(t, "docs/reference/cli.md"))
-	rows := matches(`(?m)^(\| every .*)$`, read(t, holdTablePage))
-	if len(rows) != 2 {
-		t.Fatalf("the table's rows are %q", rows)
-	}
-	for _, row := range rows {
-		if !strings.Contains(help, squeeze(row)+"\n") {
-			t.Errorf("holdfast lock --help lacks the row %s", row)
-		}
+func TestLatestPodOfTheCronJobEndsItsWaitWithinTheHold(t *testing.T) {
+	manifest := read(t, cronJob)
+	hold := optionDuration(holdSyntaxes["shell"], manifest)
+	wait := clientconf.DefaultWait(client.DefaultWait, hold)
+	late := latestStart(manifest, wait) + wait
+	if late >= hold || !strings.Contains(manifest, fmt.Sprintf(" %.0f s late", late.Seconds())) {
+		t.Errorf("a pod can ask for the key %v late, which the manifest must say and its hold of %v must exceed", late, hold)
 	}
 }

@@ -164,8 +164,9 @@ final class Adapter {
     }
 
     private LockOptions options() {
-        LockOptions options = LockOptions.waiting(millis("wait_ms")).withLease(millis("lease_ms"))
+        LockOptions options = LockOptions.defaults().withLease(millis("lease_ms"))
                 .withValue(text("value")).atLeast(millis("at_least_ms")).atMost(millis("at_most_ms"));
+        options = flag("unset_wait") ? options : options.withWait(millis("wait_ms"));
         options = number("limit") == 0 ? options : options.withLimit((int) number("limit"));
         options = flag("shared") ? options.shared() : options;
         options = flag("no_renew") ? options.withoutRenewal() : options;

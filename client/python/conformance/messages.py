@@ -93,6 +93,8 @@ def lock_options(command: Message) -> holdfast.LockOptions:
         "at_least": command.get("at_least_ms", 0) / 1000, "at_most": command.get("at_most_ms", 0) / 1000,
         "renew": not command.get("no_renew", False),
     }
+    if command.get("unset_wait"):
+        del options["wait"]
     if not command.get("forget") and not command.get("unwatched"):
         options["on_lost"] = lambda _: write(lost=command["id"])
     return options

@@ -266,13 +266,12 @@ def test_a_rejection_is_reported_although_another_address_of_the_name_has_no_nod
 def test_abandoned_grant_is_released_without_its_delay(world: World) -> None:
     call = world.acquire(at_least=60)
     world.reply("A", 7, 0)
-    world.reply("K")
     world.time = 40
     with pytest.raises(holdfast.Indeterminate):
         call.deliver()
     call.abandon()
     world.advance()
-    assert world.ops == "AKR"
+    assert world.ops == "AR"
 
 
 def test_replaced_cluster_ends_locks_and_gets_no_token(world: World) -> None:

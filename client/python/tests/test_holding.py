@@ -64,27 +64,30 @@ def test_copies_of_a_process_share_no_owner(world: World, waiting: bool) -> None
     assert len(owners) == 16 and owners[:8] != owners[8:]
 
 
-def test_minimum_is_in_the_lease_before_delivery(world: World) -> None:
-    call = world.acquire(at_least=59.5, lease=3)
+@pytest.mark.parametrize(("at_least", "first_lease"), [(59.5, 60), (2, 3)])
+def test_first_lease_covers_the_minimum(world: World, at_least: float, first_lease: int) -> None:
+    call = world.acquire(at_least=at_least, lease=3, wait=5)
+    assert world.requests[-1][1][1] == first_lease
     world.reply("A", 7, 0)
-    assert not call.task.done
-    world.reply("K")
     assert call.task.done and not call.task.error
     serve(world, 1.5)
-    assert keeps(world) == [(7, 60), (7, 3)]
+    assert keeps(world) == [(7, 3)]
 
 
-def test_minimum_within_the_lease_costs_no_request(world: World) -> None:
-    call = world.acquire(at_least=15, lease=15)
-    world.reply("A", 7, 0)
-    assert call.task.done and world.ops == "A"
+def extending(world: World, **options: float) -> Acquire:
+    """Grant two keys with a minimum hold, and leave the extension of the first unanswered."""
+    call = Acquire(world.engine, [b"a", b"b"], Spec(at_least=60, **options))
+    world.engine.start(call.task)
+    world.advance()
+    world.reply("A", 1, 0)
+    world.reply("A", 2, 0)
+    return call
 
 
 @pytest.mark.parametrize("answer, error", [("E", holdfast.Refused), ("N", holdfast.Indeterminate),
                                            ("", holdfast.Cancelled)])
-def test_failed_extension_frees_the_key_at_once(world: World, answer: str, error: type) -> None:
-    call = world.acquire(at_least=60)
-    world.reply("A", 7, 0)
+def test_failed_extension_frees_the_keys_at_once(world: World, answer: str, error: type) -> None:
+    call = extending(world)
     if answer == "E":
         world.session.received(b"E\1" + world.requests[-1][1][1].to_bytes(8) + b"too long\n")
     elif answer:
@@ -92,21 +95,20 @@ def test_failed_extension_frees_the_key_at_once(world: World, answer: str, error
     else:
         world.engine.cancel(call.task)
     world.advance()
-    assert isinstance(call.task.error, error) and world.ops == "AKR"
+    assert isinstance(call.task.error, error) and world.ops == "AAKRR"
 
 
 def test_unanswered_extension_goes_on_after_delivery(world: World) -> None:
-    call = world.acquire(at_least=60, wait=0, renew=False)
-    world.reply("A", 7, 0)
+    call = extending(world, wait=0, renew=False)
     world.advance(3.5)
     call.deliver()
     assert call.task.done and not call.task.error
     serve(world, 20)
-    assert len(keeps(world)) > 1 and set(keeps(world)) == {(7, 60)} and not call.leases[0].failure()
+    assert len(keeps(world)) > 1 and set(keeps(world)) == {(1, 60)} and not call.leases[0].failure()
 
 
 def test_minimum_of_several_keys_starts_with_the_last(world: World) -> None:
-    call = two_keys(world, at_least=5, lease=6)
+    call = two_keys(world, at_least=5, lease=6, wait=30)
     serve(world, 0.1)
     assert keeps(world) == [(1, 6)] and [lease.hold_until for lease in call.leases] == pytest.approx([15, 15])
 

@@ -42,7 +42,7 @@ function signalFor(id) {
 
 function lockOptions(command) {
   return {
-    waitMs: command.wait_ms,
+    waitMs: command.unset_wait ? undefined : command.wait_ms,
     leaseMs: command.lease_ms,
     atLeastMs: command.at_least_ms,
     atMostMs: command.at_most_ms,

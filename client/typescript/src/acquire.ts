@@ -18,7 +18,7 @@ import type { Runtime } from "./runtime";
 import type { Session } from "./session";
 import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
-import { isShort, MAX_SHORT_MS, ReplyOp, RequestOp } from "./wire";
+import { isShort, MAX_SHORT_MS, RefusalCode, ReplyOp, RequestOp } from "./wire";
 import type { GrantReply, Request } from "./wire";
 
 /** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
@@ -31,6 +31,8 @@ export interface Grant extends GrantRef {
   slot: number;
   /** The earliest time at which the lease can have started. */
   leaseStart: number;
+  /** The length of that first lease. */
+  leaseMs: number;
   receivedAt: number;
   /** The start of a minimum hold, on the plain monotonic clock. */
   heldSince: number;
@@ -46,13 +48,17 @@ export class Acquisition {
   /** Whether an earlier request of this call was redirected, or its outcome is unknown. */
   #resent = false;
 
-  /** The wait counts from `since`, which precedes the call if it is one of several keys. */
+  /**
+   * The wait counts from `since`, which precedes the call if it is one of several keys. `leaseMs` is the first lease,
+   * which may exceed that of the settings to cover the minimum hold.
+   */
   constructor(
     private readonly runtime: Runtime,
     private readonly key: string,
     private readonly settings: LockSettings,
     private readonly signals: Signals,
     since: number,
+    private readonly leaseMs: number,
   ) {
     this.#deadline = since + settings.waitMs + TRANSPORT_TIMEOUT_MS;
     this.#sendDeadline = settings.waitMs > 0 ? since + settings.waitMs : this.#deadline;
@@ -101,6 +107,11 @@ export class Acquisition {
 
   #timeout(): TimeoutError {
     return new TimeoutError(`${this.#name}: the key was not free within ${this.settings.waitMs} ms`);
+  }
+
+  #refusal(reply: { code: number; text: string }): Error {
+    const concernsMinimum = reply.code === RefusalCode.BadLease && this.leaseMs > this.settings.leaseMs;
+    return refusal(concernsMinimum ? `atLeastMs: ${this.#name}` : this.#name, reply);
   }
 
   #addOrphan(attempt: Exchange, queuedUntil: number): void {
@@ -156,7 +167,7 @@ export class Acquisition {
         case ReplyOp.Busy:
           throw new BusyError(`${this.#name}: ${outcome.reason ?? "the queue or the server is full"}; try again later`);
         case ReplyOp.Refused:
-          throw refusal(this.#name, outcome);
+          throw this.#refusal(outcome);
         case "unknown":
           this.#addOrphan(exchange, waitEnd(exchange));
           throw this.#indeterminate(outcome.cause.message, outcome.cause);
@@ -182,8 +193,8 @@ export class Acquisition {
 
   #build(session: Session, time: number): Request | undefined {
     if (time >= this.#sendDeadline || aborted(this.signals)) return undefined;
-    const { key, settings } = this;
-    const { leaseMs, limit, value } = settings;
+    const { key, settings, leaseMs } = this;
+    const { limit, value } = settings;
 
     // The server gets only what is left of the wait, and 0 stays 0 (rules wire-wait and wait-zero).
     const waitMs = Math.min(Math.ceil(this.#sendDeadline - time), settings.waitMs);
@@ -252,6 +263,7 @@ export class Acquisition {
       generation: session.generation,
       // The server's clock measures the wait. It may run fast, but no lease starts after its grant has arrived.
       leaseStart: Math.min(sentAt + reply.waitedMs, settledAt),
+      leaseMs: this.leaseMs,
       receivedAt: settledAt,
       heldSince: monotonic(),
     };
@@ -259,16 +271,16 @@ export class Acquisition {
 
   /** The final validity check. A grant that fails it is released. */
   async #deliver(exchange: Exchange, grant: Grant): Promise<Grant> {
-    const { signals, settings } = this;
+    const { signals, leaseMs } = this;
     const { connector, releaser } = this.runtime;
     if (grant.receivedAt - exchange.sentAt > MAX_SHORT_MS) {
       // The clocks may have drifted apart by more than the margin (rule long-wait). Without a renewal, the
       // lease counts as expired.
-      grant.leaseStart = await keep(connector, grant, settings.leaseMs, this.#deadline, signals).catch(() => -Infinity);
+      grant.leaseStart = await keep(connector, grant, leaseMs, this.#deadline, signals).catch(() => -Infinity);
     }
 
     const gaveUp = aborted(signals);
-    const deadline = Math.min(this.#deadline, leaseDeadline(grant.leaseStart, settings.leaseMs));
+    const deadline = Math.min(this.#deadline, leaseDeadline(grant.leaseStart, leaseMs));
     const valid = now() < deadline && grant.generation === connector.generation;
     if (valid && !gaveUp) return grant;
 

@@ -71,7 +71,10 @@ export interface CallOptions {
 }
 
 export interface LockOptions extends CallOptions {
-  /** How long to wait for the key, up to 24 hours. 0 makes one immediate attempt. The default is 30 s. */
+  /**
+   * How long to wait for the key, up to 24 hours. 0 makes one immediate attempt. The default is 30 s, but at most a
+   * third of `atLeastMs`.
+   */
   waitMs?: number;
   /** How long the cluster keeps the lock after its last renewal, from 1 s to 24 hours. The default is 15 s. */
   leaseMs?: number;

@@ -2,8 +2,9 @@
 
 import { Acquisition } from "./acquire";
 import { TRANSPORT_TIMEOUT_MS } from "./call";
-import { IndeterminateError, LockLostError, messageOf, quote } from "./errors";
+import { IndeterminateError, LockLostError, messageOf } from "./errors";
 import type { RefusedError } from "./errors";
+import { coveringLease } from "./input";
 import type { LockSettings } from "./input";
 import { HeldLock } from "./lock";
 import { HeldLockSet } from "./lockset";
@@ -45,24 +46,10 @@ export async function acquireOne(
   settings: LockSettings,
   signals: Signals,
 ): Promise<HeldLock> {
-  const since = now();
-  const grant = await new Acquisition(runtime, key, settings, signals, since).run();
+  const grant = await new Acquisition(runtime, key, settings, signals, now(), coveringLease(settings)).run();
   const lock = new HeldLock(runtime, grant, settings);
-  if (settings.atLeastMs <= settings.leaseMs) {
-    void lock.start(lock); // the lease covers the minimum hold, so there is no extension to wait for
-    return lock;
-  }
-
-  try {
-    await startHolding([lock], since + settings.waitMs + TRANSPORT_TIMEOUT_MS, [...signals, lock.signal]);
-    if (lock.lost) throw lock.lost;
-    return lock;
-  } catch (cause) {
-    const released = await lock.discard();
-    const lost = cause instanceof LockLostError;
-    if (released && !lost) throw cause;
-    throw new IndeterminateError(`acquire ${quote(key)}: the grant could not be used: ${messageOf(cause)}`, { cause });
-  }
+  void lock.start(lock); // the lease covers the minimum hold, so there is no extension to wait for
+  return lock;
 }
 
 /**
@@ -83,7 +70,9 @@ export async function acquireAll(
 
     try {
       for (const key of keys) {
-        const acquire = () => new Acquisition(runtime, key, settings, allSignals, since).run();
+        // A caller that dies while it waits for a later key has done no work, so only the last needs the long lease.
+        const leaseMs = key === keys.at(-1) ? coveringLease(settings) : settings.leaseMs;
+        const acquire = () => new Acquisition(runtime, key, settings, allSignals, since, leaseMs).run();
         const grant = await runtime.observer.time("acquire", key, acquire);
         const lock = new HeldLock(runtime, grant, settings);
         lock.onLoss((error) => loss.abort(error));

@@ -125,15 +125,29 @@ const LOCK_OPTIONS = [
   "waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "atMostMs", "retry", "autoRenew", "signal",
 ];
 
+const DEFAULT_WAIT_MS = 30_000;
+
+/** Returns a wait that cannot outlast another machine's minimum hold, after which the job would run again. */
+function defaultWait(atLeastMs: number): number {
+  if (atLeastMs === 0) return DEFAULT_WAIT_MS;
+  const waitMs = Math.min(DEFAULT_WAIT_MS, atLeastMs / 3);
+  return waitMs >= 1000 ? waitMs : 0; // a shorter wait can end before a healthy client has connected
+}
+
+/** Returns the lease that covers the minimum hold, even if the holder is cut off or dies before its first renewal. */
+export function coveringLease({ leaseMs, atLeastMs }: LockSettings): number {
+  return Math.max(leaseMs, atLeastMs);
+}
+
 export function checkLockOptions(options: LockOptions): LockSettings {
   checkOptions(options, LOCK_OPTIONS);
   const {
-    waitMs = 30_000,
     leaseMs = 15_000,
     limit = 1,
     shared = false,
     value = "",
     atLeastMs = 0,
+    waitMs = defaultWait(checkDuration("atLeastMs", atLeastMs)),
     retry = true,
     autoRenew = true,
   } = options;

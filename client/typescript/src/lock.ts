@@ -82,7 +82,7 @@ export class HeldLock implements Lock {
     this.#grant = grant;
     this.#settings = settings;
     this.#told = runtime.observer.hasLostHook;
-    this.#validUntil = leaseDeadline(grant.leaseStart, settings.leaseMs);
+    this.#validUntil = leaseDeadline(grant.leaseStart, grant.leaseMs);
     this.#nextRenewal = grant.leaseStart + renewalInterval(settings.leaseMs);
 
     runtime.track(this);
@@ -137,7 +137,7 @@ export class HeldLock implements Lock {
    * with the answer, which is nothing or a refusal. It stays pending if the lock ends first.
    */
   start(last: HeldLock): Promise<RefusedError | undefined> | undefined {
-    const { atLeastMs, atMostMs, leaseMs, autoRenew } = this.#settings;
+    const { atLeastMs, atMostMs, autoRenew } = this.#settings;
     this.#autoRenew = autoRenew;
     if (atLeastMs > 0) this.#holdUntil = last.#grant.heldSince + atLeastMs;
     if (atMostMs > 0) {
@@ -146,8 +146,7 @@ export class HeldLock implements Lock {
     }
 
     // The minimum counts from the last grant, and the lease of an earlier key began before that.
-    const earlierKey = this !== last;
-    const leaseCoversMinimum = earlierKey ? atLeastMs === 0 : atLeastMs <= leaseMs;
+    const leaseCoversMinimum = this === last || atLeastMs === 0;
     const stale = !autoRenew && this.#validUntil < last.#validUntil - STALE_MS;
     if (leaseCoversMinimum && !stale) return undefined;
 

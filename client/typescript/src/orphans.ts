@@ -2,6 +2,7 @@
 
 import { TRANSPORT_TIMEOUT_MS } from "./call";
 import type { Exchange } from "./exchange";
+import { coveringLease } from "./input";
 import type { LockSettings } from "./input";
 import { find } from "./requests";
 import type { Runtime } from "./runtime";
@@ -99,7 +100,8 @@ export class Orphans {
 
   async #followUp(): Promise<void> {
     const { closed } = this.runtime.connector;
-    const { waitMs, leaseMs } = this.settings;
+    const { waitMs } = this.settings;
+    const leaseMs = coveringLease(this.settings);
     const expiry = Math.max(this.#waitEnd, now()) + leaseMs + TRANSPORT_TIMEOUT_MS;
 
     // An attempt may have been granted together with the last one, and the caller may close the client at once.

@@ -54,6 +54,7 @@ export const enum ReplyOp {
 
 /** The codes of the refusals that the client treats specially. */
 export const enum RefusalCode {
+  BadLease = 2,
   BadVersion = 6,
   Unsupported = 15,
   SessionLimit = 16,

@@ -57,27 +57,18 @@ describe("owners differ between processes", () => {
 });
 
 describe("the minimum hold", { concurrency: true }, () => {
-  it("is in the lease before the lock is delivered", async (t) => {
-    const { client, keeps } = await start(t);
-    await client.acquire("covered", { ...OPTIONS, atLeastMs: OPTIONS.leaseMs });
-    await client.acquire("k", OPTIONS);
-    assert.deepEqual(keeps.map(([token, ms]) => [token, ms > 3_000_000]), [[2n, true]]);
-  });
-
   const failures = [
     ["refused", ({ reply }) => reply("E", [1]), RefusedError],
     ["not held", ({ reply }) => reply("N"), IndeterminateError],
     ["cancelled", (_, controller) => controller.abort(), { name: "AbortError" }],
   ];
   for (const [name, answer, error] of failures) {
-    it(`frees the key at once if its renewal is ${name}`, async (t) => {
+    it(`frees the keys at once if the renewal of the first is ${name}`, async (t) => {
       const { leader, client } = await start(t);
-      for (const acquire of [(options) => client.acquire("k", options), (options) => client.acquireAll(["a", "b"], options)]) {
-        const controller = new AbortController();
-        leader.on.L = (request) => answer(request, controller);
-        await assert.rejects(acquire({ ...OPTIONS, retry: false, signal: controller.signal }), error);
-        assert.equal(leader.grants.size, 0);
-      }
+      const controller = new AbortController();
+      leader.on.L = (request) => answer(request, controller);
+      await assert.rejects(client.acquireAll(["a", "b"], { ...OPTIONS, retry: false, signal: controller.signal }), error);
+      assert.equal(leader.grants.size, 0);
     });
   }
 
@@ -85,7 +76,7 @@ describe("the minimum hold", { concurrency: true }, () => {
     const { leader, client, keeps } = await start(t);
     const answer = leader.on.L;
     leader.on.L = () => undefined;
-    assert.ok((await client.acquire("k", { ...OPTIONS, waitMs: 0, autoRenew: false })).held);
+    assert.ok((await client.acquireAll(["a", "b"], { ...OPTIONS, waitMs: 0, autoRenew: false })).held);
     leader.on.L = answer;
     await eventually(() => keeps.some(([, ms]) => ms > 3_000_000));
   });
@@ -129,7 +120,7 @@ it("a later key waits only for the rest of the wait", async (t) => {
 });
 
 describe("an earlier key starts a new lease when the last is granted", () => {
-  for (const options of [{ atLeastMs: 1000 }, { atLeastMs: 0, autoRenew: false }]) {
+  for (const options of [{ atLeastMs: 1000, waitMs: 30_000 }, { atLeastMs: 0, autoRenew: false }]) {
     it(`with ${JSON.stringify(options)}`, async (t) => {
       const { leader, client, keeps } = await start(t);
       leader.on.X = (request) => {

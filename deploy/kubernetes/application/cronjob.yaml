@@ -5,15 +5,15 @@ metadata:
   name: invoices
 spec:
   schedule: "0 * * * *"
-  # With the retries and their --wait, a pod can ask for the key 410 s late. Keep that time below both --at-least and
-  # --lease, or a late pod can repeat the run. The values below suit a job that runs every 20 minutes or less often.
-  # For another interval, take --at-least, --lease and --wait from "Minimum hold" in docs/clients.md.
+  # With the retries and their waits, a pod can ask for the key 490 s late. Keep that time below --at-least, or a late
+  # pod can repeat the run. The values below suit a job that runs every 20 minutes or less often. For another interval,
+  # see "Minimum hold" in docs/clients.md.
   startingDeadlineSeconds: 300
   jobTemplate:
     spec:
       # Retry only if holdfast was unreachable. After a failed run the key is still taken, so a retry would
       # skip the work and report success. For --once, start from docs/scheduled-jobs.md#kubernetes instead:
-      # this podFailurePolicy and the short --wait would keep a new pod from taking over a failed or deleted one.
+      # this podFailurePolicy would keep a new pod from taking over a failed or deleted one.
       backoffLimit: 3
       podFailurePolicy:
         rules:
@@ -27,7 +27,7 @@ spec:
           containers:
             - name: invoices
               image: billing
-              command: [holdfast, lock, billing/invoices, --wait, 10s, --lease, 10m, --at-least, 10m, --conflict-exit-code, "0", --]
+              command: [holdfast, lock, billing/invoices, --at-least, 10m, --conflict-exit-code, "0", --]
               args: [/app/invoices]
               envFrom:
                 - configMapRef: {name: holdfast-client}

@@ -28,6 +28,7 @@ type Command struct {
 	Keys      []string `json:"keys,omitempty"`
 	WaitMS    int      `json:"wait_ms"`
 	LeaseMS   int      `json:"lease_ms"`
+	UnsetWait bool     `json:"unset_wait,omitempty"`
 	Retry     bool     `json:"retry,omitempty"`
 	Limit     int      `json:"limit,omitempty"`
 	Shared    bool     `json:"shared,omitempty"`

@@ -2,6 +2,7 @@ package faulty
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
@@ -33,6 +34,9 @@ func (a *acquisition) setDeadlines(start time.Time) {
 func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Time) (*lock, string) {
 	if (wire.ValidKey(cmd.Key) != nil || wire.ValidValue(cmd.Value) != nil) && !c.has("unchecked-text") {
 		return nil, adapter.Refused
+	}
+	if cmd.UnsetWait {
+		cmd.WaitMS = c.defaultWaitMS(cmd.AtLeastMS)
 	}
 	a := &acquisition{Client: c, Command: cmd, start: start, owner: c.newAcquireOwner()}
 	a.setDeadlines(start)
@@ -70,6 +74,25 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 	}
 }
 
+func (c *Client) defaultWaitMS(atLeastMS int) int {
+	switch {
+	case atLeastMS == 0 || c.has("wait-outlasts-minimum"):
+		return 30_000
+	case atLeastMS < 3000:
+		return 0
+	}
+	return min(30_000, atLeastMS/3)
+}
+
+// firstLease returns the lease to acquire with, given the caller's.
+func (a *acquisition) firstLease(lease time.Duration) time.Duration {
+	earlierKey := len(a.Keys) > 0 && a.Key != slices.Max(a.Keys)
+	if earlierKey || a.has("short-first-lease") {
+		return lease
+	}
+	return max(lease, millis(a.AtLeastMS))
+}
+
 // startOver ends an attempt that got no valid reply, and reports whether another follows.
 func (a *acquisition) startOver(s *session) bool {
 	if a.has("close-current-session") {
@@ -99,6 +122,7 @@ func (a *acquisition) encode(s *session) wire.Request {
 	case a.has("round-down"):
 		wait = wait.Truncate(time.Second)
 	}
+	lease = a.firstLease(lease)
 	if a.has("clamp-lease") {
 		lease = min(lease, 255*time.Second)
 	}
@@ -190,7 +214,7 @@ func (a *acquisition) deliver(s *session, rep wire.Reply, sent time.Time) (*lock
 	if granted.After(now) && !a.has("unbounded-waited-ms") || a.has("lease-from-grant-reply") {
 		granted = now
 	}
-	l.extend(granted)
+	l.extend(granted.Add(a.firstLease(l.lease) - l.lease))
 	valid := l.held() || a.has("deliver-expired")
 	if now.Sub(sent) > 255*time.Second && !a.has("trust-long-wait") {
 		valid = l.keepFor(l.lease) == ""

@@ -301,11 +301,14 @@ func allHeld(locks []*lock) bool {
 func (c *Client) extendToMinimum(cmd adapter.Command, locks ...*lock) string {
 	for _, l := range locks {
 		l.holdUntil = time.Now().Add(millis(cmd.AtLeastMS))
-		if cmd.AtLeastMS <= cmd.LeaseMS || c.has("minimum-only-at-release") {
+		coveredByFirstLease := len(cmd.Keys) == 0 || l.key == slices.Max(cmd.Keys)
+		if cmd.AtLeastMS == 0 || coveredByFirstLease || c.has("minimum-only-at-release") {
 			continue
 		}
 		if kind := l.keepFor(millis(cmd.AtLeastMS)); kind != "" && !c.has("ignore-refused-minimum") {
-			l.release(0)
+			for _, l := range locks {
+				l.release(0)
+			}
 			return kind
 		}
 	}

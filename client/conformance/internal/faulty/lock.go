@@ -33,7 +33,10 @@ type lock struct {
 func (l *lock) extend(from time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.deadline, l.ticks = from.Add(l.lease-l.lease/10), 0
+	if deadline := from.Add(l.lease - l.lease/10); deadline.After(l.deadline) { // a keep never shortens a lease
+		l.deadline = deadline
+	}
+	l.ticks = 0
 }
 
 func (l *lock) end() {

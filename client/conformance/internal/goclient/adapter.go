@@ -159,8 +159,11 @@ func (a *Adapter) hold(cmd adapter.Command, lock held, emit func(adapter.Reply))
 
 func options(cmd adapter.Command) []client.AcquireOption {
 	opts := []client.AcquireOption{
-		client.WithWait(millis(cmd.WaitMS)), client.WithLease(millis(cmd.LeaseMS)),
-		client.WithValue(cmd.Value), client.WithAtLeast(millis(cmd.AtLeastMS)), client.WithAtMost(millis(cmd.AtMostMS)),
+		client.WithLease(millis(cmd.LeaseMS)), client.WithValue(cmd.Value),
+		client.WithAtLeast(millis(cmd.AtLeastMS)), client.WithAtMost(millis(cmd.AtMostMS)),
+	}
+	if !cmd.UnsetWait {
+		opts = append(opts, client.WithWait(millis(cmd.WaitMS)))
 	}
 	if cmd.NoRenew {
 		opts = append(opts, client.WithoutRenewal())

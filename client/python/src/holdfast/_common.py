@@ -33,12 +33,12 @@ TRANSIENT = (Timeout, Busy, Indeterminate, Unavailable)  # what a campaign outla
 class LockOptions(TypedDict, total=False):
     """The keyword arguments of lock, acquire and campaign. Durations are seconds or timedeltas."""
 
-    wait: Duration  # for the key, 0 to 24 h; 0 is one immediate attempt. Default 30
+    wait: Duration  # for the key, 0 to 24 h; 0 is one immediate attempt. Default 30, or less with at_least
     lease: Duration  # for which the key stays taken if the holder dies, 1 s to 24 h. Default 15
     limit: int  # the most holders, for a semaphore. Default 1
     shared: bool  # a read lock; a plain lock on the same key is the write lock
     value: str  # listed with the holder
-    at_least: Duration  # the key stays taken for this long after the grant
+    at_least: Duration  # the key stays taken this long after the grant. The default wait is at most a third of it
     at_most: Duration  # the lock is lost this long after the grant, and its renewal ends. Default 0, no limit
     grace: Duration  # by which `expiring` precedes `lost`. Default a fifth of the lease, at most 2
     renew: bool  # automatically. Default True

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 )
 
 // lockConfig holds the arguments of "holdfast lock".
@@ -60,7 +61,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
   holdfast lock accounts/7 accounts/9 -- ./transfer.sh
   holdfast lock db-migration --wait 0s -- sh -c './migrate --fence $HOLDFAST_TOKEN'
   # for a job that runs every 10 minutes or less often
-  holdfast lock backup --wait 10s --lease 1m --at-least 5m -E 0 -- ./backup.sh`,
+  holdfast lock backup --at-least 5m -E 0 -- ./backup.sh`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			_, _, err := lockArgs(cmd, args)
 			return err
@@ -83,7 +84,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	cfg.dialer = connect.ClientFlags(env, cmd)
 	cfg.lockRequest = requestFlags(env, cmd, client.DefaultLease, "Lease duration: how long the lock stays held if this process dies")
 	flags := env.Flags(cmd)
-	flags.Duration(&cfg.atLeast, "at-least", "Keep the key taken until this long after the grant, even if the command exits sooner; up to 24h")
+	flags.Duration(&cfg.atLeast, "at-least", "Keep the key taken until this long after the grant, even if the command exits sooner; up to 24h. The default --wait is then at most a third of it")
 	flags.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
 	flags.WholeSeconds(&cfg.once, "once", "Skip the command if it has succeeded under this key within this period; 1s to 24h")
 	flags.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
@@ -117,6 +118,9 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 
 		if err := checkFlagVariables(env, cmd); err != nil {
 			return err
+		}
+		if !cfg.given("wait") {
+			cfg.wait = clientconf.DefaultWait(cfg.wait, cfg.atLeast)
 		}
 		if err := cfg.prepareOnce(env); err != nil {
 			return err

@@ -140,6 +140,26 @@ func TestAtLeastCountsFromTheGrant(t *testing.T) {
 	}
 }
 
+func TestDefaultWaitEndsWithinTheMinimumHold(t *testing.T) {
+	for flags, want := range map[string]time.Duration{
+		"":                          30 * time.Second,
+		"--at-least 30s":            10 * time.Second,
+		"--at-least 10m":            30 * time.Second,
+		"--at-least 2s":             0,
+		"--at-least 30s --wait 30s": 30 * time.Second,
+		"--at-least 30s --wait 0s":  0,
+	} {
+		var wait time.Duration
+		runLockOpening(t, func(_ context.Context, cfg *lockConfig) (locker, error) {
+			wait = cfg.wait
+			return nil, exit.Errorf(exit.Unavailable, "no cluster")
+		}, "true", strings.Fields(flags)...)
+		if wait != want {
+			t.Errorf("%q: the wait is %v, want %v", flags, wait, want)
+		}
+	}
+}
+
 func TestSurvivingProcessIsReportedAndKeepsTheLease(t *testing.T) {
 	for _, result := range []supervise.Result{{Code: 3}, {Lost: true, Overran: true}, {Stopped: true}} {
 		result.Remains = true

@@ -88,10 +88,9 @@ class Acquire:
             if spec.at_most:
                 lease.maximum = MaximumHold(lease, now + spec.at_most)
 
-            # An earlier key has used a part of its lease, so the rest may not cover even a short minimum.
-            covered = spec.lease if lease is last else 0
+            # The first lease of the last key covers the minimum. An earlier key's is shorter, or partly used.
             stale = not spec.renew and lease.renewer.renewed_at < last.renewer.renewed_at - STALE_AFTER
-            if spec.at_least > covered or stale:
+            if lease is not last and (spec.at_least or stale):
                 lease.renewer.request_minimum()
 
     def _await_minimum(self) -> Steps[None]:
@@ -139,6 +138,10 @@ class Acquire:
     @staticmethod
     def _name(key: bytes) -> str:
         return f"acquire {key.decode()!r}"
+
+    def _first_lease(self, key: bytes) -> int:
+        """Return the lease to acquire with. A caller that dies while it waits for a later key has done no work."""
+        return self.spec.covering_lease if key == self.keys[-1] else self.spec.lease
 
     def _acquire(self, key: bytes) -> Steps[Lease]:
         """Acquire one key, with a new attempt after each that is indeterminate."""
@@ -255,14 +258,17 @@ class Acquire:
                     raise
 
             if not isinstance(reply, wire.Moved):
-                raise self._not_granted(reply)
+                raise self._not_granted(key, reply)
             again = True
 
-    def _not_granted(self, reply: wire.Reply) -> Error:
+    def _not_granted(self, key: bytes, reply: wire.Reply) -> Error:
         if isinstance(reply, wire.Busy):
             return Busy(reply.cause or "the key's queue or the server is full, try again later")
         if isinstance(reply, wire.Refused):
-            return refusal(reply)
+            refused = refusal(reply)
+            if reply.code == wire.CODE_BAD_LEASE and self._first_lease(key) > self.spec.lease:
+                refused.args = (f"at_least: {refused}",)
+            return refused
         if self.task.cancelled:  # the server confirms a cancellation with a timeout
             return self.engine.interruption()
         return self._timeout()
@@ -270,12 +276,13 @@ class Acquire:
     def _encode(self, session: Session, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
         """Return the frame to write now, and the wait in it."""
         spec = self.spec
-        extended = spec.limit != 1 or spec.value or max(spec.wait, spec.lease) > wire.MAX_SECONDS_V1
-        if extended:
-            require_version2(session, "a limit, a shared lock, a value, or a wait or lease over 255 s")
         if spec.at_least and session.peer.oldest < 2:
             raise Unsupported("at_least needs protocol version 2 on every node; upgrade the cluster",
                               wire.CODE_UNSUPPORTED)
+        lease = self._first_lease(key)
+        extended = spec.limit != 1 or spec.value or max(spec.wait, lease) > wire.MAX_SECONDS_V1
+        if extended:
+            require_version2(session, "a limit, a shared lock, a value, or a wait or lease over 255 s")
 
         # Only what is left of the wait is sent. It is 0 only if the caller has asked for an immediate attempt.
         now = self.engine.now()
@@ -289,11 +296,11 @@ class Acquire:
         # Milliseconds need version 2 only on the leader. Without it, the wait is rounded up instead of refused.
         precise = (late or fractional) and session.peer.version2
         if not extended and not precise:
-            return wire.encode_acquire(owner, key, wait=whole_seconds, lease=spec.lease), whole_seconds
+            return wire.encode_acquire(owner, key, wait=whole_seconds, lease=lease), whole_seconds
 
         queued_ms = int((now - self.began) * 1000) if late else 0
         frame = wire.encode_acquire_ext(owner, key, spec.value, wait_ms=math.ceil(left * 1000),
-                                        lease_ms=spec.lease * 1000, limit=spec.limit, queued_ms=queued_ms)
+                                        lease_ms=lease * 1000, limit=spec.limit, queued_ms=queued_ms)
         return frame, left
 
     def _await_reply(self, request: Request) -> Steps[None]:
@@ -321,16 +328,17 @@ class Acquire:
         now = engine.now()
         waited = reply.waited_ms / 1000
         lease_start = min(sent_at + waited, now)
+        length = self._first_lease(grant.key)
 
         # During a long wait the clocks may have drifted apart, so only a renewal gives a safe start.
         long_wait = max(now - sent_at, waited) > wire.MAX_SECONDS_V1
         if long_wait:
             try:
-                lease_start = yield from grant.keep(self.spec.lease, self.deadline)
+                lease_start = yield from grant.keep(length, self.deadline)
             except Error:
                 lease_start = -math.inf  # the lease counts as lost
 
-        lease = Lease(grant, reply.slot, self.spec, self.group, lease_start)
+        lease = Lease(grant, reply.slot, self.spec, self.group, lease_start, length)
         if self.task.cancelled or engine.closing:
             lease.discard()
             raise engine.interruption()

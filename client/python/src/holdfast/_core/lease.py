@@ -47,7 +47,7 @@ class Group:
 class Lease:
     """The client's view of one grant. Once it has ended, it stays ended."""
 
-    def __init__(self, grant: Grant, slot: int, spec: Spec, group: Group, began: float) -> None:
+    def __init__(self, grant: Grant, slot: int, spec: Spec, group: Group, began: float, length: int) -> None:
         self.engine = grant.engine
         self.grant = grant
         self.slot = slot
@@ -55,7 +55,7 @@ class Lease:
         self.group = group
 
         # The validity, which the holder's thread uses too.
-        self.valid_until = lease_deadline(began, spec.lease)
+        self.valid_until = lease_deadline(began, length)
         self.lost_reason: str | None = None
         self.told_to_stop = False
         self.released = False  # the release was requested

@@ -6,12 +6,14 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
+from types import EllipsisType
 
 from . import wire
 
 Duration = float | timedelta
 DEFAULT_PORT = 7420
 DAY = 86400
+DEFAULT_WAIT = 30
 CONNECT_TIMEOUT = 1.0  # for each step: connecting, TLS, the hello, and the rest of the handshake
 _HOST = re.compile(r"(\w[\w-]{0,62}\.)*\w[\w-]{0,62}\.?", re.ASCII)
 # In an address, a secret may follow the start of a query, of a fragment or of such an option, or its own prefix.
@@ -37,9 +39,9 @@ class Spec:
 
     __slots__ = ("wait", "lease", "limit", "value", "at_least", "at_most", "grace", "renew", "retry")
 
-    def __init__(self, *, wait: Duration = 30, lease: Duration = 15, limit: int = 1, shared: bool = False,
-                 value: str = "", at_least: Duration = 0, at_most: Duration = 0, grace: Duration | None = None,
-                 renew: bool = True, retry: bool = True) -> None:
+    def __init__(self, *, wait: Duration | EllipsisType = ..., lease: Duration = 15, limit: int = 1,
+                 shared: bool = False, value: str = "", at_least: Duration = 0, at_most: Duration = 0,
+                 grace: Duration | None = None, renew: bool = True, retry: bool = True) -> None:
         if not isinstance(limit, int) or not 1 <= limit <= 65535:
             raise ValueError(f"limit {limit!r} is out of range, use a whole number from 1 to 65535")
 
@@ -50,11 +52,11 @@ class Spec:
         if shared and limit != 1:
             raise ValueError("a shared lock has no limit, pass either shared or limit")
 
-        self.wait = seconds("wait", wait)
         self.lease = lease_seconds(lease)
         self.limit = wire.UNLIMITED if shared else limit
         self.value = text("value", value, 0, 1024)
         self.at_least = seconds("at_least", at_least)
+        self.wait = default_wait(self.at_least) if wait is ... else seconds("wait", wait)
         self.at_most = seconds("at_most", at_most, 0, math.inf)
         if 0 < self.at_most < self.at_least:
             raise ValueError(f"at_most {self.at_most:g} is less than at_least {self.at_least:g}, "
@@ -63,6 +65,19 @@ class Spec:
         self.grace = min(self.lease / 5, 2) if grace is None else seconds("grace", grace, 0, self.lease / 2)
         self.renew = renew
         self.retry = retry
+
+    @property
+    def covering_lease(self) -> int:
+        """The lease that covers the minimum hold, even if the holder is cut off or dies before its first renewal."""
+        return max(self.lease, math.ceil(self.at_least))
+
+
+def default_wait(at_least: float) -> float:
+    """Return a wait that cannot outlast another machine's minimum hold, after which the job would run again."""
+    if not at_least:
+        return DEFAULT_WAIT
+    wait = min(DEFAULT_WAIT, at_least / 3)
+    return wait if wait >= 1 else 0  # a shorter wait can end before a healthy client has connected
 
 
 def seconds(name: str, value: Duration, low: float = 0, high: float = DAY) -> float:

@@ -70,7 +70,7 @@ class Orphans:
     def _search(self) -> Steps[None]:
         engine = self.engine
         delays = list(ORPHAN_QUERY_DELAYS)
-        long_lived = max(self.spec.wait, self.spec.lease) > wire.MAX_SECONDS_V1
+        long_lived = max(self.spec.wait, self.spec.covering_lease) > wire.MAX_SECONDS_V1
         while True:
             # A round misses the grants that are made after it began, so the state at its start counts.
             was_closing = engine.closing
@@ -140,7 +140,7 @@ class Orphans:
                 return wire.encode_find(owner, self.key, holder=orphan)
             return wire.encode_query(owner, self.key)
 
-        until = engine.now() + max(TRANSPORT_TIMEOUT, self.spec.lease)
+        until = engine.now() + max(TRANSPORT_TIMEOUT, self.spec.covering_lease)
         outcome = yield from engine.call(build, until, tolerated_delay=math.inf)
         state = outcome.reply
         assert isinstance(state, wire.State)

@@ -15,6 +15,7 @@ PROBE_OWNER = int.from_bytes(b"leader\0\0")  # of a ping that asks the leader to
 STANDBY_OWNER = int.from_bytes(b"standby\0")  # of a hello that subscribes, and of the announcements that follow
 MEMBERS_OWNER = int.from_bytes(b"members\0")  # of a view in which the leader lists the voters' client addresses
 
+CODE_BAD_LEASE = 2
 CODE_BAD_VERSION = 6
 CODE_UNSUPPORTED = 15
 CODE_SESSION_LIMIT = 16

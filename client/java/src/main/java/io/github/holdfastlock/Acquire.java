@@ -2,7 +2,6 @@ package io.github.holdfastlock;
 
 import static io.github.holdfastlock.Clock.MILLI;
 import static io.github.holdfastlock.Clock.PAST;
-import static io.github.holdfastlock.Clock.SECOND;
 
 import java.lang.ref.WeakReference;
 import java.util.List;
@@ -96,7 +95,10 @@ final class Acquire extends Job<Hold> {
         // The time spent on other keys earns no place in this queue.
         long queuedSince = index == 0 ? began : Clock.now();
 
-        var next = new Claim(this, keys.get(index), queuedSince);
+        // A caller that dies while it waits for a later key has done no work, so only the last needs the long lease.
+        long leaseSeconds = index == keys.size() - 1 ? options.coveringLeaseSeconds() : options.leaseSeconds();
+
+        var next = new Claim(this, keys.get(index), queuedSince, leaseSeconds);
         next.start(this::wake);
         claim = next;
     }
@@ -125,12 +127,10 @@ final class Acquire extends Job<Hold> {
         hold.takenUntil = Clock.monotonic() + minimum;
 
         Grant last = claim.result;
-        boolean exceedsLease = minimum > options.leaseSeconds() * SECOND;
         for (Grant grant : hold.grants) {
             // An earlier key has spent part of its lease while the call waited for the last.
             boolean stale = !options.renews() && grant.renewedAt < last.renewedAt - STALE_AFTER;
-            boolean needsNewLease = grant != last && (minimum > 0 || stale);
-            if (exceedsLease || needsNewLease) {
+            if (grant != last && (minimum > 0 || stale)) {
                 hold.requestRenewal(grant, options.leaseSeconds());
             }
         }

@@ -20,6 +20,8 @@ final class Claim extends Job<Grant> {
     private final LockOptions options;
     private final Key key;
     private final long began;
+    /** The first lease, which may exceed that of the options to cover the minimum hold. */
+    private final long leaseSeconds;
     /** Null unless the grants of the program's wrappers have yet to be checked, which the listing does. */
     private Enclosing enclosing;
     private Call listing;
@@ -43,11 +45,12 @@ final class Claim extends Job<Grant> {
     /** Establishes the lease of a grant that came after a long wait. */
     private Call renewal;
 
-    Claim(Acquire call, Key key, long began) {
+    Claim(Acquire call, Key key, long began, long leaseSeconds) {
         super(call.engine);
         this.call = call;
         this.key = key;
         this.began = began;
+        this.leaseSeconds = leaseSeconds;
         options = call.options;
         cleanup = true;
         enclosing = Enclosing.of(key);
@@ -143,12 +146,12 @@ final class Claim extends Job<Grant> {
         // Send only the rest of the wait. It stays above 0 unless the caller's wait is 0 (wire-wait, wait-zero).
         long left = Math.min(Math.max(call.sendUntil - now, 1), options.waitNanos());
 
+        if (options.atLeastNanos() > 0 && session.peer.oldest() < 2) {
+            throw new UnsupportedException("atLeast needs protocol version 2 on every node; upgrade the cluster");
+        }
         boolean extended = options.holderLimit() != 1 || options.valueBytes().length > 0 || longerThanVersion1();
         if (extended) {
             session.requireVersion2("a limit, a shared lock, a value, or a wait or lease over 255 s");
-        }
-        if (options.atLeastNanos() > 0 && session.peer.oldest() < 2) {
-            throw new UnsupportedException("atLeast needs protocol version 2 on every node; upgrade the cluster");
         }
 
         // A plain acquire cannot ask for an earlier place (keep-place). It also rounds its wait up to seconds, so a
@@ -159,16 +162,16 @@ final class Claim extends Job<Grant> {
         if (!extended && !prefersExtended) {
             long waitSeconds = Clock.ceil(left, SECOND);
             waitEnd = now + waitSeconds * SECOND;
-            return Frame.acquire(owner, key, waitSeconds, options.leaseSeconds());
+            return Frame.acquire(owner, key, waitSeconds, leaseSeconds);
         }
 
         waitEnd = now + left;
         long queuedMillis = late ? (now - began) / MILLI : 0;
-        return Frame.acquireExt(owner, key, options, Clock.ceil(left, MILLI), queuedMillis);
+        return Frame.acquireExt(owner, key, options, leaseSeconds, Clock.ceil(left, MILLI), queuedMillis);
     }
 
     private boolean longerThanVersion1() {
-        return options.waitNanos() > V1_LIMIT || options.leaseSeconds() > Wire.MAX_SECONDS_V1;
+        return options.waitNanos() > V1_LIMIT || leaseSeconds > Wire.MAX_SECONDS_V1;
     }
 
     private void await() {
@@ -200,12 +203,18 @@ final class Claim extends Job<Grant> {
         } else if (reply instanceof Reply.Busy busy) {
             throw new BusyException(busy.cause() + "; try again later");
         } else if (reply instanceof Reply.Refused refused) {
-            throw refused.toException();
+            throw refusal(refused);
         } else {
             // A redirected acquire was not executed, so it is sent again with the same owner (redirect).
             request = null;
             wake();
         }
+    }
+
+    private RefusedException refusal(Reply.Refused reply) {
+        RefusedException refused = reply.toException();
+        boolean concernsMinimum = reply.code() == Wire.BAD_LEASE && leaseSeconds > options.leaseSeconds();
+        return concernsMinimum ? new RefusedException("atLeast: " + refused.getMessage(), reply.code()) : refused;
     }
 
     private void granted(Reply.Granted reply) {
@@ -216,7 +225,7 @@ final class Claim extends Job<Grant> {
         // Two clocks can drift apart by seconds in a long wait, so a renewal then establishes the lease (long-wait).
         boolean longWait = Math.max(now - request.sentAt, waited) > V1_LIMIT;
         if (longWait && !givenUp) {
-            renewal = Call.keep(engine, grant, options.leaseSeconds(), call.deadline).started(this::wake);
+            renewal = Call.keep(engine, grant, leaseSeconds, call.deadline).started(this::wake);
         } else {
             accept(Math.min(request.sentAt + waited, now));
         }
@@ -224,7 +233,7 @@ final class Claim extends Job<Grant> {
 
     /** Succeeds with the grant, or releases it if the caller cannot use it (late-grant). */
     private void accept(long leaseStart) {
-        grant.leased(leaseStart, options.leaseSeconds());
+        grant.leased(leaseStart, leaseSeconds);
         boolean inTime = Clock.now() < Math.min(call.deadline, grant.validUntil);
         boolean sameCluster = generation == engine.generation;
         if (inTime && sameCluster && !givenUp) {
@@ -242,7 +251,7 @@ final class Claim extends Job<Grant> {
 
     private void addOrphan(long queuedUntil) {
         if (orphans == null) {
-            var search = new Orphans(engine, key, options.leaseSeconds() * SECOND, longerThanVersion1());
+            var search = new Orphans(engine, key, leaseSeconds * SECOND, longerThanVersion1());
             search.start(null);
             orphans = search;
         }

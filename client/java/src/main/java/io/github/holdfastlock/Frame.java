@@ -42,13 +42,14 @@ final class Frame {
     }
 
     /** The options give the lease, the limit and the value. */
-    static Frame acquireExt(long owner, Key key, LockOptions options, long waitMillis, long queuedMillis) {
+    static Frame acquireExt(long owner, Key key, LockOptions options, long leaseSeconds, long waitMillis,
+            long queuedMillis) {
         byte[] value = options.valueBytes();
         byte[] keyAndValue = ByteBuffer.allocate(key.bytes().length + value.length).put(key.bytes()).put(value).array();
 
         return new Frame(Op.ACQUIRE_EXT, owner, keyAndValue)
                 .u32(waitMillis)
-                .u32(options.leaseSeconds() * 1000)
+                .u32(leaseSeconds * 1000)
                 .u32(options.holderLimit())
                 .u32(queuedMillis)
                 .u64(owner)

@@ -12,12 +12,14 @@ import java.util.function.Consumer;
  * except that of {@link #atMost}.
  */
 public final class LockOptions {
+    private static final long DEFAULT_WAIT = 30 * SECOND;
     private static final LockOptions DEFAULTS = new LockOptions(new Values());
 
     private final Values values;
 
     private static final class Values {
-        private long wait = 30 * SECOND;
+        /** Negative for the default, which depends on the minimum hold. */
+        private long wait = -1;
         private long leaseSeconds = 15;
         private int limit = 1;
         private byte[] value = {};
@@ -96,7 +98,8 @@ public final class LockOptions {
 
     /**
      * Keeps the key taken for this long after the grant, however soon it is released or the process is killed. Outages
-     * and stalls of the cluster prolong it, so keep it well below a scheduled job's interval.
+     * and stalls of the cluster prolong it, so keep it well below a scheduled job's interval. The default wait is then
+     * at most a third of it, so that no waiter outlasts it and repeats the job.
      */
     public LockOptions atLeast(Duration minimum) {
         return with(copy -> copy.atLeast = Text.nanos("atLeast", minimum, 0));
@@ -160,7 +163,20 @@ public final class LockOptions {
     }
 
     long waitNanos() {
-        return values.wait;
+        if (values.wait >= 0) {
+            return values.wait;
+        }
+        if (values.atLeast == 0) {
+            return DEFAULT_WAIT;
+        }
+
+        long wait = Math.min(DEFAULT_WAIT, values.atLeast / 3);
+        return wait >= SECOND ? wait : 0; // a shorter wait can end before a healthy client has connected
+    }
+
+    /** Returns the lease that covers the minimum hold, even if the holder is cut off before its first renewal. */
+    long coveringLeaseSeconds() {
+        return Math.max(values.leaseSeconds, Clock.ceil(values.atLeast, SECOND));
     }
 
     long leaseSeconds() {

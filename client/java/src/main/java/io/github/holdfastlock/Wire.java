@@ -21,6 +21,7 @@ final class Wire {
 
     // The codes of refusals.
     static final int BAD_VERSION = 6;
+    static final int BAD_LEASE = 2;
     static final int UNSUPPORTED = 15;
     static final int SESSION_LIMIT = 16;
 
