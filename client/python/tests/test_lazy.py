@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import inspect
 import io
 import time
 from collections.abc import Callable, Iterator
@@ -174,31 +175,37 @@ async def test_a_cancelled_response_keeps_the_lock_while_its_thread_runs(client:
 
 @pytest.mark.parametrize("campaign", [False, True])
 @pytest.mark.parametrize("observable", [False, True])
-def test_deferred_work_is_returned_with_one_warning(cluster: Cluster, key: str, caplog: pytest.LogCaptureFixture,
-                                                    campaign: bool, observable: bool) -> None:
+def test_deferred_work_is_refused(cluster: Cluster, key: str, campaign: bool, observable: bool) -> None:
+    ran = []
+
+    async def step() -> None:
+        ran.append(True)
+
     async def work(*_: object):
-        return rx.just(1) if observable else [asyncio.sleep(0, 1)]
+        return rx.defer(ran.append) if observable else [step(), step()]
 
     async def main() -> None:
         async with aio.Client(cluster.endpoints) as client:
-            await client.lock(key)(asyncio.sleep)(0, rx.subject.Subject())
-            assert "without the lock" not in caplog.text
-            for _ in range(2):
-                result = await (client.campaign(key, work) if campaign else client.lock(key)(work)())
-                assert await (result if observable else result[0]) == 1
+            subject = rx.subject.Subject()
+            assert await client.lock(key)(asyncio.sleep)(0, subject) is subject
+            with pytest.raises(TypeError, match="too late"):
+                await (client.campaign(key, work) if campaign else client.lock(key)(work)())
+            assert not await client.holders(key)
 
     asyncio.run(main())
-    assert caplog.text.count("without the lock") == 1
+    assert not ran
 
 
 @pytest.mark.parametrize("campaign", [False, True])
-def test_a_plain_function_may_return_coroutines(client: Client, key: str, caplog: pytest.LogCaptureFixture,
-                                                campaign: bool) -> None:
-    def work(*_: object):
-        return {"first": asyncio.sleep(0, 1)}
+def test_a_plain_function_may_not_return_coroutines(client: Client, key: str, campaign: bool) -> None:
+    coroutine = asyncio.sleep(0)
 
-    result = client.campaign(key, work) if campaign else client.lock(key)(work)()
-    assert asyncio.run(result["first"]) == 1 and "without the lock" in caplog.text
+    def work(*_: object):
+        return {"first": coroutine}
+
+    with pytest.raises(TypeError, match="too late"):
+        client.campaign(key, work) if campaign else client.lock(key)(work)()
+    assert inspect.getcoroutinestate(coroutine) == inspect.CORO_CLOSED
 
 
 def test_other_results_end_the_lock(client: Client, key: str) -> None:

@@ -1,8 +1,8 @@
 // Runs the function of withLock, withLocks or campaign under its lock, and then releases the lock.
 
-import { LockLostError, quote } from "./errors";
+import { LockLostError } from "./errors";
 import type { Job } from "./input";
-import { finishWork, isObservable } from "./lazy";
+import { finishWork } from "./lazy";
 import { releaseAfterWork } from "./lock";
 import type { HeldLock } from "./lock";
 import type { HeldLockSet } from "./lockset";
@@ -10,8 +10,6 @@ import type { Runtime } from "./runtime";
 import { onAbort } from "./time";
 
 export class JobRunner {
-  #warnedOfObservable = false;
-
   constructor(private readonly runtime: Runtime) {}
 
   /** Resolves to the job's result. The caller's signal aborts that of the lock. */
@@ -41,19 +39,7 @@ export class JobRunner {
     }
     if (result.status === "rejected") throw combine(result.reason, lockError);
     if (lockError) throw lockError;
-
-    const value = result.value();
-    if (isObservable(value)) this.#warnOfObservable("keys" in lock ? lock.keys : [lock.key]);
-    return value;
-  }
-
-  /** Warns once. An observable is no error, because the work that needs the lock may be done. */
-  #warnOfObservable(keys: readonly string[]): void {
-    if (this.#warnedOfObservable) return;
-
-    this.#warnedOfObservable = true;
-    this.runtime.observer.warn(`the function under the lock on ${keys.map(quote).join(", ")} returned an observable, `
-      + "whose deferred work runs without the lock; if that work needs the lock, return lastValueFrom(observable)");
+    return result.value();
   }
 }
 

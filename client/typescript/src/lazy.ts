@@ -26,7 +26,7 @@ function isLazyIterator(result: unknown): boolean {
 }
 
 /** RxJS and its relatives. A subject only passes events on, and a store or a message client has no forEach. */
-export function isObservable(result: unknown): boolean {
+function isObservable(result: unknown): boolean {
   if (typeof result !== "object" || result === null) return false;
   const has = (method: string) => method in result && typeof (result as Inspected)[method] === "function";
   const isSubject = has("next") || has("onNext");
@@ -39,14 +39,19 @@ function isPromiseArray(result: unknown): result is Promise<unknown>[] {
 }
 
 /**
- * Waits for the work that the result of a function under a lock has started, and throws if it is a lazy iterator.
- * It resolves to a function that returns the result for the caller.
+ * Waits for the work that the result of a function under a lock has started, and throws if it is a lazy iterator or
+ * an observable. It resolves to a function that returns the result for the caller.
  */
 export async function finishWork<T>(result: T): Promise<() => T> {
   if (isLazyIterator(result)) {
     const { return: end } = result as Inspected;
     if (typeof end === "function") await end.call(result);
     throw new TypeError(`the function returned an iterator, whose work would run without the lock; ${REMEDY}`);
+  }
+
+  if (isObservable(result)) {
+    throw new TypeError("the function returned an observable, whose work would run without the lock; "
+      + "return lastValueFrom(observable), or await the work in the function");
   }
 
   if (isPromiseArray(result)) {

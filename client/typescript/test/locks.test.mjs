@@ -143,18 +143,18 @@ test("a function whose work would run after the release is refused", async (t) =
   }
 });
 
-test("an observable is returned, with one warning", async (t) => {
-  const observable = Rx.defer(assert.fail);
+test("an observable is refused and never subscribed to, but a subject is returned", async (t) => {
+  const client = cluster.client(t);
+  const subjects = [new Rx.Subject(), new Rx.BehaviorSubject(1), { subscribe() {}, forEach() {}, onNext() {} }]; // the last of RxJS 4
+  const observables = [Rx.defer(assert.fail), Rx.of(1).pipe(Rx.map(assert.fail)), new Rx.Observable(assert.fail)];
+  const refusal = { name: "TypeError", message: /observable.*without the lock.*lastValueFrom/ };
   for (const [method, key] of [["withLock", "rx"], ["withLocks", ["rx"]], ["campaign", "rx"]]) {
-    const warnings = [];
-    const client = cluster.client(t, { onWarning: (text) => warnings.push(text) });
-    await client[method](key, () => new Rx.Subject());
-    await client[method](key, () => ({ subscribe() {}, forEach() {}, onNext() {} })); // a subject of RxJS 4
-    assert.deepEqual(warnings, []);
-    assert.equal(await client[method](key, () => observable), observable);
-    assert.equal(await client[method](key, async () => observable), observable);
-    assert.equal(warnings.length, 1);
-    assert.match(warnings[0], /"rx" returned an observable.*without the lock/);
+    for (const subject of subjects) assert.equal(await client[method](key, () => subject), subject);
+    for (const observable of observables) {
+      await assert.rejects(client[method](key, () => observable), refusal);
+      await assert.rejects(client[method](key, async () => observable), refusal);
+    }
+    assert.ok(await client[method](key, (lock) => Rx.lastValueFrom(Rx.timer(20).pipe(Rx.map(() => lock.held)))));
   }
 });
 

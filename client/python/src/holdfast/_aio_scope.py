@@ -89,7 +89,6 @@ class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
                 if successor is not None:
                     return successor
                 lazy.refuse(result, "the locked function", "await it in the function", awaitable=Coroutine)
-                lazy.warn_if_deferred(lock, result)
             except BaseException as raised:
                 await lock._leave(raised)
                 raise

@@ -12,7 +12,6 @@ from typing import Any, Literal, Protocol
 
 from . import _starlette as starlette
 from ._common import BaseLock
-from ._core.scheduler import log
 
 Kind = Literal["plain", "coroutine", "generator", "async generator"]
 _CALLING_ITERATORS = (Generator, map, filter, itertools.starmap, itertools.filterfalse, itertools.takewhile,
@@ -106,33 +105,19 @@ def refuse(result: object, name: str, remedy: str, *, awaitable: type = Awaitabl
     """Raise TypeError if result stands for work that is not done yet, and keep that work from running."""
     if is_context_manager(result):
         remedy = "put @contextmanager or @asynccontextmanager above the lock's decorator, or take the lock in the body"
-    elif _is_observable(result) and isinstance(result, awaitable):
+    elif _is_observable(result):
         remedy = "run or await the observable in the function"
     elif futures := pending(result):
         for future in futures:
             future.cancel()
-    elif isinstance(result, Generator) or inspect.iscoroutine(result):
+    elif isinstance(result, Generator):
         result.close()
+    elif coroutines := _batch(result, inspect.iscoroutine):
+        for coroutine in coroutines:
+            coroutine.close()
     elif not (isinstance(result, awaitable) or is_iterator(result) or is_async_generator(result)):
         return
     raise TypeError(f"{name} returned a {type(result).__name__} object, whose work would be done too late; {remedy}")
-
-
-def warn_if_deferred(lock: BaseLock, result: object) -> None:
-    """Warn once if result may defer work. That is no error, because the work that needs the lock may be done."""
-    if _is_observable(result):
-        what = "an observable"
-    elif _batch(result, inspect.iscoroutine):
-        what = "a collection of coroutines"
-    else:
-        return
-
-    network = lock._call.network
-    if not network.warned_of_deferred_work:
-        network.warned_of_deferred_work = True
-        log.warning("the function under the lock on %s returned %s, whose deferred work runs without the lock; "
-                    "if that work needs the lock, await it in the function",
-                    ", ".join(repr(key.decode()) for key in lock._call.keys), what)
 
 
 def delegate(lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:

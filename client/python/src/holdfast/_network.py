@@ -69,7 +69,6 @@ class Network:
         self.loop = loop
         self.settings = settings
         self.hooks = settings.hooks
-        self.warned_of_deferred_work = False
         self.steps = 0  # shows other threads that the core is running
 
         engine = Engine(settings.config(), self, now)

@@ -67,7 +67,6 @@ class Scope(BaseScope, AbstractContextManager[L], Generic[L]):
                 if successor is not None:
                     return successor
                 lazy.refuse(result, "the locked function", USE_AIO)
-                lazy.warn_if_deferred(lock, result)
                 return result
 
         return cast(F, wraps(function)(generate if kind == "generator" else call))

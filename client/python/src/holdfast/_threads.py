@@ -270,7 +270,6 @@ class Client(common.BaseClient):
                     lock._call.resign = cancel or lock._call.resign
                     result = lead(lock)
                     lazy.refuse(result, "lead", f"finish the work in lead, or {USE_AIO}")
-                    lazy.warn_if_deferred(lock, result)
                     deposed = lock._deposed()  # before the release, which ends the checks of the clock
                 if not deposed:
                     return result

@@ -325,7 +325,6 @@ class Client(common.BaseClient):
                 async with term as lock:
                     result = await _lead(lock, lead)
                     lazy.refuse(result, "lead", "finish the work in lead", awaitable=Coroutine)
-                    lazy.warn_if_deferred(lock, result)
                     deposed = lock._deposed()  # before the release, which ends the checks of the clock
                 if not deposed:
                     return result

@@ -1,26 +1,18 @@
 package io.github.holdfastlock;
 
-import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 
 /** Recognizes results whose work would run after the release. It knows libraries by name, and depends on none. */
 final class LazyResults {
-    /** Lazy types that are refused. Adding one would break the programs that return it. */
-    private static final Set<String> REFUSED = Set.of(
+    /** Types that do their work when they are consumed. Flux, Mono and Flowable are publishers. */
+    private static final Set<String> LAZY = Set.of(
             "java.util.Iterator",
             "java.util.Spliterator",
             "java.util.concurrent.Flow$Publisher",
-            "java.util.stream.BaseStream");
-
-    /**
-     * Types that may do their work when they are consumed, or only wrap a finished result, as Single.just does. Flux,
-     * Mono and Flowable are publishers.
-     */
-    private static final Set<String> LAZY = Set.of(
+            "java.util.stream.BaseStream",
             "java.nio.file.DirectoryStream",
             "org.reactivestreams.Publisher",
             "io.reactivex.CompletableSource",
@@ -41,8 +33,11 @@ final class LazyResults {
             "kotlinx.coroutines.flow.Flow",
             "scala.collection.Iterator");
 
-    /** Subjects and their kin, which only relay the values that are pushed into them. */
-    private static final Set<String> HOT = Set.of(
+    /** Their subtypes that start no work: Reactor's constants, and subjects, which only relay what they are given. */
+    private static final Set<String> HARMLESS = Set.of(
+            "reactor.core.Fuseable$ScalarCallable",
+            "reactor.core.publisher.Sinks$Empty",
+            "reactor.core.publisher.Sinks$Many",
             "org.reactivestreams.Processor",
             "io.reactivex.subjects.Subject",
             "io.reactivex.rxjava3.subjects.Subject",
@@ -55,45 +50,27 @@ final class LazyResults {
             "kotlinx.coroutines.Job", "isCompleted",
             "scala.concurrent.Future", "isCompleted");
 
-    /** The names of the classes that have been warned about. */
-    private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
-
-    private static final String REMEDY =
-            "finish it first, or give withLockAsync a stage that completes when it has finished";
-
     private LazyResults() { }
 
-    /** Returns the result unless it is refused. If its work may be still to come, this warns once for its class. */
-    static <T> T check(HeldLock lock, T result) {
+    /** Returns the result, unless its work may be still to come. It looks into no collection, which may load lazily. */
+    static <T> T check(T result) {
         // A minimal stage is a Future whose isDone throws.
         Object work = result instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : result;
         if (work == null) {
             return result;
         }
 
-        String type = result.getClass().getName();
         boolean pending = work instanceof Future<?> future && !future.isDone();
-        if (pending || isCold(work, REFUSED)) {
-            throw new IllegalArgumentException(
-                    "the function returned a " + type + ", whose work would run without the lock; " + REMEDY);
-        }
-
-        if (isCold(work, LAZY) || isPendingLibraryFuture(work)) {
-            warnOnce(lock, type);
+        if (pending || isCold(work) || isPendingLibraryFuture(work)) {
+            throw new IllegalArgumentException("the function returned a " + result.getClass().getName()
+                    + ", whose work would run without the lock; "
+                    + "finish it first, or give withLockAsync a stage that completes when it has finished");
         }
         return result;
     }
 
-    private static void warnOnce(HeldLock lock, String type) {
-        boolean first = WARNED.add(type);
-        if (first) {
-            Workers.logNow(Level.WARNING, "the function under the lock on " + lock.hold + " returned a " + type
-                    + ", and any work that it defers runs without the lock; " + REMEDY, null);
-        }
-    }
-
-    private static boolean isCold(Object work, Set<String> names) {
-        return find(work.getClass(), names) != null && find(work.getClass(), HOT) == null;
+    private static boolean isCold(Object work) {
+        return find(work.getClass(), LAZY) != null && find(work.getClass(), HARMLESS) == null;
     }
 
     private static boolean isPendingLibraryFuture(Object work) {

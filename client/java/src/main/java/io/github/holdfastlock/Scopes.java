@@ -16,7 +16,7 @@ final class Scopes {
         T result;
         try {
             result = work.run(lock);
-            LazyResults.check(lock, result);
+            LazyResults.check(result);
         } catch (Throwable failure) {
             try {
                 lock.close();
@@ -77,7 +77,7 @@ final class Scopes {
         private void ended(T value, Throwable error) {
             try {
                 failure = error;
-                result = LazyResults.check(lock, value);
+                result = LazyResults.check(value);
             } catch (RuntimeException | Error e) {
                 failure = e;
             }

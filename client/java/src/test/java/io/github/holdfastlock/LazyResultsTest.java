@@ -4,22 +4,28 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.lang.reflect.Proxy;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.SubmissionPublisher;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.spi.ToolProvider;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import reactor.core.publisher.Flux;
+import reactor.core.publisher.Mono;
+import reactor.core.publisher.Sinks;
 
-/** The types of other libraries are known by their names, so interfaces with those names stand in for them. */
+/** Libraries are known by the names of their types. Reactor is real here, and interfaces stand in for the others. */
 class LazyResultsTest extends NodeTestBase {
     @TempDir
     Path dir;
@@ -41,32 +47,50 @@ class LazyResultsTest extends NodeTestBase {
     }
 
     @Test
-    void everyScopedFormReturnsThemWithOneWarning() throws Exception {
-        for (String name : List.of("org.reactivestreams.Publisher", "io.reactivex.rxjava3.core.SingleSource",
-                "kotlin.sequences.Sequence", "io.vertx.core.Future")) {
-            Object lazy = instance(name, false);
-            try (var warnings = new Warnings()) {
-                assertSame(lazy, client.withLock(name, lock -> lazy));
-                assertSame(lazy, client.campaign(name, LockOptions.noWait(), lock -> lazy));
-                assertSame(lazy, client.withLockAsync(name, lock -> CompletableFuture.completedStage(lazy)).get());
-                assertEquals(1, warnings.count("runs without the lock"), name);
-            }
-            assertEquals(List.of(), client.holders(name).list());
+    void everyScopedFormRefusesLazyResults() throws Exception {
+        try (var listing = Files.newDirectoryStream(dir)) {
+            assertRefused(Stream.of(1), List.of(1).iterator(), List.of(1).spliterator(), new SubmissionPublisher<>(),
+                    new CompletableFuture<>(), listing);
+        }
+        assertRefused(instance("io.reactivex.rxjava3.core.SingleSource", false),
+                instance("kotlin.sequences.Sequence", false), instance("io.vertx.core.Future", false));
+    }
+
+    @Test
+    void coldWorkOfReactorNeverRuns() throws Exception {
+        var runs = new AtomicInteger();
+        assertRefused(Mono.fromCallable(runs::incrementAndGet), Mono.fromRunnable(runs::incrementAndGet),
+                Mono.just(1).map(runs::addAndGet), Flux.defer(() -> Flux.just(runs.incrementAndGet())),
+                Flux.range(1, 3).doOnNext(runs::addAndGet).then(), Flux.range(1, 3).parallel(),
+                Sinks.<Integer>one().asMono().map(runs::addAndGet));
+        assertEquals(0, runs.get());
+    }
+
+    @Test
+    void constantsAndSinksOfReactorAreReturned() throws Exception {
+        for (Object result : List.of(Mono.just(1), Mono.empty(), Mono.error(new Exception()), Flux.just(1),
+                Flux.empty(), Sinks.one().asMono(), Sinks.empty().asMono(), Sinks.many().replay().all().asFlux(),
+                Sinks.many().multicast().onBackpressureBuffer().asFlux())) {
+            assertReturned(result);
         }
     }
 
     @Test
-    void aDirectoryStreamIsReturned() throws Exception {
-        try (var warnings = new Warnings()) {
-            client.withLock("listing", lock -> Files.newDirectoryStream(dir)).close();
-            assertEquals(1, warnings.count("\"listing\" returned a"));
-        }
+    void aStageOfReactorRunsUnderTheLock() throws Exception {
+        var held = client.withLockAsync("reactor",
+                lock -> Mono.delay(Duration.ofMillis(50)).map(tick -> lock.isHeld()).toFuture());
+        assertTrue(held.get());
     }
 
     @Test
-    void everyScopedFormRefusesTheOtherTypesOfTheJdk() throws Exception {
-        for (Object lazy : List.of(Stream.of(1), List.of(1).iterator(), List.of(1).spliterator(),
-                new SubmissionPublisher<>(), new CompletableFuture<>())) {
+    void aCollectionIsNotLoaded() throws Exception {
+        assertReturned(Proxy.newProxyInstance(null, new Class<?>[] {List.class}, (proxy, method, arguments) -> {
+            throw new AssertionError("called " + method);
+        }));
+    }
+
+    private void assertRefused(Object... results) throws Exception {
+        for (Object lazy : results) {
             String name = lazy.getClass().getName();
             Node.fails(IllegalArgumentException.class, "without the lock", () -> client.withLock(name, lock -> lazy));
             assertThrows(IllegalArgumentException.class,
@@ -85,21 +109,18 @@ class LazyResultsTest extends NodeTestBase {
         try (var loader = new URLClassLoader(new URL[] {dir.toUri().toURL()})) {
             Class<?>[] types = {loader.loadClass("rx.Observable"), loader.loadClass("rx.subjects.Subject")};
             Object subject = Proxy.newProxyInstance(loader, types, (proxy, method, arguments) -> null);
-            assertReturnedSilently(subject);
+            assertReturned(subject);
         }
     }
 
     @Test
     void finishedWorkIsReturned() throws Exception {
         for (Object result : List.of(instance("io.vertx.core.Future", true), instance("books.Publisher", false), dir)) {
-            assertReturnedSilently(result);
+            assertReturned(result);
         }
     }
 
-    private void assertReturnedSilently(Object result) throws InterruptedException {
-        try (var warnings = new Warnings()) {
-            assertSame(result, client.withLock("finished", lock -> result));
-            assertEquals(0, warnings.count("without the lock"));
-        }
+    private void assertReturned(Object result) throws InterruptedException {
+        assertSame(result, client.withLock("finished", lock -> result));
     }
 }
