@@ -131,6 +131,17 @@ def test_unused_lock_is_reported(client: Client, key: str, caplog: pytest.LogCap
     assert "was never taken" in caplog.text
 
 
+@pytest.mark.parametrize("kind", [Client, aio.Client])
+def test_a_lock_is_no_condition(kind: type[Client], caplog: pytest.LogCaptureFixture) -> None:
+    client = kind("127.0.0.1:1")
+    for scope in client.lock("k", wait=0), client.lock_all(["a", "b"], wait=0):
+        with pytest.raises(TypeError, match=r"with client\.lock\(key, wait=0\)"):
+            if scope:
+                pytest.fail("the work has started without the lock")
+    del scope
+    assert "was never taken" not in caplog.text
+
+
 @disguises
 @pytest.mark.parametrize("end", ["exhaust", "close", "discard", "throw"])
 def test_generator_holds_the_lock_to_its_end(client: Client, key: str, disguise: Callable, end: str) -> None:

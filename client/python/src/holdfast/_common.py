@@ -368,6 +368,11 @@ class BaseScope:
         self._keys = keys
         self._used = False
 
+    def __bool__(self) -> NoReturn:
+        self._used = True  # the error replaces the warning
+        raise TypeError("lock() and lock_all() take nothing until a `with` statement enters them, so they cannot be a "
+                        "condition; to skip a taken key, use `with client.lock(key, wait=0)` and catch Timeout")
+
     def __del__(self) -> None:
         if not self._used and not self._exiting():
             keys = ", ".join(repr(key.decode()) for key in self._keys)
