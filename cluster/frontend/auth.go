@@ -4,9 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
+	"strconv"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/wire"
@@ -170,8 +173,32 @@ func (s *session) rejectForbidden(req *wire.Request) error {
 	if s.identity == "" {
 		reason = "not authenticated: present a certificate or secret"
 	}
-	s.recordDenial(string(req.Text), reason)
-	return s.refuse(&wire.Refusal{Code: wire.CodeForbidden, Owner: req.Owner, Reason: reason})
+	key := string(req.Text)
+	s.recordDenial(key, reason)
+	return s.refuse(&wire.Refusal{Code: wire.CodeForbidden, Owner: req.Owner, Reason: denialText(reason, s.identity, key)})
+}
+
+// denialText adds the identity and the key to the reason of a denial, because a client often knows neither which of its
+// credentials counted nor which of its keys was meant. Both are quoted, and shortened so that the text fits a reply.
+func denialText(reason, identity, key string) string {
+	if identity == "" {
+		return reason
+	}
+
+	for runes := wire.MaxTextLen; ; runes /= 2 {
+		text := fmt.Sprintf("%s (identity %s, key %s)", reason, quoteStart(identity, runes), quoteStart(key, runes))
+		if len(text) <= wire.MaxTextLen {
+			return text
+		}
+	}
+}
+
+// quoteStart quotes at most the given number of runes of text.
+func quoteStart(text string, runes int) string {
+	if utf8.RuneCountInString(text) <= runes {
+		return strconv.Quote(text)
+	}
+	return fmt.Sprintf("%.*q...", runes, text)
 }
 
 // recordDenial counts an authentication or authorization failure and logs the first of each session.
@@ -253,7 +280,7 @@ func (q *sequencer) replyWatchRevoked(s *session, owner uint64, key string) {
 
 func (q *sequencer) deny(s *session, owner uint64, key, reason string) {
 	s.recordDenial(key, reason)
-	q.refuse(s, owner, wire.CodeForbidden, reason)
+	q.refuse(s, owner, wire.CodeForbidden, denialText(reason, s.identity, key))
 }
 
 // replyNotOwner answers a release or keep of a grant that belongs to another identity.

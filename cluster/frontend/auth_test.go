@@ -134,8 +134,10 @@ func TestAccessMatrix(t *testing.T) {
 					owner++
 					p.send(wire.Request{Op: op, Owner: owner, Lease: 5, LeaseMS: 5000, Limit: 1, Token: 7, Text: []byte(key)})
 					if what.name != "" && !strings.Contains(" "+rights+" ", " "+what.name+" ") {
-						if r := p.next(wire.OpRefused, owner); r.Code != wire.CodeForbidden {
-							t.Errorf("%q, %c %s: code %d", identity, op, key, r.Code)
+						r := p.next(wire.OpRefused, owner)
+						namesBoth := strings.Contains(string(r.Text), `identity "`+identity+`", key "`+key+`"`)
+						if r.Code != wire.CodeForbidden || namesBoth != (identity != "") {
+							t.Errorf("%q, %c %s: code %d, %s", identity, op, key, r.Code, r.Text)
 						}
 						continue
 					}
