@@ -171,6 +171,9 @@ func TestFencingADatabase(t *testing.T) {
 				subtests.Go(func() { t.Run("owner", s.owner) })
 			}
 			subtests.Go(func() { t.Run("drivers", s.drivers) })
+			if db.name == "postgresql" {
+				subtests.Go(func() { t.Run("node", s.node) })
+			}
 			for i, level := range []string{"READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"} {
 				subtests.Go(func() { t.Run(level, func(t *testing.T) { s.isolation(t, c.For(t), i, level) }) })
 			}
@@ -216,6 +219,22 @@ func (s sqlServer) drivers(t *testing.T) {
 	env := append([]string{"DJANGO_EXAMPLE=" + examples[0].code, "SQLALCHEMY_EXAMPLE=" + examples[1].code}, s.env...)
 	p := clustertest.StartProcess(t, env, python, "-B", "-m", "pytest", "-p", "no:cacheprovider", "--tb=short",
 		"testdata/fencing_drivers.py")
+	if p.Wait(3*time.Minute) != 0 {
+		t.Errorf("%s%s", p.Out, p.Err)
+	}
+}
+
+func (s sqlServer) node(t *testing.T) {
+	if _, err := exec.LookPath("npm"); err != nil {
+		t.Skip("needs Node.js and npm")
+	}
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS("testdata/fencing-node")); err != nil {
+		t.Fatal(err)
+	}
+
+	env := append([]string{"NODE_EXAMPLE=" + codeBlocks(read(t, fencingPage), "js")[0].code}, s.env...)
+	p := clustertest.StartProcess(t, env, "sh", "-c", `cd "$0" && npm ci && node --test fencing.test.mjs`, dir)
 	if p.Wait(3*time.Minute) != 0 {
 		t.Errorf("%s%s", p.Out, p.Err)
 	}
