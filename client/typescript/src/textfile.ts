@@ -45,7 +45,7 @@ function detectEncoding(bytes: Uint8Array): string {
 /** Reads a text file as editors and shells save it: also with byte-order marks, with CRLF or in UTF-16. */
 export function readText(file: string): string {
   const stats = fs.statSync(file);
-  if (stats.isCharacterDevice() || stats.size > MAX_FILE_BYTES) {
+  if (stats.isDirectory() || stats.isCharacterDevice() || stats.size > MAX_FILE_BYTES) {
     throw new Error(`${file} is not a small text file; check the path`);
   }
 
@@ -56,7 +56,12 @@ export function readText(file: string): string {
       + `make a PEM copy with "openssl ${der.command} -inform DER -in FILE -out COPY"`);
   }
 
-  const text = new TextDecoder(detectEncoding(bytes), { fatal: true }).decode(bytes);
+  let text: string;
+  try {
+    text = new TextDecoder(detectEncoding(bytes), { fatal: true }).decode(bytes);
+  } catch (cause) {
+    throw new Error(`${file} is not a text file in UTF-8 or UTF-16; check the path`, { cause });
+  }
   // Files that were concatenated have a byte-order mark at the start of each part.
   return text.replace(/\r\n?/g, "\n").replace(/^\ufeff+/gm, "");
 }

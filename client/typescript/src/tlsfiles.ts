@@ -1,5 +1,6 @@
 // TLS settings from files that may be rotated. This is the rule last-valid-files in wire/PROTOCOL.md.
 
+import type { KeyObject } from "node:crypto";
 import { configureTls } from "./config";
 import type { Security } from "./config";
 import { messageOf } from "./errors";
@@ -44,9 +45,18 @@ function checkCa(ca: string): void {
   if (!hasCertificate(ca)) throw new Error("it has no valid certificate");
 }
 
+function parseKey(key: string): KeyObject {
+  try {
+    // A TLS context tries the empty passphrase on an encrypted key, so this check must too.
+    return crypto.createPrivateKey({ key, passphrase: "" });
+  } catch (cause) {
+    throw new Error("the second file has no valid, unencrypted private key", { cause });
+  }
+}
+
 function checkKeyPair(cert: string, key: string): void {
-  // A TLS context tries the empty passphrase on an encrypted key, so this check must too.
-  const privateKey = crypto.createPrivateKey({ key, passphrase: "" });
+  if (!hasCertificate(cert)) throw new Error("the first file has no valid certificate");
+  const privateKey = parseKey(key);
 
   // A TLS context compares the two only if they are of the same algorithm.
   const matches = new crypto.X509Certificate(cert).checkPrivateKey(privateKey);
@@ -61,9 +71,16 @@ class Part {
   /** Set while the files are unusable. It names them. */
   problem?: string;
 
-  /** The first version is not checked beyond what Node requires, because there is no better one to keep. */
+  /** The first version may have damaged blocks that Node skips, because there is no better one to keep. */
   constructor(private readonly files: string[], private readonly check: (...pems: string[]) => void) {
     this.pems = files.map(readPem);
+    if (files.length === 0) return;
+
+    try {
+      check(...this.pems);
+    } catch (cause) {
+      throw new Error(`cannot use ${files.join(" and ")}: ${messageOf(cause)}`, { cause });
+    }
   }
 
   /** Reads the files again, and returns whether a new version has taken effect. */

@@ -50,7 +50,7 @@ async function start(t, initial = {}) {
   /** Replaces files, and deletes those whose content is null. */
   const write = (files) => {
     for (const [name, content] of Object.entries(files)) {
-      if (content === null) rmSync(path(name));
+      if (content === null) rmSync(path(name), { force: true });
       else writeFileSync(path(name), content);
     }
   };
@@ -106,6 +106,20 @@ describe("a client connects, and warns,", () => {
       assert.equal(await reconnect(), "alice");
       assert.equal(warnings.length, 1);
       assert.ok(warnings.every((text) => text.includes(path(file)) && text.includes("last valid")), warnings[0]);
+    });
+  }
+});
+
+describe("a client does not start, and names the file,", () => {
+  const encrypted = createPrivateKey(alice.key).export({ type: "pkcs8", format: "pem", cipher: "aes-128-cbc", passphrase: "p" });
+  const unusable = [
+    ["ca", "a key", alice.key], ["cert", "a key", alice.key], ["key", "a certificate", alice.cert],
+    ["key", "another certificate's", bob.key], ["key", "encrypted", encrypted],
+    ...cases.filter(([, how]) => !/later|middle/.test(how)),
+  ];
+  for (const [file, how, content] of unusable) {
+    test(`if its ${file} file is ${how}`, (t) => {
+      return assert.rejects(start(t, { [file]: content }), { name: "RefusedError", message: new RegExp(`client-\\w+/${file}\\b`) });
     });
   }
 });
