@@ -328,7 +328,12 @@ func startNightlyReports(t *testing.T, c *clustertest.Cluster, program string, n
 	for range 2 {
 		processes = append(processes, clustertest.StartProcess(t, []string{"RESOURCE=" + server.URL}, program, endpoints...))
 		functions.Go(func() {
-			if err := nightlyReport(t.Context(), endpoints); err != nil {
+			cl, err := client.Open(t.Context(), endpoints)
+			if err == nil {
+				defer cl.Close()
+				err = nightlyReport(t.Context(), cl)
+			}
+			if err != nil {
 				t.Errorf("nightlyReport: %v", err)
 			}
 		})

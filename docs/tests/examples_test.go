@@ -122,6 +122,14 @@ func replaceOnce(t *testing.T, text, old, replacement string) string {
 	return strings.Replace(text, old, replacement, 1)
 }
 
+// This test is not parallel, because it sets the environment.
+func TestFirstGoExampleReadsTheEnvironment(t *testing.T) {
+	t.Setenv("HOLDFAST_ENDPOINTS", clustertest.Start(t, 1).Endpoints())
+	if err := runJobs(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
 func runGoFunctions(t *testing.T, node *clustertest.Node) {
 	var done []string
 	ctx := context.WithValue(t.Context(), workLog{}, &done)
@@ -136,7 +144,7 @@ func runGoFunctions(t *testing.T, node *clustertest.Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := nightlyReport(ctx, []string{node.Client}); err != nil {
+	if err := nightlyReport(ctx, cl); err != nil {
 		t.Fatal(err)
 	}
 	if err := runLimitedReport(ctx, cl); err != nil {
@@ -280,13 +288,16 @@ func processIfPending(ctx context.Context, job string, token uint64) error {
 
 // The rest of this file is copied in the manual, or in the case of runOnce, in client/examples/once.
 
-func nightlyReport(ctx context.Context, endpoints []string) error {
-	cl, err := client.Open(ctx, endpoints)
+func runJobs(ctx context.Context) error {
+	cl, err := client.OpenFromEnv(ctx)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
+	return nightlyReport(ctx, cl)
+}
 
+func nightlyReport(ctx context.Context, cl *client.Client) error {
 	return cl.Do(ctx, "nightly-report", func(ctx context.Context) error {
 		return report(ctx, client.Token(ctx)) // ctx is canceled if the lock may be lost
 	})

@@ -48,7 +48,8 @@ def test_wheel_runs_the_manual(tmp_path: Path, cluster: Cluster) -> None:
         assert "holdfast/py.typed" in archive.namelist()
         assert b"Requires-Dist" not in archive.read(next(n for n in archive.namelist() if n.endswith("METADATA")))
     first, *others = examples(PROJECT / "README.md", cluster) + examples(PROJECT / "frameworks.md", cluster)
-    program = "\n".join([first, f"client = holdfast.Client({cluster.endpoints})", *others])
+    environment = f"import os; os.environ['HOLDFAST_ENDPOINTS'] = {','.join(cluster.endpoints)!r}"
+    program = "\n".join([environment, first, f"client = holdfast.Client({cluster.endpoints})", *others])
     output = run(tmp_path, install(tmp_path, wheel), "-W", "error", "-c", program)
     assert output.count("writing with token") == 2 and "the primary is at 10.0.0.5:5432" in output
     assert "exported ['row 1', 'row 2']" in output and output.count("sending") == 2

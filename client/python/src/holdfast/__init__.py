@@ -1,6 +1,6 @@
 """The client for holdfast, a replicated lock service.
 
-    with holdfast.Client("127.0.0.1:7420,127.0.0.1:7430,127.0.0.1:7440") as client:
+    with holdfast.Client.from_env() as client:
         with client.lock("nightly-report", wait=30, lease=15) as lock:
             write_report(fencing_token=lock.token)
 
