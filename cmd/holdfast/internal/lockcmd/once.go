@@ -89,6 +89,11 @@ func newOnceLocker(l *clientLocker, env *cli.Env, cfg *lockConfig) *onceLocker {
 
 // Acquire returns an error with exit code 0 if the job is to be skipped.
 func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
+	absence := &absenceWatch{period: l.cfg.once, lastContact: l.calledAt()}
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	go absence.watch(watchCtx, l.Client)
+
 	for {
 		// If the job succeeds during an outage, the key must keep the waiters out until that is recorded.
 		locks, err := l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease())
@@ -108,7 +113,9 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 		if errors.Is(err, client.ErrBusy) {
 			err = fmt.Errorf("the marker needs a grant of its own: %w", err)
 		}
-		mustRun := err == nil && done == nil
+		absence.recordContact()
+		mayBeDone := absence.mayHaveMissedARun(locks.All()[0].Token())
+		mustRun := err == nil && done == nil && !mayBeDone
 		if mustRun && locks.Err() == nil {
 			return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
 		}
@@ -120,6 +127,11 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 		}
 		if done != nil {
 			return nil, &exit.Error{Code: exit.OK, Text: l.skipNotice(done, waited)}
+		}
+		if mayBeDone {
+			return nil, exit.Errorf(exit.Indeterminate, "--once %s: the command was not started, because this machine had no contact "+
+				"with the leader for that long, and another may have completed the job meanwhile; check that, and run it again if not",
+				settings.FormatDuration(l.cfg.once))
 		}
 
 		// The key was lost during the check, so another caller may be running the job. Queue again.

@@ -50,11 +50,13 @@ func TestOnceThroughOutages(t *testing.T) {
 }
 
 // outage stops all nodes for longer than the default lease.
-func outage(c *virtual.Cluster) {
+func outage(c *virtual.Cluster) { stopFor(c, 20*time.Second) }
+
+func stopFor(c *virtual.Cluster, d time.Duration) {
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
-	time.Sleep(20 * time.Second)
+	time.Sleep(d)
 	for _, n := range c.Nodes {
 		n.Start()
 	}
@@ -77,6 +79,69 @@ func TestOnceKeepsItsKeyAfterAnOutage(t *testing.T) {
 	})
 }
 
+// A waiter queues behind a run, which ends while the waiter has no leader. The period is a minute.
+func TestOnceWaiterThatWasAbsent(t *testing.T) {
+	const skips, runs = exit.OK, -1
+	for name, tc := range map[string]struct {
+		succeeds     bool          // the first run
+		away, outage time.Duration // the waiter alone, and then the whole cluster
+		want         int
+	}{
+		"cut off beyond the period":         {succeeds: true, away: 3 * time.Minute, want: exit.Indeterminate},
+		"cut off within the period":         {succeeds: true, away: 40 * time.Second, want: skips},
+		"cut off briefly, after a failure":  {away: 40 * time.Second, want: runs},
+		"the cluster was away":              {outage: 3 * time.Minute, want: runs},
+		"a long wait with a healthy leader": {want: runs},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+				first := virtualOnce(c)
+				lock, err := first.Acquire(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				waiter := virtualOnce(c, client.WithDialer(c.Net.Host("waiter").Dial))
+				got := make(chan int)
+				go func() {
+					lock, err := waiter.Acquire(t.Context())
+					if err != nil {
+						got <- exit.Of(err).Code
+						return
+					}
+					_ = lock.ReleaseAfter(t.Context(), 0)
+					got <- runs
+				}()
+				time.Sleep(3 * time.Minute)
+
+				if tc.outage > 0 {
+					stopFor(c, tc.outage)
+					time.Sleep(3 * time.Minute) // the new leader grows older than the period
+				}
+				if tc.away > 0 {
+					c.Net.Isolate("waiter")
+				}
+				if tc.succeeds {
+					if err := first.recordSuccess(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+				}
+				_ = lock.ReleaseAfter(t.Context(), 0)
+				time.Sleep(tc.away)
+				c.Net.Heal()
+
+				if code := <-got; code != tc.want {
+					t.Errorf("got %d, want %d", code, tc.want)
+				}
+				if state, err := first.Query(t.Context(), "job"); err != nil || state.Token != 0 {
+					t.Errorf("the key is still held: %+v, %v", state, err)
+				}
+			})
+		})
+	}
+}
+
 func TestOncePeriodCountsFromTheSuccess(t *testing.T) {
 	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		l := virtualOnce(c)
@@ -90,6 +155,7 @@ func TestOncePeriodCountsFromTheSuccess(t *testing.T) {
 			t.Fatalf("within the period: got %v, want a skip", err)
 		}
 		time.Sleep(2 * time.Second)
+		l = virtualOnce(c)
 		lock, err := l.Acquire(t.Context())
 		if err != nil {
 			t.Fatalf("after the period: %#v", err)
@@ -188,12 +254,12 @@ func TestOnceClaimsNoSuccessAfterALateSignal(t *testing.T) {
 }
 
 // virtualOnce returns the locker of "holdfast lock job --once 1m".
-func virtualOnce(c *virtual.Cluster) *onceLocker {
+func virtualOnce(c *virtual.Cluster, options ...client.Option) *onceLocker {
 	env := cli.New(nil, nil, io.Discard, io.Discard)
 	cfg := new(lockConfig)
 	lockCommand(env, cfg) // sets the defaults
 	cfg.keys = []string{"job"}
 	cfg.once = time.Minute
 	cfg.wait = onceWait
-	return newOnceLocker(&clientLocker{Client: c.Client(), waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
+	return newOnceLocker(&clientLocker{Client: c.Client(options...), waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
 }

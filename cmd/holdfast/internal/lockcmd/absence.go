@@ -1,0 +1,59 @@
+package lockcmd
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+)
+
+// pingsPerPeriod is how often a waiter of --once asks for the leader. An absence is overestimated by up to two intervals.
+const pingsPerPeriod = 20
+
+// A new leader raises the tokens to tokensPerSecond times the seconds since tokenOrigin; see "Tokens" in wire/PROTOCOL.md.
+const tokensPerSecond = 1 << 22
+
+var tokenOrigin = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// An absenceWatch notices that a waiter of --once has had no leader for a whole period. A success can then have been
+// recorded and have expired unseen, so a missing record does not show that the job is still to be run.
+type absenceWatch struct {
+	period time.Duration
+
+	mu          sync.Mutex
+	lastContact time.Time
+	returnedAt  time.Time // the end of the latest absence of a whole period, or zero
+}
+
+// watch pings the leader until ctx is done. Unlike the state of a session, pings also reveal a pause of this process.
+func (w *absenceWatch) watch(ctx context.Context, cl *client.Client) {
+	for cli.Sleep(ctx, w.period/pingsPerPeriod) {
+		if err := cl.Ping(ctx); err == nil {
+			w.recordContact()
+		}
+	}
+}
+
+// recordContact records that a leader has just answered.
+func (w *absenceWatch) recordContact() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	now := time.Now()
+	if now.Sub(w.lastContact) >= w.period {
+		w.returnedAt = now
+	}
+	w.lastContact = now
+}
+
+// mayHaveMissedARun reports whether this waiter was absent for a whole period in which the leader that granted token led.
+// If that leader is newer, the whole cluster may have been away, and every machine would skip a job that none has run.
+func (w *absenceWatch) mayHaveMissedARun(token uint64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	tookOffice := tokenOrigin.Add(time.Duration(token/tokensPerSecond) * time.Second)
+	return !w.returnedAt.IsZero() && w.returnedAt.Sub(tookOffice) >= w.period
+}
