@@ -122,6 +122,61 @@ func TestWorkersComeAndGo(t *testing.T) {
 	})
 }
 
+// In a deploy that changes the number of shards, and in its rollback, each of 64 items has at most one owner.
+func TestNumberOfShardsChanges(t *testing.T) {
+	const items = 64
+	virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+		var owners [items]atomic.Int32
+		var overlaps atomic.Int32
+		join := func(name string, count int) *trial.Worker {
+			serve := func(ctx context.Context, shard int, _ uint64) error {
+				for item := shard; item < items; item += count {
+					if owners[item].Add(1) > 1 {
+						overlaps.Add(1)
+					}
+					defer owners[item].Add(-1)
+				}
+				<-ctx.Done()
+				time.Sleep(20 * time.Second) // longer than a lease
+				return ctx.Err()
+			}
+			return trial.Start(t, c, name, func(ctx context.Context, w *trial.Worker) error {
+				return (&shards.Worker{Client: w.Client, Group: "g", Name: name, Shards: count, Serve: serve}).Run(ctx)
+			})
+		}
+		wantServed := func(when string) {
+			time.Sleep(time.Minute)
+			unserved := 0
+			for item := range owners {
+				if owners[item].Load() == 0 {
+					unserved++
+				}
+			}
+			if n := overlaps.Swap(0); n > 0 || unserved > 0 {
+				t.Errorf("%s: %d items got a second owner, and %d have none", when, n, unserved)
+			}
+		}
+
+		a, b := join("a", 16), join("b", 16)
+		wantServed("before the deploy")
+		newA := join("new-a", 32)
+		wantServed("with a new worker")
+		trial.Outage(c)
+		wantServed("after an outage")
+		a.Stop()
+		newB := join("new-b", 32)
+		wantServed("with one old worker left")
+		b.Stop()
+		wantServed("after the deploy")
+
+		join("a-again", 16)
+		wantServed("during the rollback")
+		newA.Stop()
+		newB.Stop()
+		wantServed("after the rollback")
+	})
+}
+
 func TestClusterFails(t *testing.T) {
 	for _, stopTime := range []time.Duration{0, time.Minute} {
 		t.Run(fmt.Sprint("work stops in ", stopTime), func(t *testing.T) {
