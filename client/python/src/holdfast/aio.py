@@ -14,6 +14,7 @@ from . import _common as common
 from . import _lazy as lazy
 from ._aio_scope import AsyncScope, ScopedLock
 from ._aio_select import SelectThread
+from ._aio_threads import AbandonedThreads
 from ._common import LockOptions
 from ._core import options as valid
 from ._core.holders import Holders, list_holders, next_change
@@ -139,6 +140,7 @@ class Signal(common.BaseSignal):
 
 class _Lock(ScopedLock):
     _call: Call
+    _threads: AbandonedThreads  # set for the lock of a block
 
     @property
     def lost(self) -> Signal:
@@ -164,7 +166,19 @@ class _Lock(ScopedLock):
             if steps:
                 await _wait(self._call.network, Task(steps))
 
+    def _abandon(self) -> None:
+        self._threads.is_open = False  # a result that has taken the lock over ends it without _leave
+        super()._abandon()
+
     async def _leave(self, raised: BaseException | None) -> None:
+        threads_remain = self._threads.close(on_end=self._abandon)
+        if threads_remain and not self._call.given_up:
+            log.warning("%r stays taken until a thread has ended for which its block no longer waits", self)
+            loss = self._call.failure()
+            if loss:
+                self._failed_to_leave(loss, raised)
+            return
+
         if isinstance(raised, GeneratorExit):  # a coroutine that is being closed cannot wait
             self._abandon()
             return
@@ -303,6 +317,8 @@ class Client(common.BaseClient):
         if call.on_lost:
             call.notify_loss(partial(_report_loss, call.on_lost))
         lock = kind(self, call)
+        if scoped:
+            lock._threads = AbandonedThreads()
         call.attach_hooks(lock)
         return lock
 
