@@ -136,7 +136,7 @@
 // term, even if the loss before it was coalesced. The node calls Follow if it was leading, commits a
 // Takeover, checks that leadership has not changed again, and calls Lead with the Takeover's index and
 // clock. A Takeover that certainly was not executed is attempted five times in all. After that, or if its
-// outcome is unknown, the node resigns: see [Node.Resign].
+// outcome is unknown, the node resigns: see [Node.Resign]. A leader whose process was paused for 10 s starts a new term too.
 //
 // Package internal/failover decides when a leader steps down and when a follower campaigns. Safety depends on none of
 // its rules. Stepping down needs neither the leader's links nor its disk.

@@ -270,6 +270,12 @@ func (n *Node) beginServing(ctx context.Context) {
 	m := n.newChanger(ctx)
 	term := n.replica.Term()
 	n.spawn(m.Run)
+	n.spawn(func() {
+		if pause := awaitLongPause(ctx, time.Now); pause > 0 {
+			n.log.Warn("this process was paused, so it ends its term", "paused", pause.Round(time.Second))
+			n.lead.requestNewTerm()
+		}
+	})
 	if n.cfg.LeaderHandover {
 		n.spawn(func() { n.watch.watchSpeed(ctx, term) })
 	}

@@ -105,3 +105,16 @@ func TestOnceTakeover(t *testing.T) {
 		})
 	}
 }
+
+// A cluster of one keeps its leader through any pause. The waiter must not conclude that it alone was cut off.
+func TestOnceRunsAfterTheClusterWasFrozen(t *testing.T) {
+	t.Parallel()
+	c := Start(t, 1)
+	c.Nodes[0].Pause()
+	waiter := c.CLI("lock", "job", "--once=11s", "--", "true")
+	time.Sleep(13 * time.Second)
+	c.Nodes[0].Continue()
+	if code := waiter.Wait(Patience); code != 0 {
+		t.Errorf("exit code %d: %s", code, waiter.Err)
+	}
+}
