@@ -15,8 +15,8 @@ import (
 // runOnce runs job unless it has succeeded within the last period, and returns whether it ran. It records a success in
 // a second key, the marker. A port to another language needs the same suffix and values to work with the command.
 //
-// Use one key per job, and do not take that key again inside job, or in a program that runs under --once. With a wait
-// of 0 it is always found taken, so the work is skipped and a success is recorded.
+// Use one key per job, and do not take that key again inside job. Unlike the command, runOnce repeats a completed job
+// if it is cut off while it waits, until the period is over.
 //
 // If period exceeds --max-lease or a quota, runOnce runs the job and then fails to record it. After a long outage it
 // may return client.ErrNotHeld although it has recorded the success. To take over from a job that hangs, add

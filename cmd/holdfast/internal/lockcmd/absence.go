@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 )
 
-// pingsPerPeriod is how often a waiter of --once asks for the leader. An absence is overestimated by up to two intervals.
-const pingsPerPeriod = 20
+// checksPerPeriod is how often a waiter of --once asks the leader for the holder. An absence is overestimated by up to two intervals.
+const checksPerPeriod = 20
 
 // A new leader raises the tokens to tokensPerSecond times the seconds since tokenOrigin; see "Tokens" in wire/PROTOCOL.md.
 const tokensPerSecond = 1 << 22
@@ -24,28 +24,31 @@ type absenceWatch struct {
 
 	mu          sync.Mutex
 	lastContact time.Time
+	holder      uint64    // the key's token at lastContact, or 0
 	returnedAt  time.Time // the end of the latest absence of a whole period, or zero
 }
 
-// watch pings the leader until ctx is done. Unlike the state of a session, pings also reveal a pause of this process.
-func (w *absenceWatch) watch(ctx context.Context, cl *client.Client) {
-	for cli.Sleep(ctx, w.period/pingsPerPeriod) {
-		if err := cl.Ping(ctx); err == nil {
-			w.recordContact()
+// watch polls the holder of key until ctx is done. Unlike the state of a session, that also reveals a pause of this process.
+func (w *absenceWatch) watch(ctx context.Context, cl *client.Client, key string) {
+	for cli.Sleep(ctx, w.period/checksPerPeriod) {
+		if state, err := cl.Query(ctx, key); err == nil {
+			w.recordContact(state.Token)
 		}
 	}
 }
 
-// recordContact records that a leader has just answered.
-func (w *absenceWatch) recordContact() {
+// recordContact records that a leader has just answered, and that the key has this token, or 0 if it is free.
+func (w *absenceWatch) recordContact(holder uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	now := time.Now()
-	if now.Sub(w.lastContact) >= w.period {
+	sameRun := holder != 0 && holder == w.holder // so no run has ended meanwhile
+	if now.Sub(w.lastContact) >= w.period && !sameRun {
 		w.returnedAt = now
 	}
 	w.lastContact = now
+	w.holder = holder
 }
 
 // mayHaveMissedARun reports whether this waiter was absent for a whole period in which the leader that granted token led.

@@ -19,19 +19,9 @@ caller of the key must use --once, or the job runs twice. Use one key per job: a
 different job with the same key would be skipped too. Limit the run time with
 --at-most, or a job that hangs keeps the others waiting.
 
-If a failed job must not be repeated, use --at-least with these values. The
-others then skip the job (exit code 75), and a failover does not make all of
-them miss it:
-
-  the job runs                   --at-least                      --lease  --wait
-  every minute                   30s                             30s      10s
-  every 2 minutes or less often  half the interval, at most 10m  1m       10s
-
-Between one and two minutes, use the first row. For a faster job or a Kubernetes
-CronJob, see "Minimum hold" in the manual. Both --at-least and --lease must
-exceed the wait plus the difference between the machines' start times, or the
-job can run twice. Keep both to at most half of the schedule's interval, or a
-crash or an outage of the cluster may cause the next run to be skipped.
+If a failed job must not be repeated, use --at-least with half of the schedule's
+interval, at most 10m. The other machines then skip the job (exit code 75).
+Their start times must differ by less than two thirds of that hold.
 
 The command's environment:
   HOLDFAST_KEY    the key

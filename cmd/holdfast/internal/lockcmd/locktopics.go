@@ -14,16 +14,17 @@ const detailsTopic = `These details add to "holdfast lock --help".
 
 --once records the success in the key KEY.holdfast-once; break that to force a
 rerun. If it cannot be recorded, or holdfast was told to stop before the command
-exited with 0, the exit code is 76. With --once, --wait defaults to 1h, or
-enough for three earlier attempts of --at-most if that is longer, up to 24h.
+exited with 0, the exit code is 76. It is also 76, and nothing runs, if this
+machine was cut off from a working cluster for a whole period. With --once,
+--wait defaults to 1h, or enough for three earlier attempts of --at-most if that
+is longer, up to 24h.
 --once takes one exclusive key, and cannot be combined with --at-least or
 --conflict-exit-code 0.
 
 --at-least keeps the key taken until that long after the grant, however the
 command ends. holdfast does not wait for that time. If the command could not be
 started, the key is freed at once. If holdfast itself is killed, the key also
-stays taken, but for up to the longer of --at-least and --lease from then. A
-machine that is cut off just after its grant keeps the key only for its lease.
+stays taken, but for up to the longer of --at-least and --lease from then.
 
 Without --once or --at-least, use --wait 0s to skip a job that is running
 elsewhere, or a waiting machine repeats it. With --at-least or --wait 0s, add

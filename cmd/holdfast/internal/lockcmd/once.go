@@ -92,7 +92,7 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 	absence := &absenceWatch{period: l.cfg.once, lastContact: l.calledAt()}
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
-	go absence.watch(watchCtx, l.Client)
+	go absence.watch(watchCtx, l.Client, l.cfg.keys[0])
 
 	for {
 		// If the job succeeds during an outage, the key must keep the waiters out until that is recorded.
@@ -113,7 +113,7 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 		if errors.Is(err, client.ErrBusy) {
 			err = fmt.Errorf("the marker needs a grant of its own: %w", err)
 		}
-		absence.recordContact()
+		absence.recordContact(0) // the previous run has ended
 		mayBeDone := absence.mayHaveMissedARun(locks.All()[0].Token())
 		mustRun := err == nil && done == nil && !mayBeDone
 		if mustRun && locks.Err() == nil {

@@ -85,6 +85,7 @@ func TestOnceWaiterThatWasAbsent(t *testing.T) {
 	for name, tc := range map[string]struct {
 		succeeds     bool          // the first run
 		away, outage time.Duration // the waiter alone, and then the whole cluster
+		earlier      time.Duration // the waiter alone, while the first run goes on
 		want         int
 	}{
 		"cut off beyond the period":         {succeeds: true, away: 3 * time.Minute, want: exit.Indeterminate},
@@ -92,6 +93,8 @@ func TestOnceWaiterThatWasAbsent(t *testing.T) {
 		"cut off briefly, after a failure":  {away: 40 * time.Second, want: runs},
 		"the cluster was away":              {outage: 3 * time.Minute, want: runs},
 		"a long wait with a healthy leader": {want: runs},
+		"back before the run fails":         {earlier: 3 * time.Minute, want: runs},
+		"back, and cut off again":           {earlier: 3 * time.Minute, succeeds: true, away: 3 * time.Minute, want: exit.Indeterminate},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -115,6 +118,12 @@ func TestOnceWaiterThatWasAbsent(t *testing.T) {
 				}()
 				time.Sleep(3 * time.Minute)
 
+				if tc.earlier > 0 {
+					c.Net.Isolate("waiter")
+					time.Sleep(tc.earlier)
+					c.Net.Heal()
+					time.Sleep(20 * time.Second)
+				}
 				if tc.outage > 0 {
 					stopFor(c, tc.outage)
 					time.Sleep(3 * time.Minute) // the new leader grows older than the period
