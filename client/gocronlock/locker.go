@@ -102,8 +102,11 @@ func (l *Locker) acquire(ctx context.Context, key string) (*client.Lock, error) 
 }
 
 func (l *Locker) attempt(ctx context.Context, key string, wait time.Duration) (*client.Lock, error) {
-	// A locker cannot stop a job, so the key must stay taken through an outage that outlasts the lease.
-	return l.client.Acquire(ctx, key, client.WithWait(wait), client.WithAtLeast(l.config.MinHold), client.WithRenewalUntilRelease())
+	// A locker cannot stop a job. So it takes the longest lease that costs no tick after a crash, and the key stays taken
+	// through an outage that outlasts even that.
+	lease := max(client.DefaultLease, l.config.MinHold)
+	return l.client.Acquire(ctx, key, client.WithWait(wait), client.WithLease(lease),
+		client.WithAtLeast(l.config.MinHold), client.WithRenewalUntilRelease())
 }
 
 type jobLock struct {

@@ -253,3 +253,16 @@ func TestCutOffWinnerKeepsItsMinHold(t *testing.T) {
 		})
 	}
 }
+
+// A locker cannot stop its job, so every renewal lasts as long as MinHold, and not only the first lease.
+func TestLongRunSurvivesACutWithinMinHold(t *testing.T) {
+	const minHold = time.Minute
+	runTick(t, minHold, 1, func(k *tick) {
+		k.begin(k.machine("winner"), 4*minHold)
+		time.Sleep(2 * minHold)
+		k.cluster.Net.Isolate("winner")
+		time.Sleep(2 * client.DefaultLease)
+		k.begin(k.machine("rival"), 0)
+		k.cluster.Net.Heal()
+	})
+}
