@@ -75,6 +75,12 @@ async def cancel_task(job: Job) -> None:
     await task
 
 
+async def cancel_child_and_leave(job: Job) -> None:
+    task = asyncio.create_task(asyncio.to_thread(job))
+    await job.start()
+    task.cancel()  # the block ends before the loop runs again
+
+
 async def catch_wait_for(job: Job) -> None:
     with suppress(TimeoutError):
         await asyncio.wait_for(asyncio.to_thread(job), 0.2)
@@ -91,7 +97,9 @@ async def cancel_through_anyio(job: Job) -> None:
         await asyncio.to_thread(job)
 
 
-@pytest.mark.parametrize("abandon", [cancel_task, catch_wait_for, time_out_in_own_pool, cancel_through_anyio])
+@pytest.mark.parametrize("abandon", [
+    cancel_task, cancel_child_and_leave, catch_wait_for, time_out_in_own_pool, cancel_through_anyio,
+])
 def test_keys_stay_taken_until_the_thread_ends(run: Run, key: str, job: Job,
                                                abandon: Callable[[Job], Awaitable[None]]) -> None:
     async def test(client: aio.Client) -> None:

@@ -29,19 +29,26 @@ class AbandonedThreads:
     def __init__(self) -> None:
         """Begin with the block, in the task that enters it."""
         self.is_open = True
-        self._running: set[Future[None]] = set()
+        self._calls: dict[Future[None], asyncio.Future[Any]] = {}  # each unfinished thread, and what awaits it
         outer = tuple(block for block in _blocks.get() if block.is_open)
         _blocks.set((*outer, self))
         _wrap(asyncio.get_running_loop())
 
-    def add(self, thread: Future[None]) -> None:
-        self._running.add(thread)
-        thread.add_done_callback(self._running.discard)
+    def add(self, thread: Future[None], awaited: asyncio.Future[Any]) -> None:
+        self._calls[thread] = awaited
+        thread.add_done_callback(self._calls.pop)
 
     def close(self, on_end: Callable[[], None]) -> bool:
         """End the block, and report whether threads still run. If so, the last of them calls on_end."""
         self.is_open = False
-        threads = list(self._running)
+        threads = []
+        for thread, awaited in self._calls.copy().items():
+            if not awaited.cancelled():
+                continue
+            never_starts = thread.cancel()
+            if not never_starts:
+                threads.append(thread)
+
         ended = itertools.count(1)  # atomic, because the callbacks run on several threads
 
         def count(_: Future[None]) -> None:
@@ -77,14 +84,8 @@ def _run_in_executor(original: Callable[..., asyncio.Future[Any]], /, executor: 
         finally:
             thread.set_result(None)
 
-    def note_cancellation(awaited: asyncio.Future[Any]) -> None:
-        if not awaited.cancelled():
-            return
-        never_starts = thread.cancel()
-        if not never_starts:
-            for block in blocks:
-                block.add(thread)
-
     awaited = original(executor, run)
-    awaited.add_done_callback(note_cancellation)  # it precedes the callback that resumes the awaiting task
+    for block in blocks:
+        block.add(thread, awaited)
+    awaited.add_done_callback(lambda _: thread.cancel())  # it has no effect on a thread that has started
     return awaited
