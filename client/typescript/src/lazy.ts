@@ -29,7 +29,8 @@ function isLazyIterator(result: unknown): boolean {
 function isObservable(result: unknown): boolean {
   if (typeof result !== "object" || result === null) return false;
   const has = (method: string) => method in result && typeof (result as Inspected)[method] === "function";
-  const isSubject = has("next") || has("onNext");
+  const isPiped = Boolean((result as Inspected).operator); // the result of a subject's pipe has next too
+  const isSubject = (has("next") || has("onNext")) && !isPiped;
   return has("subscribe") && has("forEach") && !isSubject && !(Symbol.iterator in result);
 }
 

@@ -146,7 +146,8 @@ test("a function whose work would run after the release is refused", async (t) =
 test("an observable is refused and never subscribed to, but a subject is returned", async (t) => {
   const client = cluster.client(t);
   const subjects = [new Rx.Subject(), new Rx.BehaviorSubject(1), { subscribe() {}, forEach() {}, onNext() {} }]; // the last of RxJS 4
-  const observables = [Rx.defer(assert.fail), Rx.of(1).pipe(Rx.map(assert.fail)), new Rx.Observable(assert.fail)];
+  const observables = [Rx.defer(assert.fail), Rx.of(1).pipe(Rx.map(assert.fail)), new Rx.Observable(assert.fail),
+    new Rx.BehaviorSubject(1).pipe(Rx.mergeMap(assert.fail))];
   const refusal = { name: "TypeError", message: /observable.*without the lock.*lastValueFrom/ };
   for (const [method, key] of [["withLock", "rx"], ["withLocks", ["rx"]], ["campaign", "rx"]]) {
     for (const subject of subjects) assert.equal(await client[method](key, () => subject), subject);

@@ -40,9 +40,15 @@ final class LazyResults {
             "reactor.core.publisher.Sinks$Many",
             "org.reactivestreams.Processor",
             "io.reactivex.subjects.Subject",
+            "io.reactivex.rxjava3.subjects.CompletableSubject",
+            "io.reactivex.rxjava3.subjects.MaybeSubject",
+            "io.reactivex.rxjava3.subjects.SingleSubject",
             "io.reactivex.rxjava3.subjects.Subject",
             "rx.subjects.Subject",
             "kotlinx.coroutines.flow.SharedFlow");
+
+    /** The result of Mono.share(). It is a processor, but its first subscriber starts its source. */
+    private static final String SHARED_MONO = "reactor.core.publisher.NextProcessor";
 
     /** Futures that implement no interface of the JDK, and the method that says whether one has finished. */
     private static final Map<String, String> FUTURES = Map.of(
@@ -70,7 +76,8 @@ final class LazyResults {
     }
 
     private static boolean isCold(Object work) {
-        return find(work.getClass(), LAZY) != null && find(work.getClass(), HARMLESS) == null;
+        Class<?> type = work.getClass();
+        return type.getName().equals(SHARED_MONO) || (find(type, LAZY) != null && find(type, HARMLESS) == null);
     }
 
     private static boolean isPendingLibraryFuture(Object work) {

@@ -62,7 +62,7 @@ class LazyResultsTest extends NodeTestBase {
         assertRefused(Mono.fromCallable(runs::incrementAndGet), Mono.fromRunnable(runs::incrementAndGet),
                 Mono.just(1).map(runs::addAndGet), Flux.defer(() -> Flux.just(runs.incrementAndGet())),
                 Flux.range(1, 3).doOnNext(runs::addAndGet).then(), Flux.range(1, 3).parallel(),
-                Sinks.<Integer>one().asMono().map(runs::addAndGet));
+                Sinks.<Integer>one().asMono().map(runs::addAndGet), Mono.fromCallable(runs::incrementAndGet).share());
         assertEquals(0, runs.get());
     }
 
