@@ -7,8 +7,8 @@ import pg from "pg";
 
 const pool = new pg.Pool({ host: process.env.DIR, user: "postgres" });
 after(() => pool.end());
+await pool.query("CREATE TABLE node_writes (key text, token bigint)"); // the example gets a pool that is in use
 const fenced = new Function("pool", `${process.env.NODE_EXAMPLE}; return fenced;`)(pool);
-await pool.query("CREATE TABLE node_writes (key text, token bigint)");
 
 /** A number cannot tell this token from the next. */
 const FIRST = 2n ** 60n;
@@ -26,15 +26,20 @@ async function writers(key) {
   return rows.map(({ token }) => BigInt(token));
 }
 
+test("a paused holder gets an error, and its process lives on", async () => {
+  await assert.rejects(write("node/paused", FIRST, () => write("node/paused", FIRST + 1n)));
+  assert.deepEqual(await writers("node/paused"), [FIRST + 1n]);
+});
+
 test("a stale holder is refused", async () => {
   await write("node/stale", FIRST + 1n);
   await assert.rejects(write("node/stale", FIRST), { code: "HF001" });
   assert.deepEqual(await writers("node/stale"), [FIRST + 1n]);
 });
 
-test("a paused holder gets an error, and its process lives on", async () => {
-  await assert.rejects(write("node/paused", FIRST, () => write("node/paused", FIRST + 1n)));
-  assert.deepEqual(await writers("node/paused"), [FIRST + 1n]);
+test("work that has caught a failed statement is no success", async () => {
+  const work = (db) => db.query("SELECT 1 / 0").catch(() => undefined);
+  await assert.rejects(fenced("node/caught", FIRST, 60, work), /rolled back/);
 });
 
 test("failed work is rolled back, and leaves no transaction in the pool", async () => {
