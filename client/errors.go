@@ -129,7 +129,7 @@ var (
 	errLeaseExpired    = errors.New("lease expired")
 	errNotHolder       = errors.New("the cluster reports that this token no longer holds the key")
 	errReleasedByToken = errors.New("released by ReleaseToken")
-	errEnclosed        = errors.New(`a parent "holdfast lock" holds this key until this program exits; remove one of the two locks, or use another key`)
+	errEnclosed        = errors.New(`a parent "holdfast lock" holds this key until this program exits; remove one of the two locks, or start a service with "setsid -f"`)
 )
 
 // definiteErrors are the errors that an indeterminate one must not match.

@@ -58,9 +58,16 @@ def test_a_call_without_a_leader_is_unavailable(outage, wait, stall):
     assert type(error_after_stall(outage(), wait, stall)) is holdfast.Unavailable
 
 
-def test_a_wait_that_ends_unsent_beside_a_leader_says_so():
-    error = error_after_stall(connected(), wait=0.05, stall=0.06)
-    assert type(error) is holdfast.Unavailable and "before the request was sent" in str(error)
+@pytest.mark.parametrize("wait", [1e-6, 0.05, 2])
+def test_a_wait_that_ends_unsent_beside_a_leader_becomes_one_attempt(wait):
+    leader = connected()
+    call = Acquire(leader.engine, [b"k"], Spec(wait=wait, limit=2))
+    leader.time += wait + 0.01
+    leader.engine.start(call.task)
+    leader.advance()
+    leader.grant(7)
+    leader.advance()
+    assert call.task.error is None and len(call.leases) == len(leader.owners) == 1
 
 
 def test_an_immediate_attempt_that_was_never_sent_is_no_timeout():
@@ -77,7 +84,10 @@ def test_a_later_key_without_any_wait_left(fails):
     if fails:
         leader.hang_up()
     leader.advance()
-    assert type(call.task.error) is holdfast.Unavailable and len(leader.owners) == 1
+    if fails:
+        assert type(call.task.error) is holdfast.Unavailable and len(leader.owners) == 1
+    else:
+        assert call.task.error is None and len(leader.owners) == 2
 
 
 @pytest.mark.parametrize("wait", [0.05, 2])

@@ -105,7 +105,7 @@ export async function refuseIfEnclosed(connector: Connector, grants: EnclosingGr
   if (parents.length < Math.min(wanted.limit, ...parents.map(({ limit }) => limit))) return;
 
   throw new RefusedError(`acquire ${quote(wanted.key)}: a parent "holdfast lock" holds this key until this program `
-    + "exits; remove one of the two locks, or use another key");
+    + 'exits; remove one of the two locks, or start a service with "setsid -f"');
 }
 
 /** Returns one page of holders. After a refusal it returns none, so that the acquire reports its own outcome. */

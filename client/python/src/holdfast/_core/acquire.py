@@ -35,6 +35,7 @@ class Acquire:
         self.engine = engine
         self.keys = keys
         self.spec = spec
+        self.wait = spec.wait  # see _drop_wait
         self.began = engine.now()
         self.deadline = self.began + spec.wait + TRANSPORT_TIMEOUT
         # An immediate attempt has no wait to spend on finding the leader, so it may use the time for the transport.
@@ -149,7 +150,6 @@ class Acquire:
         retries = 0
 
         try:
-            self._check_wait_left()
             if key in self.enclosing:
                 yield from self._refuse_if_enclosed(key, self.enclosing[key])
             while True:
@@ -169,19 +169,16 @@ class Acquire:
         finally:
             orphans.detach()
 
-    def _check_wait_left(self) -> None:
-        """Raise Unavailable if earlier keys or a stall of this process have used up the wait.
-
-        A call without a responsive leader goes on to ask for a session, and fails there with the reason for that.
-        """
-        wait_ended = self.spec.wait > 0 and self.engine.now() >= self.send_until
-        if not wait_ended:
-            return
-
+    def _drop_wait(self) -> bool:
+        """Turn a wait that earlier keys or a busy process have used up into 0, if a leader can answer at once."""
         leader = self.engine.sessions.leader()
-        if leader and not leader.suspected():
-            raise Unavailable(f"the wait of {self.spec.wait:g} s ended before the request was sent; "
-                              "lengthen it, or use wait=0")
+        used_up = self.wait > 0 and self.engine.now() >= self.send_until
+        if not used_up or not leader or leader.congested or leader.suspected():
+            return False
+
+        self.wait = 0
+        self.send_until = self.deadline
+        return True
 
     def _refuse_if_enclosed(self, key: bytes, owners: dict[int, int]) -> Steps[None]:
         """Raise Refused if the program's own wrappers leave no room, because a timeout would pass for a rival's run.
@@ -202,10 +199,10 @@ class Acquire:
         limits = [self.spec.limit] + [parent.limit for parent in parents if parent.limit]
         if len(parents) >= min(limits):
             raise Refused('a parent "holdfast lock" holds this key until this program exits; '
-                          "remove one of the two locks, or use another key")
+                          'remove one of the two locks, or start a service with "setsid -f"')
 
     def _may_retry(self) -> bool:
-        still_waiting = self.spec.wait > 0 and self.engine.now() < self.send_until
+        still_waiting = self.wait > 0 and self.engine.now() < self.send_until
         return self.spec.retry and still_waiting and not self.task.cancelled
 
     def _back_off(self, retries: int) -> Steps[None]:
@@ -234,7 +231,12 @@ class Acquire:
             urgent = now - self.began < RECENT_CALL
             urgent_at = -math.inf if urgent else math.inf
             ping_first = self.send_until - now > SHORT_WAIT
-            session = yield from engine.await_session(self.send_until, urgent_at=urgent_at, ping_first=ping_first)
+            try:
+                session = yield from engine.await_session(self.send_until, urgent_at=urgent_at, ping_first=ping_first)
+            except Unavailable:
+                if again or not self._drop_wait():
+                    raise
+                continue
 
             owner = owner or new_owner()  # only now, or a memory image of a waiting call would repeat it
             frame, wait_sent = self._encode(session, key, owner, again)
@@ -284,15 +286,15 @@ class Acquire:
         if extended:
             require_version2(session, "a limit, a shared lock, a value, or a wait or lease over 255 s")
 
-        # Only what is left of the wait is sent. It is 0 only if the caller has asked for an immediate attempt.
+        # Only what is left of the wait is sent. It is 0 only for an immediate attempt.
         now = self.engine.now()
-        left = min(max(self.send_until - now, 0.001), spec.wait)
+        left = min(max(self.send_until - now, 0.001), self.wait)
         whole_seconds = math.ceil(left)
 
         # A late request says how long its call has waited, to keep its place in the queue.
-        late = spec.wait > 0 and (again or now - self.began >= NEGLIGIBLE)
+        late = self.wait > 0 and (again or now - self.began >= NEGLIGIBLE)
         # A whole number of seconds leaves a fraction too, once earlier keys have used a part of it.
-        fractional = spec.wait % 1 != 0 or whole_seconds - left >= NEGLIGIBLE
+        fractional = self.wait % 1 != 0 or whole_seconds - left >= NEGLIGIBLE
         # Milliseconds need version 2 only on the leader. Without it, the wait is rounded up instead of refused.
         precise = (late or fractional) and session.peer.version2
         if not extended and not precise:
@@ -308,7 +310,7 @@ class Acquire:
         engine = self.engine
         session = request.session
         # During a long wait the server's clock may fall behind, so the client ends the wait itself.
-        cancel_at = self.send_until if self.spec.wait > wire.MAX_SECONDS_V1 else math.inf
+        cancel_at = self.send_until if self.wait > wire.MAX_SECONDS_V1 else math.inf
         cancel_sent = False
 
         while request.waiting:

@@ -128,7 +128,7 @@ final class Enclosing {
         boolean fillOwnLimit = Integer.compareUnsigned(parents.size(), limit) >= 0;
         if (fillOwnLimit || parents.stream().anyMatch(parent -> parents.size() >= parent.limit())) {
             throw new RefusedException("a parent \"holdfast lock\" holds this key until this program exits; "
-                    + "remove one of the two locks, or use another key", 0);
+                    + "remove one of the two locks, or start a service with \"setsid -f\"", 0);
         }
     }
 }
