@@ -20,13 +20,13 @@ const maxQuotedPath = 255
 const secret = `(?:^|[^\w-])(hf_)[\w-]{43}(?:$|[^\w-])`
 
 // option matches the start of a query, of a fragment, or of an option as in the connection strings of other products.
-const option = `([?#]|(?i:password|pwd|secret|token)=)`
+const option = `([?#]|[;&][\w-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd]))`
 
 var (
 	secretOrPEM = regexp.MustCompile(secret + `|-----BEGIN`)
 	optionStart = regexp.MustCompile(option)
-	// secretStart captures the text of an address after which a secret may follow.
-	secretStart = regexp.MustCompile(option + `|` + secret)
+	// secretStart captures the text of an address after which a secret may follow, even a mistyped one.
+	secretStart = regexp.MustCompile(option + `|(hf_)[\w-]{20}`)
 )
 
 // CheckPaths returns an error without the value if one of the values may be a secret and names no file. Call it before

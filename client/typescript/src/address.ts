@@ -10,9 +10,10 @@ const HOST_AND_PORT = /^(?:\[(.+)\]|([\w.-]*))(?::(\d+))?$/;
 /** At the end of an IPv6 address, this is more likely a port than the last group. */
 const LIKELY_PORT = /:\d{4,5}$/;
 /** The start of a query, of a fragment, or of an option as in the connection strings of other products. */
-const OPTION_START = /[?#]|(?:password|pwd|secret|token)=/i;
+const OPTION_START = /[?#]|[;&][\w-]+=|(?:password|pwd|secret|token)(?:=|%3D)/i;
 /** A secret may follow an option's start, or its own prefix. */
-const SECRET_START = new RegExp(`${OPTION_START.source}|(?<![\\w-])hf_(?=[\\w-]{43}(?![\\w-]))`, "i");
+const SECRET_START = new RegExp(`${OPTION_START.source}|hf_(?=[\\w-]{20})`, "i");
+const SECRET = /(?<![\w-])hf_[\w-]{43}(?![\w-])/;
 
 export interface Address {
   host: string;
@@ -40,7 +41,7 @@ function parseAddress(input: string): Address {
   const host = (bracketedHost ?? plainHost) || "localhost";
   const port = Number(portText ?? DEFAULT_PORT);
 
-  if (SECRET_START.test(host)) throw invalid("it has a secret"); // a lookup would send it to a DNS server
+  if (SECRET.test(host)) throw invalid("it has a secret"); // a lookup would send it to a DNS server
   const meantAsIp = bracketedHost !== undefined || /^[\d.]+$/.test(host);
   if (meantAsIp && !isIP(host)) throw invalid(`${quote(host)} is neither a host name nor an IP address`);
   if (port < 1 || port > 65535) throw invalid("the port is not between 1 and 65535");

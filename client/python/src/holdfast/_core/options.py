@@ -17,8 +17,9 @@ DEFAULT_WAIT = 30
 CONNECT_TIMEOUT = 1.0  # for each step: connecting, TLS, the hello, and the rest of the handshake
 _HOST = re.compile(r"(\w[\w-]{0,62}\.)*\w[\w-]{0,62}\.?", re.ASCII)
 # In an address, a secret may follow the start of a query, of a fragment or of such an option, or its own prefix.
-_OPTION_START = re.compile(r"[?#]|(?i:password|pwd|secret|token)=")
-_SECRET_START = re.compile(_OPTION_START.pattern + r"|(?<![\w-])hf_(?=[\w-]{43}(?![\w-]))", re.ASCII)
+_OPTION_START = re.compile(r"[?#]|[;&][\w-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd])")
+_SECRET_START = re.compile(_OPTION_START.pattern + r"|hf_(?=[\w-]{20})", re.ASCII)
+_SECRET = re.compile(r"(?<![\w-])hf_[\w-]{43}(?![\w-])", re.ASCII)
 
 
 @dataclass
@@ -196,7 +197,7 @@ def split_address(address: str) -> tuple[str, int]:
         host = host[1:-1]
     host = host or "localhost"
 
-    if _SECRET_START.search(host):  # a lookup would send it to a DNS server, and then quote it
+    if _SECRET.search(host):  # a lookup would send it to a DNS server, and then quote it
         raise ValueError("it has a secret")
 
     # Digits alone are a mistyped IP address, or a port without its host.

@@ -14,10 +14,11 @@ record Endpoint(String host, int port) {
     private static final Pattern ADDRESS = Pattern.compile(
             "(?i:tcp://)?(?:\\[(?<v6>[^\\]]+)\\]|(?<name>[\\w.-]*))(?::(?<port>\\d{1,5}))?/*");
     /** The start of a query, of a fragment, or of an option as in the connection strings of other products. */
-    private static final Pattern OPTION_START = Pattern.compile("[?#]|(?i:password|pwd|secret|token)=");
+    private static final Pattern OPTION_START = Pattern.compile(
+            "[?#]|[;&][\\w-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd])");
     /** A secret may follow an option's start, or its own prefix. */
-    private static final Pattern SECRET_START = Pattern.compile(
-            OPTION_START.pattern() + "|(?<![\\w-])hf_(?=[\\w-]{43}(?![\\w-]))");
+    private static final Pattern SECRET_START = Pattern.compile(OPTION_START.pattern() + "|hf_(?=[\\w-]{20})");
+    private static final Pattern SECRET = Pattern.compile("(?<![\\w-])hf_[\\w-]{43}(?![\\w-])");
 
     /** Parses addresses that are separated by commas or white space. */
     static List<Endpoint> parseAll(String list) {
@@ -59,7 +60,7 @@ record Endpoint(String host, int port) {
         boolean badIpv4 = host.matches("[\\d.]+") && !host.matches("((25[0-5]|2[0-4]\\d|1?\\d?\\d)(\\.(?!$)|$)){4}");
         boolean badIpv6 = v6 != null && !isIpv6(v6);
         boolean badPort = port < 1 || port > 65535;
-        boolean isSecret = SECRET_START.matcher(host).find(); // a lookup would send it to a DNS server
+        boolean isSecret = SECRET.matcher(host).find(); // a lookup would send it to a DNS server
         if (badIpv4 || badIpv6 || badPort || isSecret) {
             throw invalid(text);
         }
