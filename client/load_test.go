@@ -92,6 +92,16 @@ func BenchmarkPair(b *testing.B) {
 	}
 }
 
+func BenchmarkDo(b *testing.B) {
+	cl := newLoopbackGranter(b).client(b)
+	b.ReportAllocs()
+	for b.Loop() {
+		if err := cl.Do(b.Context(), "k", func(context.Context) error { return nil }); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
 func BenchmarkPairOf256(b *testing.B) {
 	cl := newLoopbackGranter(b).client(b)
 	b.ReportAllocs()
