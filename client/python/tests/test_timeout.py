@@ -70,6 +70,11 @@ def test_a_wait_that_ends_unsent_beside_a_leader_becomes_one_attempt(wait):
     assert call.task.error is None and len(call.leases) == len(leader.owners) == 1
 
 
+def test_a_wait_that_has_long_ended_unsent_says_so():
+    error = error_after_stall(connected(), wait=0.05, stall=0.5)
+    assert type(error) is holdfast.Unavailable and "before the request was sent" in str(error)
+
+
 def test_an_immediate_attempt_that_was_never_sent_is_no_timeout():
     assert type(error_after_stall(connected(), wait=0, stall=6)) is holdfast.Unavailable
 

@@ -21,6 +21,7 @@ FIRST_RETRY_PAUSE = 0.04  # the limit of the random pause before a new attempt, 
 MAX_RETRY_PAUSE = 0.5
 NEGLIGIBLE = 0.02  # a shorter delay before sending is no reason for a frame in milliseconds
 SHORT_WAIT = 0.1  # the ping of an idle session could use up such a wait, and could not become overdue within it
+MAX_LATENESS = 0.25  # busy threads delay a call by less; a longer stall may outlast a rival's minimum hold
 STALE_AFTER = 0.1  # a key that waited this long for the others starts a new lease, unless renewal is automatic
 
 
@@ -170,11 +171,14 @@ class Acquire:
             orphans.detach()
 
     def _drop_wait(self) -> bool:
-        """Turn a wait that earlier keys or a busy process have used up into 0, if a leader can answer at once."""
+        """Turn a wait that earlier keys or a busy process have just used up into 0, if a leader can answer at once."""
         leader = self.engine.sessions.leader()
-        used_up = self.wait > 0 and self.engine.now() >= self.send_until
-        if not used_up or not leader or leader.congested or leader.suspected():
+        lateness = self.engine.now() - self.send_until
+        if self.wait == 0 or lateness < 0 or not leader or leader.congested or leader.suspected():
             return False
+        if lateness > MAX_LATENESS:
+            raise Unavailable(f"the wait of {self.wait:g} s ended before the request was sent; "
+                              "lengthen it, or use wait=0") from None
 
         self.wait = 0
         self.send_until = self.deadline
