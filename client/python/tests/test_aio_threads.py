@@ -1,17 +1,22 @@
 """A block's key stays taken while a thread runs for which the block has stopped waiting."""
 
 import asyncio
+import importlib
+import os
 import socket
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import suppress
 from multiprocessing import get_context
+from pathlib import Path
 
 import anyio
 import pytest
-from conftest import Cluster
+from conftest import PROJECT, ROOT, Cluster
 
 import holdfast
 from holdfast import aio
@@ -43,9 +48,18 @@ def job() -> Iterator[Job]:
     job.may_end.set()
 
 
+@pytest.fixture(scope="module")
+def uvloop_directory() -> Path:
+    env = {**os.environ, "PYTHON": sys.executable}
+    python = subprocess.check_output([ROOT / ".ci/venv", PROJECT / "tests/uvloop.txt"], env=env, text=True).strip()
+    return next(Path(python).parents[1].glob("lib/*/site-packages"))
+
+
 @pytest.fixture(params=["asyncio", "uvloop"])
-def run(request: pytest.FixtureRequest, cluster: Cluster, job: Job) -> Run:
-    factory = pytest.importorskip(request.param).new_event_loop
+def run(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, uvloop_directory: Path, cluster: Cluster,
+        job: Job) -> Run:
+    monkeypatch.syspath_prepend(uvloop_directory)
+    factory = importlib.import_module(request.param).new_event_loop
 
     async def main(test: Test) -> None:
         async with asyncio.timeout(30), aio.Client(cluster.endpoints) as client:

@@ -41,6 +41,10 @@ def copy_source(directory: Path) -> Path:
     return shutil.copytree(PROJECT, directory / "repository/client/python", ignore=ignore)
 
 
+def export_endpoints(cluster: Cluster) -> str:
+    return f"import os; os.environ['HOLDFAST_ENDPOINTS'] = {','.join(cluster.endpoints)!r}\n"
+
+
 def test_wheel_runs_the_manual(tmp_path: Path, cluster: Cluster) -> None:
     run(tmp_path, sys.executable, "-m", "build", "--no-isolation", "--outdir", "dist", copy_source(tmp_path))
     wheel, = tmp_path.glob("dist/holdfast_client-*.whl")
@@ -48,8 +52,7 @@ def test_wheel_runs_the_manual(tmp_path: Path, cluster: Cluster) -> None:
         assert "holdfast/py.typed" in archive.namelist()
         assert b"Requires-Dist" not in archive.read(next(n for n in archive.namelist() if n.endswith("METADATA")))
     first, *others = examples(PROJECT / "README.md", cluster) + examples(PROJECT / "frameworks.md", cluster)
-    environment = f"import os; os.environ['HOLDFAST_ENDPOINTS'] = {','.join(cluster.endpoints)!r}"
-    program = "\n".join([environment, first, f"client = holdfast.Client({cluster.endpoints})", *others])
+    program = "\n".join([export_endpoints(cluster), first, f"client = holdfast.Client({cluster.endpoints})", *others])
     output = run(tmp_path, install(tmp_path, wheel), "-W", "error", "-c", program)
     assert output.count("writing with token") == 2 and "the primary is at 10.0.0.5:5432" in output
     assert "exported ['row 1', 'row 2']" in output and output.count("sending") == 2
@@ -81,7 +84,7 @@ offline_and_as_printed = pytest.mark.parametrize(
 @offline_and_as_printed
 def test_git_url_runs_the_first_example(tmp_path: Path, cluster: Cluster, offline: bool) -> None:
     installed = install_as_the_readme_says(tmp_path, "git", offline)
-    example = examples(PROJECT / "README.md", cluster)[0]
+    example = export_endpoints(cluster) + examples(PROJECT / "README.md", cluster)[0]
     assert re.fullmatch(r"writing with token \d+\n", run(tmp_path, installed, "-c", example))
 
 
