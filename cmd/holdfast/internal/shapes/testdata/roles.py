@@ -140,9 +140,13 @@ def pool(place="here"):
 
 
 def launch(kind, *command):
-    """Runs a command as its child. At SIGTERM, it "forwards" the signal as uv does, "exits" as yarn 1 does, or "sleeps" on."""
+    """Runs a command. At SIGTERM, it "forwards" the signal as uv does, "exits" as yarn 1 does, or "sleeps" on."""
     child = subprocess.Popen(command)
-    on_term = {"forwards": lambda *_: child.terminate(), "exits": lambda *_: os._exit(1), "sleeps": lambda *_: None}[kind]
+    on_term = {
+        "forwards": lambda *_: child.terminate(),
+        "exits": lambda *_: os._exit(1),
+        "sleeps": lambda *_: None,
+    }[kind]
     signal.signal(signal.SIGTERM, on_term)
     signal.signal(signal.SIGINT, on_term if kind == "exits" else lambda *_: None)
     code = child.wait()
