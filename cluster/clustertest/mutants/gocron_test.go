@@ -14,10 +14,10 @@ var gocronMutants = []mutant{
 	{"retry for a tick uses the whole hold", "client/gocronlock/locker.go",
 		"l.config.MinHold/2)", "l.config.MinHold)",
 		"./client/examples/gocron", "TestRetryDoesNotRepeatTick"},
-	// A tick runs again when the lease of a scheduler that is cut off has ended.
+	// The next tick runs beside a long run whose scheduler is cut off.
 	{"lease is shorter than a tick's hold", "client/gocronlock/locker.go",
 		"max(client.DefaultLease, l.config.MinHold)", "client.DefaultLease",
-		"./client/examples/gocron", "TestCutOffWinnerKeepsItsMinHold"},
+		"./client/examples/gocron", "TestLongRunSurvivesACutWithinMinHold"},
 	// Every scheduler that skips a tick first waits for the key.
 	{"ordinary skip is retried", "client/gocronlock/locker.go",
 		"!errors.Is(err, client.ErrIndeterminate)", "err == nil",
