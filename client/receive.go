@@ -129,7 +129,11 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		k.reply = *reply
 		k.generation = s.generation
 		k.reply.Text = nil // it points into the reader's buffer
-		k.acquire.receiveGrant(now)
+		if k.sentOp == wire.OpRegrant {
+			k.settle(nil, nil)
+		} else {
+			k.acquire.receiveGrant(now)
+		}
 	case wire.OpTimeout:
 		k.settleUngranted(ErrTimeout, nil)
 	case wire.OpBusy:
@@ -190,7 +194,7 @@ func answers(op, reply wire.Op) bool {
 	case wire.OpAcquired:
 		return op == wire.OpAcquire
 	case wire.OpGranted:
-		return op == wire.OpAcquireExt
+		return op == wire.OpAcquireExt || op == wire.OpRegrant
 	case wire.OpTimeout:
 		return op == wire.OpAcquire || op == wire.OpAcquireExt
 	case wire.OpBusy:
@@ -200,7 +204,7 @@ func answers(op, reply wire.Op) bool {
 	case wire.OpKept:
 		return op == wire.OpKeep || op == wire.OpKeepExt || op == wire.OpShorten
 	case wire.OpNotHeld:
-		return answers(op, wire.OpReleased) || answers(op, wire.OpKept)
+		return answers(op, wire.OpReleased) || answers(op, wire.OpKept) || op == wire.OpRegrant
 	case wire.OpState:
 		return op == wire.OpQuery || op == wire.OpFind
 	case wire.OpPage:

@@ -26,9 +26,9 @@ func (c *Client) Relay(ctx context.Context, r relay.Request) (relay.Result, erro
 		op: r.Op, key: r.Key, token: r.Token, lease: wholeSeconds(r.Lease),
 		attemptTimeout: maxAttemptTimeout, relay: &relayed{Request: r},
 	}
-	// The client treats these two as a renewal and a release. relayed.extend restores the op on the wire.
+	// The client treats these as renewals and a release. relayed.extend restores the op on the wire.
 	switch r.Op {
-	case wire.OpShorten:
+	case wire.OpShorten, wire.OpRegrant:
 		k.op = wire.OpKeep
 	case wire.OpAbandon:
 		k.op = wire.OpRelease
@@ -90,7 +90,7 @@ func (r *relayed) extend(req *wire.Request) {
 	// an even number of milliseconds marks the grant as never renewed. See frontend.neverRenewed.
 	req.LeaseMS = wholeMilliseconds(r.Lease)
 	req.LeaseVersion = r.LeaseVersion
-	if r.Op == wire.OpShorten || r.Op == wire.OpAbandon {
+	if r.Op == wire.OpShorten || r.Op == wire.OpRegrant || r.Op == wire.OpAbandon {
 		req.Op = r.Op
 	}
 }

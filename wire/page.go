@@ -19,6 +19,8 @@ type Holder struct {
 	LeaseVersion uint64 `json:"lease_version,string,omitempty"`
 	// NeverRenewed is set for a gateway's grant that OpAbandon would still release.
 	NeverRenewed bool `json:"never_renewed,omitempty"`
+	// Regrantable is set for a gateway's grant, by a node that has OpRegrant.
+	Regrantable bool `json:"regrantable,omitempty"`
 	// AgeMS is the time since the grant if AgeExact is set, and otherwise a lower bound.
 	AgeMS    int64 `json:"age_ms,omitempty"`
 	AgeExact bool  `json:"age_exact,omitempty"`

@@ -23,6 +23,7 @@ import "encoding/binary"
 //	OpFind          Owner Holder Text(key)
 //	OpShorten       LeaseMS Owner Token LeaseVersion Text(key)
 //	OpAbandon       Owner Token Text(key)
+//	OpRegrant       LeaseMS Owner Token Text(key)
 type Request struct {
 	Op      Op
 	Wait    uint8  // seconds to queue, 0..255; 0 is one attempt that never queues
@@ -67,6 +68,7 @@ var requestLayouts2 = func() [256]layout {
 	l := firstRequestLayouts
 	l[OpAcquireExt] = layout{known: true, header: acquireExtHeader, owner: 1 + 16, text: true, maxText: MaxKeyLen + MaxValueLen}
 	l[OpKeepExt] = layout{known: true, header: 4 + 8 + 8, owner: 1 + 4, text: true, maxText: MaxKeyLen}
+	l[OpRegrant] = l[OpKeepExt]
 	l[OpReleaseAfter] = l[OpKeepExt]
 	l[OpHolders] = layout{known: true, header: 4 + 8 + 8 + 8, owner: 1 + 4, text: true, maxText: MaxKeyLen}
 	l[OpAbandon] = l[OpRelease]
@@ -112,7 +114,7 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
 		dst = binary.BigEndian.AppendUint64(dst, r.LeaseVersion)
-	case OpKeepExt:
+	case OpKeepExt, OpRegrant:
 		dst = binary.BigEndian.AppendUint32(dst, r.LeaseMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
@@ -159,7 +161,7 @@ func (r *Request) validate() error {
 		code, reason = checkLabel(r.Text)
 	case OpSecret:
 		code, reason = checkSecret(r.Text)
-	case OpAcquireExt, OpKeepExt, OpReleaseAfter, OpHolders, OpFind, OpShorten:
+	case OpAcquireExt, OpKeepExt, OpReleaseAfter, OpHolders, OpFind, OpShorten, OpRegrant:
 		code, reason = r.checkVersion2()
 	case OpCancel, OpPing: // they have only an owner, and every owner is valid
 	default:
@@ -203,7 +205,7 @@ func (r *Request) decode(frame []byte) error {
 			return refuse(CodeBadKey, r.Owner, reasonKeyLen)
 		}
 		r.Text, r.Value = r.Text[:keyLen], r.Text[keyLen:]
-	case OpKeepExt:
+	case OpKeepExt, OpRegrant:
 		r.LeaseMS = binary.BigEndian.Uint32(frame[1:])
 		r.Token = binary.BigEndian.Uint64(frame[13:])
 	case OpShorten:

@@ -34,12 +34,13 @@ const (
 	OpFind         Op = 'F' // look up a grant by the owner of its acquire
 	OpShorten      Op = 'S' // set a lease, even to less than remains; only after a page with a Holder.LeaseVersion
 	OpAbandon      Op = 'O' // release, unless it is a gateway's grant and was renewed; only on a session that got an OpView
+	OpRegrant      Op = 'G' // renew a gateway's grant, and give it a new token; only after a page with Holder.Regrantable
 )
 
 // Reply ops of version 2.
 const (
 	OpWelcome Op = 'I' // answers a version 2 hello with the cluster's identity
-	OpGranted Op = 'G' // answers an extended acquire
+	OpGranted Op = 'G' // answers an extended acquire or a regrant
 	OpPage    Op = 'O' // answers a holders request
 	OpLeader  Op = 'L' // answers a probe; see ProbeOwner
 	OpView    Op = 'V' // tells a subscribed session which node leads; see StandbyOwner
@@ -118,7 +119,7 @@ func (r *Request) checkVersion2() (Code, string) {
 	switch {
 	case (acquire || r.Op == OpHolders) && r.WaitMS > MaxWaitMS:
 		return CodeBadWait, reasonWaitMS
-	case (acquire || r.Op == OpKeepExt || r.Op == OpShorten) && leaseOutOfRange(r.LeaseMS):
+	case (acquire || r.Op == OpKeepExt || r.Op == OpShorten || r.Op == OpRegrant) && leaseOutOfRange(r.LeaseMS):
 		return CodeBadLease, reasonLeaseMS
 	case r.Op == OpReleaseAfter && r.DelayMS > MaxLeaseMS:
 		return CodeBadDelay, reasonDelayMS

@@ -115,6 +115,7 @@ func TestAccessMatrix(t *testing.T) {
 		wire.OpKeepExt:      {"keep", wire.OpNotHeld},
 		wire.OpHolders:      {"query", wire.OpPage},
 		wire.OpShorten:      {"keep", wire.OpNotHeld},
+		wire.OpRegrant:      {"keep", wire.OpNotHeld},
 		wire.OpAbandon:      {"release", wire.OpNotHeld},
 		wire.OpFind:         {"query", wire.OpState},
 	}

@@ -44,7 +44,8 @@
 //
 // Only the replicated table knows who holds a key. Every acquire joins its key's queue (queue.go), and every
 // grant is decided in one place, when an entry is closed: from the table and the entry's own releases
-// (admission.go). A key is in one of three states:
+// (admission.go). Only the successor of a gateway's grant needs no admission (regrant.go). A key is in one of
+// three states:
 //
 //	blocked   the head of its queue, if any, does not fit
 //	listed    the head may fit, so the next entry decides

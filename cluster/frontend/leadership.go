@@ -82,7 +82,10 @@ func (q *sequencer) resetTerm() {
 	clear(q.accounts)
 	clear(q.renewals)
 	clear(q.expiryTokens)
-	q.termState = termState{keys: q.keys, accounts: q.accounts, renewals: q.renewals, expiryTokens: q.expiryTokens}
+	clear(q.replacedTokens)
+	q.termState = termState{
+		keys: q.keys, accounts: q.accounts, renewals: q.renewals, expiryTokens: q.expiryTokens, replacedTokens: q.replacedTokens,
+	}
 }
 
 // stepDown stops serving and asks the log to give up leadership.

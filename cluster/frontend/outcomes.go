@@ -24,6 +24,7 @@ func (q *sequencer) resolve(result commitResult) {
 		q.inflight--
 		q.forgetRenewals(e)
 		q.forgetExpiries(e)
+		q.forgetRegrants(e)
 		q.uncount(e)
 		q.linger.entryResolved(q.mono, e.stampedAt.mono, e.returningClients())
 	}
@@ -94,6 +95,7 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 		return
 	}
 
+	successors := successorTokens(e, outcomes)
 	for i := range e.recs {
 		r := &e.recs[i]
 		code := outcomes[i].Code
@@ -111,7 +113,11 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 		case fsm.KindRelease, fsm.KindBreak:
 			q.replyReleaseOrKeep(r, code == fsm.Released || code == fsm.Delayed, wire.OpReleased)
 		case fsm.KindKeep:
-			q.replyReleaseOrKeep(r, code == fsm.Kept, wire.OpKept)
+			if r.successor != nil && code == fsm.Kept {
+				q.replyRegrant(r, successors[r.token])
+			} else {
+				q.replyReleaseOrKeep(r, code == fsm.Kept, wire.OpKept)
+			}
 		case fsm.KindExpire:
 			if code == fsm.Expired && !r.expired.Released { // the end of a delay is not a lost lease
 				q.stats.expired.Add(1)

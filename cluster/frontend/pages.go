@@ -132,7 +132,7 @@ func (q *sequencer) buildPage(page pageID) wire.Reply {
 		g := &h.Grants[i]
 		list[i] = wire.Holder{Token: g.Token, Owner: g.Owner, Slot: g.Slot, Limit: g.Limit,
 			RemainingMS: q.remainingMS(g), Released: g.Released, Label: g.Label, Value: g.Value,
-			LeaseVersion: leaseVersion(g), NeverRenewed: neverRenewed(g)}
+			LeaseVersion: leaseVersion(g), NeverRenewed: neverRenewed(g), Regrantable: regrantable(g)}
 		if ages != nil {
 			age, exact := ages.GrantAge(g.Token)
 			list[i].AgeMS = age.Milliseconds()

@@ -46,6 +46,11 @@ func (q *sequencer) handleRequest(s *session, r *request) {
 		if q.permits(s, r.owner, &op) {
 			q.add(op, record{sess: s, owner: r.owner, shortens: r.op == wire.OpShorten, leaseVersion: r.known})
 		}
+	case wire.OpRegrant:
+		op := fsm.Op{Kind: fsm.KindKeep, Key: key, Token: r.token, Lease: r.lease, Identity: s.identity}
+		if q.permits(s, r.owner, &op) {
+			q.addRegrant(s, r.owner, op)
+		}
 	case wire.OpQuery:
 		g, _ := q.table.Lookup(key)
 		q.replyState(s, r.owner, key, &g)

@@ -97,10 +97,11 @@ type termState struct {
 	reserved   int                 // bytes reserved by waiters, watchers and unresolved grants
 	valueBytes int                 // total length of the values of queued acquires and unresolved grants
 
-	inflight     int                       // entries that are proposed and unresolved
-	grants       int                       // grants in those entries
-	renewals     map[uint64]pendingRenewal // by token: the latest renewal in flight
-	expiryTokens map[uint64]bool           // the tokens of unresolved expiries
+	inflight       int                       // entries that are proposed and unresolved
+	grants         int                       // grants in those entries
+	renewals       map[uint64]pendingRenewal // by token: the latest renewal in flight
+	expiryTokens   map[uint64]bool           // the tokens of unresolved expiries
+	replacedTokens map[uint64]bool           // the tokens that unresolved regrants replace
 	// firstRejected is the number of the first entry that the log rejected while other entries were in
 	// flight, or 0. Nothing is proposed until those are resolved. It is always 0 if MaxEntriesInflight
 	// is 1.
@@ -121,6 +122,9 @@ type record struct {
 	periodic     bool   // keep: linger ignores it; decided on arrival, so that both of linger's counts agree
 	shortens     bool   // keep: it may end the lease sooner
 	leaseVersion uint64 // keep that shortens: the version that the lease must still have
+
+	successor *fsm.Op // keep of a regrant: the grant that replaces the renewed one, without its lease
+	replaces  uint64  // grant of a successor: the token that it replaces
 
 	notify   func(error) // release by an operator: receives the result
 	brokenBy string      // release by an operator: its author, for the audit note
@@ -164,10 +168,11 @@ func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, onResu
 		onResult:   onResult,
 		node:       rand.Uint64(),
 		termState: termState{
-			keys:         make(map[string]*keyState),
-			accounts:     make(map[string]*account),
-			renewals:     make(map[uint64]pendingRenewal),
-			expiryTokens: make(map[uint64]bool),
+			keys:           make(map[string]*keyState),
+			accounts:       make(map[string]*account),
+			renewals:       make(map[uint64]pendingRenewal),
+			expiryTokens:   make(map[uint64]bool),
+			replacedTokens: make(map[uint64]bool),
 		},
 		keyCache:  keyCache{ring: make([]*keyState, keyCacheSize)},
 		announcer: newAnnouncer(),
@@ -351,6 +356,9 @@ const maxEntryBytes = 128 << 10
 func (q *sequencer) batch() (n, size int) {
 	for ; n < len(q.ops) && n < q.cfg.MaxBatchOps && size < maxEntryBytes; n++ {
 		size += encodedSize(&q.ops[n])
+		if successor := q.recs[n].successor; successor != nil {
+			size += encodedSize(&q.ops[n]) + encodedSize(successor) // see replaceGrants
+		}
 	}
 	return n, size
 }
@@ -385,13 +393,20 @@ func (q *sequencer) propose() {
 			q.noteEnding(q.recs[i].key, op)
 		case fsm.KindKeep:
 			q.renewing--
+			if q.recs[i].successor != nil {
+				q.voidRegrantIfEnding(op, q.recs[i].key)
+			}
 			q.setRenewalLease(op, &q.recs[i], q.proposed+1)
 		}
 	}
 
+	regrants := q.replaceGrants(n)
+
 	// The grants come last in the entry, behind the releases and expiries that make room for them.
 	q.admit(q.ops[:n])
 	ops, recs := q.appendPending(q.entryOps, q.spareRecs, n)
+	ops = append(ops, regrants.ops...)
+	recs = append(recs, regrants.recs...)
 	ops = append(ops, q.admission.ops...)
 	if len(ops) == 0 { // only keys were pending, and none of their waiters was granted
 		return

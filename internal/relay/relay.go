@@ -14,7 +14,7 @@ const ValuePrefix = "redis:"
 
 // Request is one operation on the cluster.
 type Request struct {
-	Op           wire.Op // OpAcquire (with a wait of 0), OpKeep, OpShorten, OpRelease, OpAbandon or OpHolders
+	Op           wire.Op // OpAcquire (with a wait of 0), OpKeep, OpShorten, OpRegrant, OpRelease, OpAbandon or OpHolders
 	Key, Value   string
 	Lease        time.Duration // exact to the millisecond
 	Token        uint64
@@ -31,6 +31,6 @@ type Result struct {
 	Leader Leader
 	SentAt time.Time
 	Owner  uint64
-	Token  uint64 // of a successful acquire
+	Token  uint64 // of a successful acquire or regrant
 	Page   []byte // the first page of holders
 }

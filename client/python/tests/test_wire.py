@@ -19,7 +19,7 @@ def decode(data: bytes) -> list[wire.Reply]:
     return list(wire.Decoder().feed(data))
 
 
-@pytest.mark.parametrize("name", [name for name in GOLDEN if re.match("request_(?!shorten|abandon)", name)])
+@pytest.mark.parametrize("name", [name for name in GOLDEN if re.match("request_(?!shorten|abandon|regrant)", name)])
 def test_requests_match_the_golden_frames(name: str) -> None:
     """Each golden file has one field per line, which gives the arguments without the codec's own layouts."""
     lines = (ROOT / f"wire/testdata/golden/{name}.hex").read_text().splitlines()
