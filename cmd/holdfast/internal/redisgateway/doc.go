@@ -4,8 +4,8 @@
 //	connection -> command, script or transaction -> view of one key -> at most one operation on the cluster
 //
 // A command runs on a private copy of one key, a view. The difference that it makes there is committed as an acquire,
-// a renewal or a release. If the cluster rejects that, the key has changed, and the command runs again. A grant's
-// value never changes, so its token serves as the version. That also makes it safe to try a guess before reading
+// a renewal, a regrant or a release. If the cluster rejects that, the key has changed, and the command runs again. A
+// grant's value never changes, so its token serves as the version. That also makes it safe to try a guess before reading
 // the key: that it is free, or that it still has the grant that this gateway made or renewed last.
 // Type execution has these phases, and command.mayWait and expiryTimer decide how long they may take.
 //
@@ -23,7 +23,8 @@
 //  5. Only grants that a gateway made are changed. The cluster checks the identity.
 //  6. A refusal commits nothing, even if a script catches it.
 //  7. A command releases at most one grant, however often the release has to be repeated. That grant existed while
-//     the caller still waited for the reply.
+//     the caller still waited for the reply. An acquire that extends its own lock gives that a new token
+//     (wire.OpRegrant), so no earlier release ends it.
 //  8. A grant is renewed before any reply but that to its acquire confirms it, unless a plain read goes to the gateway
 //     that delivered it. Orphans are released with wire.OpAbandon, which spares a renewed grant. So is every other
 //     grant that is not known to be renewed, and wire.OpRelease follows only while the caller waits (release.go).

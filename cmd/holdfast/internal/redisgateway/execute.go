@@ -34,6 +34,7 @@ type execution struct {
 	polling       bool     // it was queued behind a command that changed nothing
 	orphans       []uint64 // the owners of its attempts to acquire that had an unknown outcome
 	shortenFrom   uint64   // the version of the lease that it first tried to shorten
+	regranted     bool     // it has given the lock a new token
 }
 
 // complete gives the command its reply. previous is the unanswered command before it on the same key, if any.
@@ -234,6 +235,8 @@ func (e *execution) commit(ctx context.Context, v *view) (err error) {
 		return errTimeout
 	case v.op == wire.OpAcquire:
 		err = e.acquire(ctx, v)
+	case v.op == wire.OpKeep && e.adopts(v):
+		err = e.regrant(ctx, v)
 	case v.op == wire.OpKeep:
 		err = e.renew(ctx, v)
 	default:
@@ -264,9 +267,41 @@ func (e *execution) acquire(ctx context.Context, v *view) error {
 		return translate(err)
 	}
 
-	e.grant = &recentGrant{key: e.key, value: v.after.value, token: result.Token, conn: e.conn.id}
+	e.grant = &recentGrant{key: e.key, value: v.after.value, token: result.Token, owner: result.Owner, conn: e.conn.id}
 	e.report(v.after.value, result.SentAt.Add(lease)) // the lease cannot have begun before the request was sent
 	e.conn.srv.recent.add(e.grant, e.expires)
+	return nil
+}
+
+// adopts reports whether a run that extends a lock has yet to regrant it. A command that would also take the free key
+// is an acquire, and its caller may have given up on a release of this lock. See release.go.
+func (e *execution) adopts(v *view) bool {
+	return v.before.regrantable && !e.regranted && e.tryOn(e.program, lock{}).op == wire.OpAcquire
+}
+
+// regrant gives the lock that the view has seen a new token, and its new TTL. A regrant cannot shorten a lease or name
+// its version. For such a TTL, it returns errConflict, so that the next attempt renews the successor.
+func (e *execution) regrant(ctx context.Context, v *view) error {
+	setsTTL := !v.sawTTL && !v.shortens()
+	lease := shortestLease
+	if setsTTL {
+		lease = v.lease()
+	}
+
+	result, err := e.send(ctx, relay.Request{Op: wire.OpRegrant, Token: v.before.token, Lease: lease, Leader: v.before.leader})
+	if err != nil {
+		return translate(err)
+	}
+
+	e.regranted = true
+	recent := &e.conn.srv.recent
+	if !setsTTL {
+		recent.regranted(e.conn.id, e.key, v.before, result.Token, v.before.expires)
+		return errConflict
+	}
+
+	e.report(v.before.value, result.SentAt.Add(lease))
+	recent.regranted(e.conn.id, e.key, v.before, result.Token, e.expires)
 	return nil
 }
 
@@ -285,7 +320,7 @@ func (e *execution) renew(ctx context.Context, v *view) error {
 
 	// A caller that has given up may have extended the lock through another connection. An overdue shortening
 	// therefore becomes a plain renewal, which never cuts a lease.
-	shortens := v.lease().Milliseconds() < v.before.ttl
+	shortens := v.shortens()
 	versioned := v.before.leaseVersion != 0
 	switch {
 	case shortens && e.conn.hasLeft():

@@ -15,12 +15,12 @@ type recentGrants struct {
 }
 
 type recentGrant struct {
-	key, value string
-	token      uint64
-	conn       int64                     // the ID of the connection that acquired it; 0 if that is unknown
-	expires    atomic.Pointer[time.Time] // unless another gateway has renewed it
-	delivered  atomic.Bool               // its reply was sent, so it is no orphan
-	renewed    atomic.Bool               // by this gateway
+	key, value   string
+	token, owner uint64
+	conn         int64                     // the ID of the connection that acquired it; 0 if that is unknown
+	expires      atomic.Pointer[time.Time] // unless another gateway has renewed it
+	delivered    atomic.Bool               // its reply was sent, so it is no orphan
+	renewed      atomic.Bool               // by this gateway
 }
 
 // slot returns the place of a key's grant. Keys can collide, so the grant there may be another key's.
@@ -52,7 +52,10 @@ func (r *recentGrants) sawToken(token uint64) {
 // guess returns the likely state of a key: held by the remembered grant, with a placeholder TTL, or else free.
 func (r *recentGrants) guess(key string) lock {
 	if g := r.slot(key).Load(); g != nil && g.key == key {
-		return lock{held: true, value: g.value, token: g.token, ttl: 1, expires: *g.expires.Load(), neverRenewed: !g.renewed.Load()}
+		return lock{
+			held: true, value: g.value, token: g.token, owner: g.owner,
+			ttl: 1, expires: *g.expires.Load(), neverRenewed: !g.renewed.Load(),
+		}
 	}
 	return lock{}
 }
@@ -62,11 +65,18 @@ func (r *recentGrants) renewed(key string, l lock, expires time.Time) {
 	g := r.slot(key).Load()
 	if g == nil || g.token != l.token {
 		// If these are parts of longer strings, the entry must not keep those alive.
-		g = &recentGrant{key: strings.Clone(key), value: strings.Clone(l.value), token: l.token}
+		g = &recentGrant{key: strings.Clone(key), value: strings.Clone(l.value), token: l.token, owner: l.owner}
 		r.add(g, expires)
 	}
 	g.expires.Store(&expires)
 	g.renewed.Store(true)
+}
+
+// regranted records that a connection has adopted l, which now has this token.
+func (r *recentGrants) regranted(conn int64, key string, l lock, token uint64, expires time.Time) {
+	g := &recentGrant{key: strings.Clone(key), value: strings.Clone(l.value), token: token, owner: l.owner, conn: conn}
+	g.renewed.Store(true)
+	r.add(g, expires)
 }
 
 func (r *recentGrants) acquiredBy(conn int64, key string, token uint64) bool {

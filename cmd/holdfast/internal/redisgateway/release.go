@@ -11,11 +11,13 @@ import (
 )
 
 // A caller that gives up on a release may take the key again with the same value, while the release is still in the
-// gateway or on its way to the leader. The release must not end that lock, which the caller gets in one of two ways:
+// gateway or on its way to the leader. The release must not end that lock. So every acquire gives the lock a new token,
+// and a command releases only a token that existed while its caller waited. That holds for a new grant, as redsync
+// makes, and for an acquire that finds its own value and extends it, as Spring Integration's does (execution.regrant).
 //
-//   - It acquires a new grant, as redsync does. So a command releases only a grant that existed while its caller waited.
-//   - It adopts the old grant, as Spring Integration does, which renews it. wire.OpAbandon spares a renewed grant, so
-//     a release tries that first. A grant that was renewed already needs wire.OpRelease, which has no such protection.
+// A caller can also adopt the old grant under its old token: by reading its value, or if the leader or the other gateway
+// lacks wire.OpRegrant. That renews the grant, and wire.OpAbandon spares a renewed grant, so a release tries that first.
+// A grant that was renewed already needs wire.OpRelease.
 
 // release ends the grant that the view has seen, and repeats that by its token until a leader answers.
 func (e *execution) release(ctx context.Context, v *view) error {
@@ -52,7 +54,7 @@ func (e *execution) release(ctx context.Context, v *view) error {
 		case ended: // err says whether this command may have ended it
 		case e.conn.hasLeft():
 			return errGone
-		case e.overdue() && errors.Is(err, client.ErrNotHeld): // the renewal may be the caller's adoption
+		case e.mayHaveTimedOut() && errors.Is(err, client.ErrNotHeld): // the renewal may be the caller's adoption
 			return errLateRelease
 		default:
 			result, err = e.send(ctx, relay.Request{Op: wire.OpRelease, Token: v.before.token})
@@ -67,7 +69,7 @@ func (e *execution) admitRelease(l lock) (wire.Op, error) {
 	acquiredHere := e.conn.srv.recent.acquiredBy(e.conn.id, e.key, l.token)
 	predatesCommand := acquiredHere || l.token <= e.newestToken
 	left := e.conn.hasLeft()
-	overdue := e.overdue()
+	overdue := e.mayHaveTimedOut()
 
 	// A renewal that the gateway did not know of when the command began may be the adoption by a caller that gave up.
 	remembered := e.guessed.before
@@ -82,6 +84,12 @@ func (e *execution) admitRelease(l lock) (wire.Op, error) {
 		return wire.OpRelease, nil
 	}
 	return wire.OpAbandon, nil
+}
+
+// mayHaveTimedOut reports whether the caller of a release may have given up and locked again, although its connection
+// looks open. That is before the command is overdue, because Jedis waits for only 2 s by default.
+func (e *execution) mayHaveTimedOut() bool {
+	return time.Since(e.arrived) >= e.conn.srv.cfg.CommandTimeout*3/4
 }
 
 // mayBeSpared reports whether the grant may still exist after wire.OpAbandon has returned err: because it was renewed,
@@ -106,27 +114,21 @@ func (e *execution) hasEnded(ctx context.Context, token uint64, abandonErr error
 // settleRelease takes the error of a release, and the leader that answered it, to the result of the commit.
 func (e *execution) settleRelease(ctx context.Context, v *view, leader relay.Leader, err error) error {
 	guessed := v.before.guessed()
+	repeated := errors.Is(err, client.ErrRepeated) // the grant is gone, and an unanswered attempt may have ended it
 	endedSinceRead := errors.Is(err, client.ErrNotHeld) && !guessed && leader == v.before.leader
-
-	// ErrRepeated means that the grant is gone, and that an unanswered attempt may have ended it. That counts as
-	// success for a grant that was read. A guessed one may have ended long before.
-	switch {
-	case errors.Is(err, client.ErrRepeated) && guessed:
-		return e.checkGuess(ctx, v.before)
-	case errors.Is(err, client.ErrRepeated):
-		return nil
-	case endedSinceRead:
-		return e.answerAsFree(v)
+	if !repeated && !endedSinceRead {
+		return translate(err)
 	}
-	return translate(err)
-}
 
-// checkGuess settles a repeated release of a guessed grant. If another grant has the same value, that may be the
-// caller's or the next holder's.
-func (e *execution) checkGuess(ctx context.Context, guess lock) error {
 	current, err := readKey(ctx, e.command, false)
-	if err != nil || (current.held && current.value == guess.value) {
-		return errUnknown
+	mayHaveItsValue := err != nil || (current.held && current.value == v.before.value)
+	switch {
+	case err == nil && current.succeeds(v.before):
+		return errConflict // nothing has released the lock; admitRelease decides whether this command still may
+	case repeated && guessed && mayHaveItsValue:
+		return errUnknown // the guessed grant may have ended long before, so this one may be the caller's or the next holder's
+	case repeated:
+		return nil
 	}
-	return nil
+	return e.answerAsFree(v)
 }

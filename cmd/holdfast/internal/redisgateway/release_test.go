@@ -19,6 +19,8 @@ import (
 type tap struct {
 	mu        sync.Mutex
 	oldLeader bool     // the nodes offer no subscriptions, like those that lack wire.OpAbandon
+	noRegrant bool     // the nodes list no grant as regrantable, like those of 0.17
+	paused    bool     // releases wait
 	delaying  bool     // releases go to delayed instead of the network
 	delayed   [][]byte // frames
 	ops       string   // of the requests for locks
@@ -27,7 +29,7 @@ type tap struct {
 // tap must be called before the gateway's first command.
 func (g *gateway) tap() *tap {
 	t := &tap{}
-	g.wrap = func(conn net.Conn) net.Conn { return &tappedConn{conn, t} }
+	g.wrap = func(conn net.Conn) net.Conn { return &tappedConn{Conn: conn, tap: t} }
 	return t
 }
 
@@ -35,6 +37,12 @@ func (t *tap) delay(on bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.delaying = on
+}
+
+func (t *tap) pause(on bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.paused = on
 }
 
 // takeOps returns the letters of the requests since its last call.
@@ -63,6 +71,7 @@ func (t *tap) deliver(c *virtual.Cluster) int {
 type tappedConn struct {
 	net.Conn
 	*tap
+	received []byte // only with noRegrant
 }
 
 var (
@@ -76,7 +85,13 @@ func (c *tappedConn) Write(p []byte) (int, error) {
 	if op != wire.OpHello && op != wire.OpPing {
 		c.ops += string(p[:1])
 	}
-	delays := c.delaying && (op == wire.OpRelease || op == wire.OpAbandon)
+	isRelease := op == wire.OpRelease || op == wire.OpAbandon
+	for isRelease && c.paused {
+		c.mu.Unlock()
+		time.Sleep(time.Millisecond)
+		c.mu.Lock()
+	}
+	delays := c.delaying && isRelease
 	if delays {
 		c.delayed = append(c.delayed, slices.Clone(p))
 	}
@@ -94,7 +109,20 @@ func (c *tappedConn) Write(p []byte) (int, error) {
 func (c *tappedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	copy(p, bytes.ReplaceAll(p[:n], plainOwner, subscribingOwner))
+	if c.noRegrant {
+		c.hideRegrantable(p[:n])
+	}
 	return n, err
+}
+
+// hideRegrantable misspells that member of a page, which may be split between reads.
+func (c *tappedConn) hideRegrantable(p []byte) {
+	for i := range p {
+		c.received = append(c.received, p[i])
+		if bytes.HasSuffix(c.received, []byte(`"regrantable`)) {
+			p[i] = '_'
+		}
+	}
 }
 
 // releases are the ways to end the lock "k" with the value "a", as batches of commands.

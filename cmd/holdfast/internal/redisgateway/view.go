@@ -58,11 +58,17 @@ type lock struct {
 	expires      time.Time // at the earliest
 	owner        uint64
 	neverRenewed bool         // see wire.Holder
+	regrantable  bool         // see wire.Holder
 	leader       relay.Leader // that reported it; zero for a guess
 }
 
 // guessed reports whether l comes from the gateway's memory instead of a read.
 func (l lock) guessed() bool { return l.leader == relay.Leader{} }
+
+// succeeds reports whether l is the lock earlier under a new token, after one or more regrants.
+func (l lock) succeeds(earlier lock) bool {
+	return l.token > earlier.token && l.owner == earlier.owner && l.value == earlier.value
+}
 
 // otherHolder is a lock whose value no caller knows.
 var otherHolder = lock{held: true, value: "\x00holdfast\xffstranger\x00", ttl: wire.MaxLeaseMS + 1, token: 1}
@@ -79,7 +85,7 @@ func lockOf(holders []wire.Holder) lock {
 
 	l := lock{
 		held: true, ttl: max(int64(h.RemainingMS), 1), token: h.Token, leaseVersion: h.LeaseVersion,
-		owner: h.Owner, neverRenewed: h.NeverRenewed,
+		owner: h.Owner, neverRenewed: h.NeverRenewed, regrantable: h.Regrantable,
 	}
 
 	escaped, marked := strings.CutPrefix(h.Value, relay.ValuePrefix)
@@ -202,6 +208,9 @@ func (v *view) appliesTo(l lock) bool {
 func (v *view) lease() time.Duration {
 	return time.Duration(max(v.after.ttl, wire.MinLeaseMS)) * time.Millisecond
 }
+
+// shortens reports whether the program has left less of a TTL than the lock had.
+func (v *view) shortens() bool { return v.lease().Milliseconds() < v.before.ttl }
 
 var (
 	errNoTTL = refusef("a lock needs a TTL, so that a crashed holder cannot block it forever: " +

@@ -36,13 +36,16 @@ func TestJavaLibraries(t *testing.T) {
 		java.run(t, "health", startGateway(t, c).addr, "", steps{"stop the cluster": c.Nodes[0].Kill})
 	})
 
-	// The unsafe settings are those that the manual warns of. They also show that each fault takes effect.
-	for _, safe := range []bool{true, false} {
-		t.Run(fmt.Sprint("late release, renewal ", !safe), func(t *testing.T) {
-			if kept := survivesLateRelease(t, java, !safe); kept != safe {
-				t.Errorf("the adopted lock has survived: %v", kept)
+	for _, renews := range []bool{false, true} {
+		t.Run(fmt.Sprint("late release, renewal ", renews), func(t *testing.T) {
+			if !survivesLateRelease(t, java, renews) {
+				t.Error("the release has ended the adopted lock")
 			}
 		})
+	}
+
+	// The unsafe setting is the one that the manual warns of. It also shows that the fault takes effect.
+	for _, safe := range []bool{true, false} {
 		t.Run(fmt.Sprint("resent release, safeUpdate ", safe), func(t *testing.T) {
 			withControl(t, func(t *testing.T, s service) {
 				if kept := survivesResentRelease(t, java, s.first, safe); kept != safe {
