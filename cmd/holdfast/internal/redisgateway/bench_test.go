@@ -53,6 +53,34 @@ func BenchmarkBystander(b *testing.B) {
 	}
 }
 
+// BenchmarkRelease times the release of a lock that was only acquired, and of one that was extended or adopted since.
+func BenchmarkRelease(b *testing.B) {
+	p := dialReal(b, startRealGateway(b))
+	acquire := eval(takeOrRenew, "k", "a", "60000")
+	for _, tc := range []struct {
+		name   string
+		before [][]string
+	}{
+		{"acquired", [][]string{acquire}},
+		{"extended", [][]string{acquire, eval(checkExpire, "k", "a", "60000")}},
+		{"adopted", [][]string{acquire, acquire}},
+	} {
+		b.Run(tc.name, func(b *testing.B) {
+			var latencies []time.Duration
+			for b.Loop() {
+				for _, command := range tc.before {
+					p.want(":1", command...)
+				}
+				began := time.Now()
+				p.want(":1", eval(checkDelete, "k", "a")...)
+				latencies = append(latencies, time.Since(began))
+			}
+			slices.Sort(latencies)
+			b.ReportMetric(latencies[len(latencies)/2].Seconds()*1000, "release-p50-ms")
+		})
+	}
+}
+
 // BenchmarkExtend5000 extends 5,000 locks at once on one connection, with a script that checks the owner.
 func BenchmarkExtend5000(b *testing.B) {
 	p := dialReal(b, startRealGateway(b))

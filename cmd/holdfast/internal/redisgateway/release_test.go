@@ -33,6 +33,12 @@ func (g *gateway) tap() *tap {
 	return t
 }
 
+// withoutRegrants makes the gateway's adoptions keep their token, as with a leader of 0.17.
+func (g *gateway) withoutRegrants() *gateway {
+	g.tap().noRegrant = true
+	return g
+}
+
 func (t *tap) delay(on bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -193,7 +199,7 @@ func TestReleaseBehindAPartitionSparesAnAdoptedLock(t *testing.T) {
 	for _, acquireAt := range []string{"gateway", "other"} {
 		for _, closeIsLost := range []bool{false, true} {
 			withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
-				at := map[string]*peer{"gateway": g.dial(), "other": startGateway(t, c, "other", Config{}).dial()}
+				at := map[string]*peer{"gateway": g.dial(), "other": startGateway(t, c, "other", Config{}).withoutRegrants().dial()}
 				at[acquireAt].want(":1", eval(takeOrRenew, "k", "a", "60000")...)
 				stuck := at["gateway"]
 				stuck.want("+OK", "SET", "later", "a", "NX", "EX", "60") // its token shows the grant to be older than the release
@@ -224,7 +230,7 @@ func TestOverdueReleaseSparesALockAdoptedAtItsOwnGateway(t *testing.T) {
 	withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
 		retake := eval(takeOrRenew, "k", "a", "60000")
 		startGateway(t, c, "other", Config{}).dial().want(":1", retake...)
-		stuck, again := g.dial(), g.dial()
+		stuck, again := g.withoutRegrants().dial(), g.dial()
 		again.want("+OK", "SET", "later", "a", "NX", "EX", "60") // its token shows the grant to be older than the release
 
 		// The name gives the release a session of its own, which connects late.
@@ -248,7 +254,7 @@ func TestOverdueReleaseSparesALockAdoptedAtItsOwnGateway(t *testing.T) {
 // The gateway learns that the grant was renewed only when its caller has just left.
 func TestSparedGrantIsNotReleasedForACallerThatLeft(t *testing.T) {
 	withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
-		stuck, other := g.dial(), startGateway(t, c, "other", Config{}).dial()
+		stuck, other := g.dial(), startGateway(t, c, "other", Config{}).withoutRegrants().dial()
 		stuck.want("+OK", "SET", "k", "a", "NX", "EX", "60")
 		other.want(":1", eval(takeOrRenew, "k", "a", "60000")...)
 		stuck.send(eval(checkDelete, "k", "a")...)
