@@ -199,7 +199,8 @@ func TestReleaseBehindAPartitionSparesAnAdoptedLock(t *testing.T) {
 	for _, acquireAt := range []string{"gateway", "other"} {
 		for _, closeIsLost := range []bool{false, true} {
 			withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
-				at := map[string]*peer{"gateway": g.dial(), "other": startGateway(t, c, "other", Config{}).withoutRegrants().dial()}
+				other := startGateway(t, c, "other", Config{}).withoutRegrants()
+				at := map[string]*peer{"gateway": g.dial(), "other": other.dial()}
 				at[acquireAt].want(":1", eval(takeOrRenew, "k", "a", "60000")...)
 				stuck := at["gateway"]
 				stuck.want("+OK", "SET", "later", "a", "NX", "EX", "60") // its token shows the grant to be older than the release
