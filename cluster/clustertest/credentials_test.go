@@ -85,9 +85,9 @@ func TestCertificateOrSecret(t *testing.T) {
 	n.expect(77, "unknown secret", fmt.Sprintf(lock, "--secret-file other/secret"))
 	n.expect(77, "certificate", fmt.Sprintf(lock, "--tls-cert other/billing.pem --tls-key other/billing-key.pem"))
 
-	const check = "holdfast serve --config etc/holdfast.yaml --check-config --client-cert-or-secret "
-	n.expect(78, "needs --access-file", check+"--access-file=")
-	n.expect(78, "needs --client-tls-ca", check+"--client-tls-ca=")
+	const check = "grep -v %s etc/holdfast.yaml >etc/less.yaml; holdfast serve --config etc/less.yaml --check-config --client-cert-or-secret"
+	n.expect(78, "needs --access-file", fmt.Sprintf(check, "access-file"))
+	n.expect(78, "needs --client-tls-ca", fmt.Sprintf(check, "client-tls-ca"))
 }
 
 // After --revoke, nothing from an administrator's directory works anywhere, even if it was renewed since.

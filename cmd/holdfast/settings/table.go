@@ -243,6 +243,9 @@ func (v *flagValue) Set(text string) error {
 	if err := v.s.parse(text); err != nil {
 		return &Error{Setting: v.s.Name, Source: "--" + v.s.Name, Reason: err.Error(), Fix: v.s.hint}
 	}
+	if err := v.s.checkEmptyFlag(text); err != nil {
+		return err
+	}
 	v.s.flagText = &text
 	return nil
 }

@@ -26,6 +26,10 @@ func RangeArgs(least int, names ...string) cobra.PositionalArgs {
 		case len(args) > len(names):
 			return exit.Usagef("unexpected argument %q; usage: %s", redact.URL(args[len(names)]), cmd.UseLine())
 		}
+
+		if i := slices.Index(args[least:], ""); i >= 0 { // the command would take it for omitted
+			return exit.Usagef("%s is empty, as from an unset variable; give one, or leave it out", names[least+i])
+		}
 		return nil
 	}
 }
