@@ -13,7 +13,7 @@ func TestKeyPageOffersACommandThatIsSafeToPaste(t *testing.T) {
 	for key, word := range map[string]string{"jobs/a-1": "jobs/a-1", "a b": "KEY", "$(id)": "KEY", "--yes": "KEY"} {
 		s.grant(0, key, time.Minute)
 		page := s.get("/history?key="+url.QueryEscape(key), http.StatusOK)
-		if want := "<code>holdfast break " + word + " --graceful --token "; !strings.Contains(page, want) {
+		if want := "<code>holdfast break " + word + " --token "; !strings.Contains(page, want) {
 			t.Errorf("the page of %q lacks %q", key, want)
 		}
 	}

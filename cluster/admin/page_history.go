@@ -56,7 +56,7 @@ func (d historyData) BreakCommand() string {
 	if plainWord.MatchString(d.Key) {
 		key = d.Key
 	}
-	return "holdfast break " + key + " --graceful --token " + token
+	return "holdfast break " + key + " --token " + token
 }
 
 // plainWord matches text that no shell interprets, and that is not a flag. Clients choose the keys, and an operator

@@ -96,7 +96,7 @@ func BenchmarkBreakAMillion(b *testing.B) {
 		}
 		bystander, begin := leader.Dial(), time.Now()
 		var longest time.Duration
-		cli := c.CLI("break", "--prefix", "a/", "--yes")
+		cli := c.CLI("break", "--now", "--prefix", "a/", "--yes")
 		for ; !cli.Ended(); time.Sleep(time.Millisecond) {
 			start := time.Now()
 			token := bystander.Lock("other", 10)
@@ -201,7 +201,7 @@ func awaitLogLine(t testing.TB, n *Node, text string) {
 }
 
 func breakAll(t testing.TB, leader *Node, prefix string, want int) {
-	cli := StartProcess(t, nil, Binary(t), "break", "--prefix", prefix, "--yes", "--admin-endpoints", leader.Admin)
+	cli := StartProcess(t, nil, Binary(t), "break", "--now", "--prefix", prefix, "--yes", "--admin-endpoints", leader.Admin)
 	if code := cli.Wait(4 * Patience); code != 0 || !cli.Out.Has(fmt.Sprintf("broke %d ", want)) {
 		t.Fatalf("break exited with %d: %s%s", code, cli.Out, cli.Err)
 	}

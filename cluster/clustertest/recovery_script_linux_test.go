@@ -54,7 +54,7 @@ func recoverTwice(r *recoveryRun) {
 	r.fails("rm -r prod; mv outdated prod; "+recoverLost, 78, "no usable data for n1")
 	r.fails(again+"newer.tar", 78, "newer.tar is newer.*"+rebuild)
 	r.expect(0, `(?s)locks +2\n.*from-n1-\w+/recovered-from-n2-.*lease +9h`, again+"locks.tar")
-	r.run("holdfast break between")
+	r.run("holdfast break --now between")
 }
 
 func recoverAfterRevert(r *recoveryRun) {

@@ -112,7 +112,7 @@ func TestSecuredCluster(t *testing.T) {
 		}
 		return nil
 	})
-	breaking := []string{"break", "jobs/1", "--token", held, "--admin-endpoints", s.admins()}
+	breaking := []string{"break", "--now", "jobs/1", "--token", held, "--admin-endpoints", s.admins()}
 	s.run(77, breaking...)
 	s.run(77, append(breaking, "--secret-file", filepath.Join(s.dir, "app.secret"))...)
 	s.run(0, append(breaking, "--secret-file", filepath.Join(s.dir, "oncall.secret"))...)

@@ -346,6 +346,6 @@ https://10.0.0.$i:7422/v1/settings; done | grep -o '"[a-z]*-tls-ca": *"digest [0
 	restartInTurn(t, h, n1, n2, "10.0.0.8")
 	const held = "holdfast locks --prefix reports/1"
 	h.on(n2, 0, "reports/1", held)
-	h.on(n2, 0, "reports/1", "holdfast break reports/1")
+	h.on(n2, 0, "reports/1", "holdfast break --now reports/1")
 	h.on(n2, 0, `^KEY.*\n$`, held)
 }

@@ -24,7 +24,7 @@ func TestHistoryBesideRelease(t *testing.T) {
 	c.promote(first)
 	breakKey := func(key string) {
 		c.Obtain(key, 255)
-		c.operate("break", key)
+		c.operate("break", "--now", key)
 	}
 	breakKey("before")
 	m.restart(old, second)

@@ -30,7 +30,7 @@ func TestRepeatedRestoreBesideRelease(t *testing.T) {
 	c.operate("snapshot", "save", file)
 	breakLocks := func(locks ...admin.Lock) {
 		for _, l := range locks {
-			c.operate("break", l.Key, "--token", l.Token)
+			c.operate("break", "--now", l.Key, "--token", l.Token)
 		}
 	}
 	restore := func(at *Node, want string) []admin.Lock {

@@ -119,7 +119,7 @@ func TestRecipesNeedTheirLocks(t *testing.T) {
 	defer cl.Close()
 	freeAll := func(t *testing.T) {
 		for _, l := range leader.Locks("").Locks {
-			if cli := c.CLI("break", l.Key); cli.Wait(clustertest.Patience) != 0 {
+			if cli := c.CLI("break", "--now", l.Key); cli.Wait(clustertest.Patience) != 0 {
 				t.Fatalf("could not break %s", l.Key)
 			}
 		}
@@ -141,7 +141,7 @@ func TestRecipesNeedTheirLocks(t *testing.T) {
 			if len(userProgram.FindAllString(tr.code, -1)) < 2 || strings.Contains(tr.code, "holdfast lock") {
 				continue // "holdfast lock" stops its command itself
 			}
-			steps, output, err := tr.run(t, `holdfast break "$(holdfast locks -o json | jq -r '.locks[0].key')"`)
+			steps, output, err := tr.run(t, `holdfast break --now "$(holdfast locks -o json | jq -r '.locks[0].key')"`)
 			if len(steps) != 1 || err == nil {
 				t.Errorf("%s, %s: ran %q, with the result %v:\n%s\n%s", tr.source, tr.shell, steps, err, tr.code, output)
 			}

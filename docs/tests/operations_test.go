@@ -29,8 +29,9 @@ func TestOperationsSamples(t *testing.T) {
 	_, section, _ := strings.Cut(page, "## Free a stuck lock\n")
 	steps := codeBlocks(section, "sh")
 	find := steps[0].code
-	breakGracefully := regexp.MustCompile(`--token \d+`).ReplaceAllString(steps[1].code, fmt.Sprint("--token ", lock.Token()))
-	breakAtOnce := strings.Replace(breakGracefully, " --graceful", "", 1)
+	plainBreak := regexp.MustCompile(`--token \d+`).ReplaceAllString(steps[1].code, fmt.Sprint("--token ", lock.Token()))
+	breakGracefully := strings.Replace(plainBreak, " --token", " --graceful --token", 1) // it prints the same, and does not wait
+	breakAtOnce := strings.Replace(plainBreak, " --token", " --now --token", 1)
 
 	commands := []string{
 		"holdfast status", "holdfast member list", find, breakGracefully, find, breakAtOnce + "holdfast history jobs/report",

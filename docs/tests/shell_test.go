@@ -137,11 +137,11 @@ func TestRecipesAreFound(t *testing.T) {
 	}
 }
 
-// A break without --graceful starts the next holder beside a live job. One without --token can, if it is repeated, end the
+// A break with --now starts the next holder beside a live job. One without --token can, if it is repeated, end the
 // grant of that next holder.
 func TestPrintedBreaksAreSafe(t *testing.T) {
 	command := regexp.MustCompile("holdfast break [^`\n]+")
-	namesOnly := strings.NewReplacer("Usage: holdfast break", "", "`holdfast break --graceful` is", "")
+	namesOnly := strings.NewReplacer("Usage: holdfast break", "", "`holdfast break --now`", "", `"holdfast break --now"`, "")
 	harmless := regexp.MustCompile(`--dry-run|\.holdfast-once`) // no job runs under the marker of --once
 	namesGrants := regexp.MustCompile(`--(token|identity|prefix) `)
 	condition := regexp.MustCompile(`(?i)only (if|after|once) [^.]*(has|have) (stopped|ended)[^\n]*\s*$`)
@@ -152,10 +152,10 @@ func TestPrintedBreaksAreSafe(t *testing.T) {
 		for _, at := range command.FindAllStringIndex(page, -1) {
 			found++
 			before, line := page[:at[0]], page[at[0]:at[1]]
-			leavesHolderTime := strings.Contains(line, "--graceful") || condition.MatchString(before)
+			leavesHolderTime := !strings.Contains(line, "--now") || condition.MatchString(before)
 			isSafe := harmless.MatchString(line) || (leavesHolderTime && namesGrants.MatchString(line))
 			if !isSafe {
-				t.Errorf("%s: %q needs --token, and --graceful or the condition that the holder has stopped", name, line)
+				t.Errorf("%s: %q needs --token, and for --now the condition that the holder has stopped", name, line)
 			}
 		}
 	}

@@ -27,7 +27,7 @@ func TestKeyPage(t *testing.T) {
 		return conn
 	}
 	breakLock := func(key string) {
-		if code := c.CLI("break", key).Wait(patience); code != 0 {
+		if code := c.CLI("break", "--now", key).Wait(patience); code != 0 {
 			t.Fatalf("break: exit code %d", code)
 		}
 	}

@@ -17,7 +17,7 @@ from shop.models import locks
 
 def test_the_application_and_the_command_use_the_same_node():
     with pytest.raises(holdfast.LockLost), locks.lock("report", wait=0):
-        subprocess.run(["holdfast", "break", "report"], check=True)
+        subprocess.run(["holdfast", "break", "--now", "report"], check=True)
 """
 ENDLESS_TEST = """
 import os, pathlib, work

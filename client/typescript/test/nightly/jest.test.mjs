@@ -12,7 +12,7 @@ const SUITE = `
   const client = Client.fromEnv(); // as an application does when it is imported
 
   test("a report whose lock was lost fails", async () => {
-    await expect(client.withLock("report", () => execFileSync("holdfast", ["break", "report"]))).rejects.toThrow(LockLostError);
+    await expect(client.withLock("report", () => execFileSync("holdfast", ["break", "--now", "report"]))).rejects.toThrow(LockLostError);
   }, 90_000);`;
 
 const MOCKED = `

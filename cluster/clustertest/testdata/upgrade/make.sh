@@ -49,7 +49,8 @@ version2() {
   as app release "$1/nightly" "$(token app "$1/nightly" --lease 15s)" --after 3h
   broken=$(token app "$1/broken" --lease 15s)
   as app release "$1/broken" "$broken" --after 3h
-  as app break "$1/broken" --token "$broken"
+  now=$("$bin" break --help | sed -n 's/^ *\(--now\) .*/\1/p') # up to 0.17, every break was immediate by default
+  as app break "$1/broken" --token "$broken" ${now:+"$now"}
 }
 
 # restored leaves two readers that a restore has given new tokens.

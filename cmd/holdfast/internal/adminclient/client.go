@@ -190,7 +190,7 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 		code, body, err := c.roundTrip(ctx, http.MethodPost, addr, path, bytes.NewReader(content), header)
 		if err == nil && lacksGracefulBreak(path, code, body) {
 			return false, Errorf(ErrRefused, "%s or its leader runs a release without graceful breaks: "+
-				"upgrade all nodes, or stop the holder and then break the lock without --graceful", redact.URL(addr))
+				"upgrade all nodes, or stop the holder and then break the lock with --now", redact.URL(addr))
 		}
 		if err == nil {
 			err = refusalOf(code, body)

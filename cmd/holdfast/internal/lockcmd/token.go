@@ -199,7 +199,7 @@ released, has expired or never existed, nothing changes and the exit code is 1.
 "holdfast unlock" is an alias.
 
 With --after, the token stops working at once, but the key stays taken for that
-long, whatever remained of the lease. "holdfast break" ends the delay.`,
+long, whatever remained of the lease. "holdfast break --now" ends the delay.`,
 		Args: cli.ExactArgs("KEY", "TOKEN"),
 	}
 

@@ -2,8 +2,10 @@ package operatorcmd
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,29 +15,44 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/holds"
 )
+
+// breakMode says when a broken grant ends, and whether the command waits for that.
+type breakMode int
+
+const (
+	breakAndWait    breakMode = iota // with its lease; the default
+	breakGracefully                  // with its lease, but the command does not wait
+	breakNow
+)
+
+func (m breakMode) graceful() bool { return m != breakNow }
 
 func newBreak(env *cli.Env) *cobra.Command {
 	token := ""
-	graceful := false
+	var now, graceful bool
 	var all breakAllOptions
 	cmd := &cobra.Command{
 		Use:   "break KEY",
-		Short: "Force-release a lock, or all locks with a prefix or identity",
-		Long: `Force-release the current grant of KEY; the next waiter gets the lock. Pass
+		Short: "End a lock, or all locks with a prefix or identity",
+		Long: `End the current grant of KEY, so that the next waiter gets the lock. Pass
 --token to end only that grant. Without it, each run of the command looks up the
 key's current token and ends that grant, so a repeat can end the next holder's.
 
-Prefer --graceful if the holder may be alive. Its renewals are refused from now
-on, and the key passes on when its lease ends, including any --at-least. By then
-"holdfast lock" has stopped its command. The output says when that is; repeating
-the command does not shorten it. A program that ignores the loss of its lock, or
-is slow to stop, can still run beside the next holder.
+The holder's renewals are refused from now on, and the key passes on when its
+lease ends, including any --at-least. By then "holdfast lock" has stopped its
+command. A program that ignores the loss of its lock, or is slow to stop, can
+still run beside the next holder.
 
-Without --graceful the key passes on at once, even during a graceful break or a
-minimum hold (lock --at-least). The holder finds out at its next renewal and
-may keep working until then. Only resources that check fencing tokens are
-protected in the meantime.
+The command prints how long the lease lasts, and waits for its end. If that
+takes over 5 minutes, it exits with code 75 at once, and the break stays in
+force. With --graceful it never waits.
+
+With --now the key passes on at once, even after another break or during a
+minimum hold. A live holder keeps working until its next renewal, and only
+resources that check fencing tokens are protected in the meantime. The marker of
+"lock --once", KEY.holdfast-once, has no job, so naming it implies --now.
 
 If KEY has several holders, select one with --token. Without it, the command
 lists them, changes nothing and exits with code 64.
@@ -46,17 +63,18 @@ those grants, not ones made since. Without confirmation it exits with code 64.
 
 The leader's log and status page record who broke the lock and from which
 address. The exit code is 1 if the key is free or nothing matches, and 77 without
-the permission or if a node is too old for --graceful.`,
-		Example: `  holdfast break jobs/nightly --graceful --token 398006160136000
+the permission.`,
+		Example: `  holdfast break jobs/nightly --token 398006160136000
   holdfast break --identity billing --dry-run
-  holdfast break --prefix tmp/ --graceful --yes
+  holdfast break --prefix tmp/ --yes
   # Only after you have seen that the holder has stopped:
-  holdfast break jobs/nightly --token 398006160136000`,
+  holdfast break jobs/nightly --now --token 398006160136000`,
 		Args: breakArgs,
 	}
 	o := connect.LeaderFlags(env, cmd)
 	t := env.Flags(cmd)
-	t.Bool(&graceful, "graceful", "Refuse renewals now, and pass the key on only when the holder's lease ends")
+	t.Bool(&now, "now", "Pass the key on at once, even if its holder is still working")
+	t.Bool(&graceful, "graceful", "Do not wait for the lease to end; false is the same as --now")
 	t.String(&token, "token", "number", "Break only the grant with this token; required if the key has several holders")
 	t.String(&all.prefix, "prefix", "text", "Break the grants of all keys that start with this text")
 	t.String(&all.identity, "identity", "name", "Break the grants of this identity, even if it has been removed from the access file")
@@ -65,34 +83,53 @@ the permission or if a node is too old for --graceful.`,
 	t.Bool(&all.dryRun, "dry-run", "Show what --prefix or --identity would break, and change nothing")
 	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context()
+		if now && graceful {
+			return exit.Usagef("--now frees the key at once, and --graceful when its lease ends: choose one")
+		}
+
+		mode := breakAndWait
+		namesMarker := len(args) > 0 && strings.HasSuffix(args[0], holds.MarkerSuffix)
+		switch {
+		case graceful:
+			mode = breakGracefully
+		case now, t.FromFlag("graceful"), namesMarker:
+			mode = breakNow
+		}
+
 		if len(args) == 0 {
-			return breakAll(cmd.Context(), o, all, graceful, out)
+			return breakAll(ctx, o, all, mode, out)
 		}
-		done, err := breakLock(cmd.Context(), o, args[0], token, graceful)
-		if err != nil {
-			return err
-		}
-		err = out.Print(done, changeLine(done))
-		mayBeAlive := done.Lock != nil && !done.Lock.Released
-		interactive := !out.JSON() && cli.IsTerminal(env.RawErr) // a script may take output on stderr for a failure
-		if !graceful && mayBeAlive && interactive {
-			env.Warnf("%s", immediateBreakNote)
-		}
-		return err
+		return breakOne(ctx, o, args[0], token, mode, out)
 	}
 	return cmd
 }
 
-const immediateBreakNote = "a live holder keeps working until its next renewal; " +
-	"with --graceful, a key passes on only when the lease ends"
+// breakOne breaks one grant of key.
+func breakOne(ctx context.Context, o *adminclient.Client, key, token string, mode breakMode, out *cli.Output) error {
+	done, err := breakLock(ctx, o, key, token, mode.graceful())
+	if err != nil {
+		return err
+	}
+	if done.Lock == nil { // an attempt whose response was lost has ended it
+		mode = breakNow
+	}
+
+	// A repeat changes nothing. Unlike a list of locks, it needs no further permission, and its answer is never stale.
+	return reportBreak(ctx, out, mode, done, func() (bool, time.Duration, error) {
+		again, err := o.Break(ctx, key, done.Lock.Token, true)
+		if errors.Is(err, adminclient.ErrNotHeld) {
+			return true, 0, nil
+		}
+		return again.Lock == nil, restOf(again), err
+	})
+}
 
 // breakArgs accepts either a key or the flags that select several grants.
 func breakArgs(cmd *cobra.Command, args []string) error {
 	flags := cmd.Flags()
-	for _, name := range []string{"prefix", "identity"} {
-		if flags.Changed(name) && flags.Lookup(name).Value.String() == "" { // most likely an unset variable
-			return exit.Usagef("--%s is empty, which would select every lock", name)
-		}
+	if flags.Changed("prefix") && flags.Lookup("prefix").Value.String() == "" { // most likely an unset variable
+		return exit.Usagef("--prefix is empty, which would select every lock")
 	}
 	switch several := flags.Changed("prefix") || flags.Changed("identity"); {
 	case !several && flags.Changed("dry-run"):

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
@@ -24,7 +25,8 @@ type breakAllOptions struct {
 }
 
 // breakAll shows the selected grants, asks for confirmation, and breaks those grants and no later ones.
-func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, graceful bool, out *cli.Output) error {
+func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, mode breakMode, out *cli.Output) error {
+	graceful := mode.graceful()
 	change := admin.Change{Prefix: opts.prefix, Identity: opts.identity, DryRun: true}
 	preview, err := o.BreakAll(ctx, change, graceful)
 	if err != nil {
@@ -40,7 +42,7 @@ func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, 
 		return exit.Errorf(exit.NotHeld, "no lock matches (cluster %s)", escape.Text(preview.Cluster))
 	}
 	if !graceful {
-		lines = append(lines, immediateBreakNote)
+		lines = append(lines, "a live holder keeps working until its next renewal")
 	}
 	if err := cli.WriteLines(out.Err, lines); err != nil {
 		return err
@@ -70,7 +72,16 @@ func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, 
 				done.Done = fmt.Sprintf("gracefully %s; free in %s", done.Done, activity.FormatMillis(*done.FreeInMS))
 			}
 		}
-		return out.Print(done, changeLine(done))
+		return reportBreak(ctx, out, mode, done, checkSelection(ctx, o, change))
+	}
+}
+
+// checkSelection returns the check for a break of several grants. Its dry run skips those that were made since.
+func checkSelection(ctx context.Context, o *adminclient.Client, change admin.Change) breakCheck {
+	change.DryRun = true
+	return func() (bool, time.Duration, error) {
+		left, err := o.BreakAll(ctx, change, true)
+		return err == nil && left.Matched.Grants == 0, 0, err
 	}
 }
 
