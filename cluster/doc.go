@@ -27,6 +27,7 @@
 //
 //	config.go            Config, its defaults and its validation
 //	node.go              Node: assembly, start and proposals
+//	node_divergence.go   the stop of a follower whose lock table differs
 //	node_membership.go   an operator's changes to the members and the leader
 //	node_relay.go        requests that one node forwards to another
 //	node_restore.go      the restore of a backup; missinggrants.go makes it idempotent

@@ -36,8 +36,9 @@ func TestReplicasPage(t *testing.T) {
 	h.on("10.0.0.1", 0, "node n1 grants no new locks", ". /etc/holdfast/holdfast.env\n"+strings.Replace(moveAside, "10.0.0.1", "10.0.0.3", 1))
 	h.expect(0, "", asOps+"holdfast renew long $(jq -r .token grant) --lease 7h")
 
-	// Now only n3 is intact.
+	// Now only n3 is intact, and the others have outvoted it.
 	h.expect(0, "", stop)
+	h.on("10.0.0.3", 0, "", "echo 'lock table diverged: at index 9' >/var/lib/holdfast/DIVERGED")
 	h.expect(0, `(?s)survivor +n3.*voters: n1 n2 n3\n`, "prod/cluster.sh recover --reverted n1,n2 --backup locks.tar --yes")
 	h.finish()
 }

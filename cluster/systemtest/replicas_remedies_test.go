@@ -76,9 +76,8 @@ func TestRemedyForADamagedFollower(t *testing.T) {
 		jobs := startRivalry(t, c, "job")
 		c.WaitApplied(damaged)
 		damaged.DamageKey("job0")
-		awaitGroups(t, c, "n1, n2 | n3")
+		awaitOutvoted(t, damaged)
 
-		damaged.Stop()
 		damaged.WipeDisk()
 		damaged.Start()
 		c.WaitAgreement()

@@ -43,6 +43,19 @@ func holdUnrenewed(t *testing.T, c *Cluster) {
 	}
 }
 
+// shortLog makes a node that misses the entries of fillLog need the leader's snapshot.
+func shortLog(cfg *node.Config) {
+	cfg.Cluster.LogStore = "bolt" // it drops compacted entries at once
+	cfg.Cluster.SnapshotInterval, cfg.Cluster.SnapshotThreshold, cfg.Cluster.TrailingLogs = time.Second, 32, 64
+}
+
+func fillLog(leader *Node) {
+	conn := leader.Dial()
+	for range 100 {
+		release(conn, "filler", conn.Lock("filler", 10))
+	}
+}
+
 func TestDamagedTableIsReported(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
@@ -73,7 +86,11 @@ func TestDamagedTableIsReported(t *testing.T) {
 					damaged := time.Now()
 					awaitGroups(t, c, groups)
 					t.Log("reported after", time.Since(damaged))
-					for _, n := range c.Nodes {
+					if victim > 0 {
+						awaitOutvoted(t, c.Nodes[victim])
+						time.Sleep(time.Minute) // the report outlasts the node
+					}
+					for _, n := range c.Running() {
 						checkDifferenceIsShown(t, n, groups, damaged)
 					}
 
@@ -92,7 +109,7 @@ func checkDifferenceIsShown(t *testing.T, n *Node, groups string, damaged time.T
 	t.Helper()
 	var status admin.Status
 	n.GetJSON("/v1/status", &status)
-	if !status.Ready || !problem.Has(status.Problems, problem.ReplicasDiffer) || !strings.Contains(status.Problems[0].Text, groups) {
+	if !status.Ready || !problem.Has(status.Problems, problem.ReplicasDiffer) || !strings.Contains(fmt.Sprint(status.Problems), groups) {
 		t.Errorf("%s has the status %+v", n.ID, status)
 	}
 	var overview admin.Overview
@@ -156,7 +173,7 @@ func TestReplayProvesNoAgreement(t *testing.T) {
 
 func TestDifferenceEndsWithMembership(t *testing.T) {
 	t.Parallel()
-	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+	Run(t, Config{Tune: ownVersion}, func(t *testing.T, c *Cluster) {
 		c.Transfer(c.Nodes[0])
 		holdUnrenewed(t, c)
 		c.Nodes[2].DamageKey("held")
@@ -172,23 +189,17 @@ func TestDifferenceEndsWithMembership(t *testing.T) {
 	})
 }
 
-// A damaged leader's snapshot leaves the only intact node in the minority. The logs must show the snapshot.
+// A damaged leader's snapshot leaves the only intact node in the minority, so that it stops. The logs must show the
+// snapshot, and a recovery from that node must have the lock.
 func TestDamagedMajority(t *testing.T) {
 	t.Parallel()
-	tune := func(cfg *node.Config) {
-		cfg.Cluster.LogStore = "bolt" // it drops compacted entries at once
-		cfg.Cluster.SnapshotInterval, cfg.Cluster.SnapshotThreshold, cfg.Cluster.TrailingLogs = time.Second, 32, 64
-	}
-	Run(t, Config{Tune: tune}, func(t *testing.T, c *Cluster) {
+	Run(t, Config{Tune: shortLog}, func(t *testing.T, c *Cluster) {
 		leader, receiver, intact := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		c.Transfer(leader)
 		holdUnrenewed(t, c)
 		receiver.Stop()
 		leader.DamageKey("held")
-		conn := leader.Dial()
-		for range 100 {
-			release(conn, "filler", conn.Lock("filler", 10))
-		}
+		fillLog(leader)
 		awaitGroups(t, c, "n1 | n3; not compared: n2")
 
 		time.Sleep(2 * time.Second) // for the snapshots
@@ -200,6 +211,23 @@ func TestDamagedMajority(t *testing.T) {
 		for _, n := range c.Nodes {
 			if logged := strings.Contains(n.Log(), snapshotInstalled); logged != (n == receiver) {
 				t.Errorf("%s has logged the installation of a snapshot: %t", n.ID, logged)
+			}
+		}
+
+		awaitOutvoted(t, intact)
+		receiver.Stop()
+		leader.Stop()
+		intact.Recover()
+		intact.Start()
+		for _, n := range c.Others(intact) {
+			n.WipeDisk()
+			n.Start()
+		}
+		c.WaitReady()
+		c.WaitAgreement()
+		for _, n := range c.Nodes {
+			if _, found := n.Parts().Cluster.Table().Lookup("held"); !found {
+				t.Errorf("%s lacks the lock", n.ID)
 			}
 		}
 	})

@@ -45,7 +45,7 @@ func newMonitoredMember(member *cluster.Node, cfg *Config, sessions func() int) 
 		node: cfg.Cluster.NodeID, files: cfg.Admin.Files, byMember: map[string]credentialReport{},
 	}
 	log := cmp.Or(cfg.Admin.Logger, slog.New(slog.DiscardHandler))
-	m.replicas = newReplicaWatch(member, cfg.SamplePeriod, log)
+	m.replicas = newReplicaWatch(member, cfg, log)
 	m.monitor = &drift.Monitor{
 		Node: cfg.Cluster.NodeID, Own: func() drift.Settings { return sharedSettings(cfg) }, Members: m.names, Fetch: m.fetch,
 		Polled: m.replicas.compare, Log: log,

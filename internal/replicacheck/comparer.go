@@ -18,6 +18,7 @@ type Member struct{ Node, Incarnation string }
 // Report is what a member tells the others.
 type Report struct {
 	Incarnation string   `json:"incarnation"`
+	Version     string   `json:"version"` // of the program; empty up to release 0.17
 	Samples     []Sample `json:"samples"`
 }
 
@@ -27,13 +28,18 @@ type Result struct {
 	Groups string
 	// LastAgreement is the latest time at which all members are known to have agreed, or zero.
 	LastAgreement time.Time
+	// Outvoted says which quorum has another table than this node, and is empty unless that is proven. See the package's
+	// invariants.
+	Outvoted string
 }
 
 // Round is a node's own part in one round of comparisons.
 type Round struct {
 	Self    Member
+	Version string
 	Samples []Sample
 	Peers   []Member // the other members
+	Voters  []Member // those of Peers that vote
 	Leader  string   // for the log
 }
 
@@ -42,15 +48,16 @@ type Comparer struct {
 	log *slog.Logger
 
 	mu       sync.Mutex
-	reports  map[Member][]Sample   // the answers since the last round
+	reports  map[Member]Report     // the answers since the last round
 	verdicts map[Member]comparison // by peer: the newest comparison that has both the peer and this node
 	allAgree bool                  // in the last round
+	outvoted int                   // consecutive rounds in which a quorum has had another hash
 	result   Result
 }
 
 // NewComparer returns a comparer that logs each change of its result.
 func NewComparer(log *slog.Logger) *Comparer {
-	return &Comparer{log: log, reports: map[Member][]Sample{}, verdicts: map[Member]comparison{}}
+	return &Comparer{log: log, reports: map[Member]Report{}, verdicts: map[Member]comparison{}}
 }
 
 // Learn records a node's answer for the next round. report is nil if the node runs an older release. Its verdict is then
@@ -62,7 +69,7 @@ func (c *Comparer) Learn(node string, report *Report) {
 		maps.DeleteFunc(c.verdicts, func(peer Member, _ comparison) bool { return peer.Node == node })
 		return
 	}
-	c.reports[Member{node, report.Incarnation}] = report.Samples
+	c.reports[Member{node, report.Incarnation}] = *report
 }
 
 // Result returns the result of the last round.
@@ -77,6 +84,8 @@ func (c *Comparer) Compare(r Round) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.updateVerdicts(r)
+	c.updateOutvoted(r)
+	clear(c.reports)
 
 	// Each sample proves only that its table was intact when it was taken, so the oldest dates the agreement.
 	var agreeing []Sample
@@ -116,14 +125,14 @@ func (c *Comparer) Compare(r Round) {
 	c.result.Groups = groups
 }
 
-// updateVerdicts consumes the reports, and forgets former members.
+// updateVerdicts compares the reports, and forgets former members.
 func (c *Comparer) updateVerdicts(r Round) {
 	maps.DeleteFunc(c.verdicts, func(peer Member, _ comparison) bool { return !slices.Contains(r.Peers, peer) })
 
 	for _, own := range r.Samples {
 		next := comparison{own.Index, map[Member]Sample{r.Self: own}}
 		for _, peer := range r.Peers {
-			theirs := c.reports[peer]
+			theirs := c.reports[peer].Samples
 			i := slices.IndexFunc(theirs, func(s Sample) bool { return s.Index == own.Index })
 			if i < 0 {
 				continue
@@ -136,7 +145,6 @@ func (c *Comparer) updateVerdicts(r Round) {
 			}
 		}
 	}
-	clear(c.reports)
 }
 
 func formatAgreement(t time.Time) string {

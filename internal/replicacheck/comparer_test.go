@@ -82,10 +82,10 @@ func (s step) run(c *Comparer) {
 		case "older":
 			c.Learn(node, nil)
 		case "replaced":
-			c.Learn(node, &Report{"first", samples("2x")}) // a late answer
+			c.Learn(node, &Report{Incarnation: "first", Samples: samples("2x")}) // a late answer
 			peer.Incarnation = "second"
 		default:
-			c.Learn(node, &Report{"first", samples(text)})
+			c.Learn(node, &Report{Incarnation: "first", Samples: samples(text)})
 		}
 		round.Peers = append(round.Peers, peer)
 	}

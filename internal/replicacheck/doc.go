@@ -6,7 +6,11 @@
 //
 // # Invariants
 //
-//  1. The result is only reported. It never affects elections, readiness, stops, the clock or requests.
+//  1. A difference is only reported, unless the node is outvoted: in two consecutive rounds, a quorum of voters has answered
+//     with one hash for one index, and the node has another. That quorum runs and does not include the node, so the
+//     cluster can spare it. Only voters of the node's own version count, so that a release whose hash has changed by
+//     mistake stops no node during an upgrade. A voter counts even if its table came from a snapshot, as nearly
+//     every table does at some time.
 //  2. A difference needs proof: two current members with different hashes at one index.
 //  3. A report names groups of nodes, never a faulty one. A damaged leader's snapshot can leave the only intact node in
 //     the minority.

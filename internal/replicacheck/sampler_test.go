@@ -104,8 +104,8 @@ func TestTurnIsSkippedWhileAViewIsHashed(t *testing.T) {
 
 // Nodes of different releases exchange reports.
 func TestReportFormat(t *testing.T) {
-	const want = `{"incarnation":"0a","samples":[{"index":7,"hash":"9223372036854775809","taken":"1970-01-01T00:00:01Z"}]}`
-	got, err := json.Marshal(Report{"0a", []Sample{{7, 1<<63 + 1, time.Unix(1, 0).UTC()}}})
+	const want = `{"incarnation":"0a","version":"v1","samples":[{"index":7,"hash":"9223372036854775809","taken":"1970-01-01T00:00:01Z"}]}`
+	got, err := json.Marshal(Report{"0a", "v1", []Sample{{7, 1<<63 + 1, time.Unix(1, 0).UTC()}}})
 	if err != nil || string(got) != want {
 		t.Errorf("%s, %v", got, err)
 	}

@@ -19,10 +19,11 @@ import (
 
 // DivergenceCheck stops a node that counts other voters than its peers, so that it neither reports ready nor
 // campaigns. Such a node could form a second quorum. One check compares raft's configuration with the node's own log,
-// and the other compares the applied configuration with a peer's.
+// and the other compares the applied configuration with a peer's. It also stops a follower whose lock table the caller
+// has found to differ.
 type DivergenceCheck struct{ rp *Replica }
 
-// Divergence returns the checks of this replica's configuration.
+// Divergence returns the checks of this replica.
 func (rp *Replica) Divergence() DivergenceCheck { return DivergenceCheck{rp} }
 
 // checkOwnConfiguration verifies that the configuration raft uses is the newest one in the snapshot and the
@@ -113,6 +114,18 @@ func (d DivergenceCheck) ComparePeerConfiguration(peer transport.ProbeResponse, 
 	d.stopPermanently(diagnosis)
 }
 
+// tableDiverged begins the diagnosis of StopOutvoted.
+const tableDiverged = "lock table diverged: "
+
+// StopOutvoted stops a node whose lock table differs from a quorum's, unless it leads. Its snapshots may have the
+// difference too, so the directory is marked.
+func (d DivergenceCheck) StopOutvoted(difference string) {
+	state := d.rp.State()
+	if state == raft.Follower || state == raft.Candidate {
+		d.stopPermanently(tableDiverged + difference)
+	}
+}
+
 // stopPermanently stops the node, and marks its data directory so that it does not start again.
 func (d DivergenceCheck) stopPermanently(diagnosis string) {
 	rp := d.rp
@@ -133,9 +146,15 @@ func checkNotDiverged(dir string) error {
 	return divergedError(dir, strings.TrimSpace(string(diagnosis)))
 }
 
-// divergedError explains why dir is unusable. The diagnosis is either the text of an fsm.ErrDiverged, which says what
-// has diverged, or a comparison of two configurations.
+// divergedError explains why dir is unusable. The diagnosis begins with what has diverged, unless it is a comparison of
+// two configurations.
 func divergedError(dir, diagnosis string) error {
+	// storage.Remedy would give up what may be the only intact table: a damaged leader's snapshot can have reached the quorum.
+	if strings.HasPrefix(diagnosis, tableDiverged) {
+		return fmt.Errorf(`%s; this node must not lead with %s, but the damage can also be the others': `+
+			`keep the data, restart no other node, and see "Replicas differ" in the manual`, diagnosis, dir)
+	}
+
 	if !strings.HasPrefix(diagnosis, fsm.ErrDiverged.Error()) {
 		diagnosis = "configuration diverged: " + diagnosis
 	}

@@ -35,7 +35,7 @@
 // The timeout is long, because storage that all nodes share can pause. A leader does not wait for it to step down.
 //
 // A node also fails if its log has a different cluster ID than its data directory, or if it counts other voters than
-// its log or its peers: see [IdentityWriter] and [DivergenceCheck].
+// its log or its peers: see [IdentityWriter] and [DivergenceCheck]. A follower fails if its lock table differs from a quorum's.
 //
 // # Snapshots
 //
