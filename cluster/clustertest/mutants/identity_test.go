@@ -49,6 +49,9 @@ var identityMutants = []mutant{
 	{"nodes without their volumes form a cluster", "cluster/joiner.go",
 		"if n.cfg.JoinOnly {", "if false {",
 		"./cluster/systemtest", "TestJoinOnly"},
+	{"the status accepts several clusters", "cmd/holdfast/internal/operatorcmd/status.go",
+		" adminclient.CheckOneCluster(statuses),", "",
+		"./cmd/holdfast/internal/operatorcmd", "TestStatusFailsForSeveralClusters"},
 
 	// One outdated node makes clients refuse the whole cluster.
 	{"an outdated node presents its cluster ID", "cluster/status.go",

@@ -101,7 +101,7 @@ func (c *Client) UsableNodes(ctx context.Context) ([]NodeStatus, error) {
 		return nil, err
 	}
 	statuses = slices.DeleteFunc(statuses, func(s NodeStatus) bool { return !s.Responded() })
-	return statuses, checkOneCluster(statuses)
+	return statuses, CheckOneCluster(statuses)
 }
 
 // fetchStatuses queries all nodes concurrently and returns the results in the order of admins.

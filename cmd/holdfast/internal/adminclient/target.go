@@ -100,9 +100,10 @@ func (c *Client) checkClientEndpoints(ctx context.Context, s NodeStatus, statuse
 	return nil
 }
 
-// checkOneCluster refuses to choose between clusters. A leaderless node with the same name and another ID
+// CheckOneCluster refuses to choose between clusters. A leaderless node with the same name and another ID
 // is tolerated: it is left over from before a rebuild, and is never preferred to a node that has a leader.
-func checkOneCluster(statuses []NodeStatus) error {
+func CheckOneCluster(statuses []NodeStatus) error {
+	statuses = slices.DeleteFunc(slices.Clone(statuses), func(s NodeStatus) bool { return !s.Responded() })
 	for i, a := range statuses {
 		for _, b := range statuses[:i] {
 			if a.Cluster != b.Cluster || (!a.sameCluster(b) && a.HasLeader() && b.HasLeader()) {
@@ -110,6 +111,8 @@ func checkOneCluster(statuses []NodeStatus) error {
 				remedy := "list only one cluster in --admin-endpoints"
 				if a.Cluster != b.Cluster {
 					remedy += ", or select it with --cluster-name"
+				} else {
+					remedy += `; if these nodes should be one cluster, see "Two clusters" in the manual`
 				}
 				return Errorf(ErrRefused, "%s: %s", both, remedy)
 			}

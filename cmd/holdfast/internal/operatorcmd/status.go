@@ -38,7 +38,7 @@ func newStatus(env *cli.Env) *cobra.Command {
 including unreachable ones. Without --admin-endpoints, list the members of the
 cluster that has a node on this machine. The exit code is 69 if there is no
 leader or a recovery has made a second cluster, and 77 if the nodes reject the
-credentials or belong to another cluster.
+credentials, or belong to another cluster or to several.
 
 LONGEST-LEASE is the longest lease or delayed release granted so far, 255 s at
 least. PROTOCOL-2 says whether --limit, --shared, --value, --at-least and long
@@ -79,7 +79,8 @@ clock. A note names a follower that has no sessions while another has many.`,
 			}
 			o.AddQuorum(cmd.Context(), statuses, timeout)
 			o.AddSettings(cmd.Context(), statuses, timeout)
-			err := cmp.Or(checkNoSecondCluster(statuses), adminclient.CheckHasLeader(statuses), checkAccess(statuses, rules))
+			err := cmp.Or(checkNoSecondCluster(statuses), adminclient.CheckOneCluster(statuses),
+				adminclient.CheckHasLeader(statuses), checkAccess(statuses, rules))
 			if err != nil || voters == 0 {
 				return err
 			}

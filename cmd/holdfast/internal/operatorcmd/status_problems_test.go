@@ -2,10 +2,13 @@ package operatorcmd
 
 import (
 	"os"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -26,6 +29,36 @@ func TestStatusFailsForASecondCluster(t *testing.T) {
 		n.Config.Cluster.DataDir = former
 		n.Start()
 		all.exits(0, "status --expect-voters 3 --wait 5s")
+	})
+}
+
+func TestStatusFailsForSeveralClusters(t *testing.T) {
+	t.Parallel()
+	alone := func(cfg *node.Config) {
+		isOther := func(p cluster.Peer) bool { return p.ID != cfg.Cluster.NodeID }
+		cfg.Cluster.Peers = slices.DeleteFunc(slices.Clone(cfg.Cluster.Peers), isOther)
+	}
+	virtual.Run(t, virtual.Config{Stopped: true, Tune: alone}, func(t *testing.T, c *virtual.Cluster) {
+		all := operator{t: t, c: c}
+		for _, n := range c.Nodes {
+			n.Start()
+			all.at(n).exits(0, "status --wait 1m")
+			all.admins = append(all.admins, n.Admin)
+		}
+		const cause = `belongs to cluster test \(ID .* to test \(ID .*"Two clusters"`
+		all.exits(exit.Refused, "status", `n1 +leader`, `n2 +leader`, `n3 +leader`, cause)
+		for _, line := range []string{"status -o json", "status --wait 1m", "status --expect-voters 1", "locks"} {
+			all.exits(exit.Refused, line, cause)
+		}
+
+		c.Nodes[0].Stop()
+		all.exits(exit.Refused, "status", `unreachable`, cause)
+		c.Nodes[1].Stop()
+		all.exits(0, "status")
+
+		all.admins = append(all.admins, c.Neighbor(virtual.Config{Name: "other", Nodes: 1}).Nodes[0].Admin)
+		all.exits(exit.Refused, "status", "select it with --cluster-name")
+		all.exits(0, "status --cluster-name other")
 	})
 }
 
