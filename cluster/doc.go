@@ -112,7 +112,8 @@
 // would let it bootstrap a second cluster. Members call a missing member at least once per heartbeat
 // timeout, so a fresh node listens first (see bootstrapDelay) and takes part in no bootstrap once it has
 // been called. This does not help if all other members are down; only a list with at least two nodes does.
-// Nothing but Config.JoinOnly keeps a cluster from forming again once all its nodes are empty.
+// Once all nodes are empty, only Config.JoinOnly keeps the cluster from forming again, or a data directory inside
+// a node's own, where a recovery puts it. One such node blocks the bootstrap for all.
 //
 // In a newly bootstrapped or single-node cluster the first election starts without waiting for a timeout.
 //

@@ -139,7 +139,7 @@ func (j *joiner) bootstrapOrJoin(ctx context.Context, isMember bool) string {
 		blocker := j.bootstrapBlocker()
 		clusterExists := anyPeerHasState(probes)
 
-		if n.cfg.JoinOnly && !clusterExists {
+		if j.whyJoinOnly() != "" && !clusterExists {
 			return blocker
 		}
 		if allFresh && bootstrapper == n.cfg.NodeID {
@@ -177,14 +177,31 @@ func (j *joiner) bootstrapBlocker() string {
 			by.By, by.Cluster, n.cfg.NodeID, n.addr, n.cfg.NodeID)
 	}
 
-	if n.cfg.JoinOnly {
-		return fmt.Sprintf(`an existing cluster, because --join-only keeps %s from forming a new one: `+
-			`if the nodes should have data, mount it and restart them; if it is lost, see "Lost quorum" in the manual; `+
-			`for the first start of a cluster, unset --join-only`, n.cfg.NodeID)
+	if why := j.whyJoinOnly(); why != "" {
+		return why
 	}
 
 	if delay := j.bootstrapDelay(); time.Since(n.started) < delay {
 		return fmt.Sprintf("calls from an existing cluster, until %v after startup", delay)
+	}
+	return ""
+}
+
+// whyJoinOnly returns why this node may join a cluster but not form one, whatever its peers say, or "".
+func (j *joiner) whyJoinOnly() string {
+	n := j.n
+
+	// A recovery leaves the nodes' data in a subdirectory, so the old settings point to an empty directory above it.
+	if nested := datadir.Nested(n.cfg.DataDir); len(nested) > 0 {
+		return fmt.Sprintf(`an operator: %s is empty but has data in %s, so it must not form a new cluster: `+
+			`set --data-dir to the directory that is in use and restart %[1]s; if none is, rename each to aside.NAME`,
+			n.cfg.NodeID, strings.Join(nested, " and "))
+	}
+
+	if n.cfg.JoinOnly {
+		return fmt.Sprintf(`an existing cluster, because --join-only keeps %s from forming a new one: `+
+			`if the nodes should have data, mount it and restart them; if it is lost, see "Lost quorum" in the manual; `+
+			`for the first start of a cluster, unset --join-only`, n.cfg.NodeID)
 	}
 	return ""
 }

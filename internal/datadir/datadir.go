@@ -16,20 +16,26 @@ const Identity = "node.json"
 
 // The files that keep a node from serving with its directory.
 const (
-	// Diverged marks a directory whose configuration or log has diverged. It holds the diagnosis.
+	// Diverged marks a directory whose configuration, log or lock table has diverged. It holds the diagnosis.
 	Diverged = "DIVERGED"
 	// Superseded marks a directory that has given way to another cluster. It says where that cluster was found.
 	Superseded = "SUPERSEDED"
 )
 
 // Nested returns the data directories inside dir, where the manual's recovery creates them. It omits the outdated data
-// that the manual moves aside, and returns none if dir is unreadable.
+// that the manual moves aside, a link to dir itself, and whatever is unreadable, as lost+found usually is.
 func Nested(dir string) (dirs []string) {
+	own, _ := os.Stat(dir)
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		inner := filepath.Join(dir, e.Name())
 		_, err := os.Stat(filepath.Join(inner, Identity))
-		if err == nil && !strings.HasPrefix(e.Name(), "aside.") {
+		if err != nil || strings.HasPrefix(e.Name(), "aside.") {
+			continue
+		}
+
+		target, _ := os.Stat(inner)
+		if !os.SameFile(target, own) {
 			dirs = append(dirs, inner)
 		}
 	}
