@@ -91,7 +91,7 @@ func TestClusterNameWithOldNodes(t *testing.T) {
 	}{
 		{"--admin-endpoints " + staging.admin + " --cluster-name prod", ExitRefused, "belongs to cluster staging"},
 		{"--admin-endpoints " + staging.admin + "," + prod.admin, ExitRefused, "list only one cluster in --admin-endpoints, or select it"},
-		{"--admin-endpoints " + twin.admin + "," + prod.admin + " --cluster-name prod", ExitRefused, "list only one cluster in --admin-endpoints\n"},
+		{"--admin-endpoints " + twin.admin + "," + prod.admin + " --cluster-name prod", ExitRefused, "list only one cluster in --admin-endpoints; if these nodes should be one"},
 		{"--admin-endpoints " + staging.admin + "," + prod.admin + " --cluster-name prod", ExitOK, "done (cluster prod)\n"},
 		{"--admin-endpoints " + prod.admin + " -o json", ExitOK, `"cluster": "prod"`},
 	} {
