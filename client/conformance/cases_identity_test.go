@@ -87,7 +87,7 @@ var identityCases = []testCase{
 	{"secret-in-endpoint:any-parameter", invalidEndpoint("tcp://a:1/?x=SECRET,SECRET SECRET", "tcp://a:1/?...")},
 	{"secret-in-endpoint:fragment", invalidEndpoint("a:1#SECRET", "a:1#...")},
 	{"secret-in-endpoint:option", invalidEndpoint("a:1,Password=SECRET", "Password=...")},
-	{"secret-in-endpoint:any-option", invalidEndpoint("a:1;api_key=SECRET", "a:1;api_key=...")},
+	{"secret-in-endpoint:any-option", invalidEndpoint("a:1;api.key=SECRET", "a:1;api.key=...")},
 	{"secret-in-endpoint:query-without-its-start", invalidEndpoint("a:1&auth=SECRET", "a:1&auth=...")},
 	{"secret-in-endpoint:encoded-option", invalidEndpoint("a:1/password%3DSECRET", "a:1/password%3D...")},
 	{"secret-in-endpoint:damaged-secret", invalidEndpoint("a:1/my_"+pastedSecret[:40], "a:1/my_hf_...")},

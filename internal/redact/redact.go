@@ -20,7 +20,7 @@ const maxQuotedPath = 255
 const secret = `(?:^|[^\w-])(hf_)[\w-]{43}(?:$|[^\w-])`
 
 // option matches the start of a query, of a fragment, or of an option as in the connection strings of other products.
-const option = `([?#]|[;&][\w-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd]))`
+const option = `([?#]|[;&][\w.-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd]))`
 
 var (
 	secretOrPEM = regexp.MustCompile(secret + `|-----BEGIN`)

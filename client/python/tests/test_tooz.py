@@ -143,7 +143,8 @@ def test_former_holder_does_not_release_its_successor(connect: Connect, cluster:
     lock = connect(cluster).get_lock(key)
     assert lock.acquire()
     admin = f"127.0.0.1:{cluster.base + PORTS.index('admin')}"
-    subprocess.run([BINARY, "break", "--now", "tooz/" + key, "--admin-endpoints", admin], env=cluster.environment(), check=True)
+    subprocess.run([BINARY, "break", "--now", "tooz/" + key, "--admin-endpoints", admin],
+                   env=cluster.environment(), check=True)
     with ThreadPoolExecutor(1) as successor:
         assert successor.submit(lock.acquire).result()
         assert not lock.release()

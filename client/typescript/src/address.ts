@@ -10,7 +10,7 @@ const HOST_AND_PORT = /^(?:\[(.+)\]|([\w.-]*))(?::(\d+))?$/;
 /** At the end of an IPv6 address, this is more likely a port than the last group. */
 const LIKELY_PORT = /:\d{4,5}$/;
 /** The start of a query, of a fragment, or of an option as in the connection strings of other products. */
-const OPTION_START = /[?#]|[;&][\w-]+=|(?:password|pwd|secret|token)(?:=|%3D)/i;
+const OPTION_START = /[?#]|[;&][\w.-]+=|(?:password|pwd|secret|token)(?:=|%3D)/i;
 /** A secret may follow an option's start, or its own prefix. */
 const SECRET_START = new RegExp(`${OPTION_START.source}|hf_(?=[\\w-]{20})`, "i");
 const SECRET = /(?<![\w-])hf_[\w-]{43}(?![\w-])/;

@@ -69,7 +69,7 @@ function decode(...chunks) {
 
 test("every golden file has a case", () => {
   const names = [...Object.keys(replies).map((n) => `reply_${n}.hex`), ...Object.keys(requests).map((n) => `request_${n}.hex`)];
-  names.push("request_shorten.hex", "request_abandon.hex"); // only gateways send them
+  names.push("request_shorten.hex", "request_abandon.hex", "request_regrant.hex"); // only gateways send them
   assert.deepEqual(names.sort(), readdirSync(goldenDir).sort());
 });
 

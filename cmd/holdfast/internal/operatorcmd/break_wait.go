@@ -34,12 +34,18 @@ func reportBreak(ctx context.Context, out *cli.Output, mode breakMode, done admi
 	if err := out.Print(done, changeLine(done)); err != nil || mode != breakAndWait {
 		return err
 	}
+
+	// A repeat of the command could end the grant of the next holder.
+	remedy := `see "holdfast locks", and free its key with "holdfast break KEY --now --token TOKEN"`
+	if done.Lock != nil {
+		remedy = "free the key with --now --token " + done.Lock.Token
+	}
 	if rest > maxBreakWait {
 		return exit.Errorf(exit.Timeout, "the break is in force, but holdfast does not wait over %.0f minutes for the lease to end; "+
-			"if the holder has stopped, repeat the command with --now", maxBreakWait.Minutes())
+			"if a holder has stopped, %s", maxBreakWait.Minutes(), remedy)
 	}
 	if cli.IsTerminal(out.RawErr) { // a script may take output on stderr for a failure
-		out.Warnf("waiting for the lease to end; if the holder has stopped, press Ctrl-C, and repeat the command with --now")
+		out.Warnf("waiting for the lease to end; if a holder has stopped, press Ctrl-C, and %s", remedy)
 	}
 
 	for cli.Sleep(ctx, max(rest, breakCheckInterval)) {

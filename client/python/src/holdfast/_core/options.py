@@ -17,7 +17,7 @@ DEFAULT_WAIT = 30
 CONNECT_TIMEOUT = 1.0  # for each step: connecting, TLS, the hello, and the rest of the handshake
 _HOST = re.compile(r"(\w[\w-]{0,62}\.)*\w[\w-]{0,62}\.?", re.ASCII)
 # In an address, a secret may follow the start of a query, of a fragment or of such an option, or its own prefix.
-_OPTION_START = re.compile(r"[?#]|[;&][\w-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd])")
+_OPTION_START = re.compile(r"[?#]|[;&][\w.-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd])")
 _SECRET_START = re.compile(_OPTION_START.pattern + r"|hf_(?=[\w-]{20})", re.ASCII)
 _SECRET = re.compile(r"(?<![\w-])hf_[\w-]{43}(?![\w-])", re.ASCII)
 
@@ -139,14 +139,12 @@ def endpoints(values: str | Iterable[str]) -> list[str]:
     if isinstance(values, str):
         values = [values]
 
-    parts = []
-    for value in values:
-        line = text("endpoint", _one_line(value), 0, 1 << 16).decode()
-        parts += re.findall(r"[^,;\s]+", line)
+    # The error is made from the whole text, because a separator in a password splits its address.
+    whole = ",".join(text("endpoint", _one_line(value), 0, 1 << 16).decode() for value in values)
+    parts = re.findall(r"[^,;\s]+", whole)
     if not parts:
         raise ValueError(f"no endpoints, pass the address of at least one node, as in 10.0.0.1:{DEFAULT_PORT}")
 
-    whole = ",".join(parts)  # a separator in a password splits its address
     shown = _without_secrets(whole)
     try:
         return list(dict.fromkeys(endpoint(part) for part in parts))

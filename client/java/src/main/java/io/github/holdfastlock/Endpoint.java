@@ -15,7 +15,7 @@ record Endpoint(String host, int port) {
             "(?i:tcp://)?(?:\\[(?<v6>[^\\]]+)\\]|(?<name>[\\w.-]*))(?::(?<port>\\d{1,5}))?/*");
     /** The start of a query, of a fragment, or of an option as in the connection strings of other products. */
     private static final Pattern OPTION_START = Pattern.compile(
-            "[?#]|[;&][\\w-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd])");
+            "[?#]|[;&][\\w.-]+=|(?i:password|pwd|secret|token)(?:=|%3[Dd])");
     /** A secret may follow an option's start, or its own prefix. */
     private static final Pattern SECRET_START = Pattern.compile(OPTION_START.pattern() + "|hf_(?=[\\w-]{20})");
     private static final Pattern SECRET = Pattern.compile("(?<![\\w-])hf_[\\w-]{43}(?![\\w-])");
