@@ -174,7 +174,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	report := peers.Report{Version: cmp.Or(opt.protocol, peers.ProtocolExtended), HTTPAddr: cfg.AdvertiseHTTPAddr, TakesWaited: true}
+	report := peers.Report{Version: cmp.Or(opt.protocol, peers.ProtocolPause), HTTPAddr: cfg.AdvertiseHTTPAddr, TakesWaited: true}
 	n.protocols = peers.NewProtocols(n.replica.Self(), report, n.table, n.replica.Servers)
 
 	if ln == nil {
@@ -332,6 +332,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.spawn(func() { n.watchdog.Run(n.ctx) })
 	n.spawn(n.replica.Files().Run)
 	n.spawn(func() { replica.NewCompactor(&n.replica).Run(n.ctx, n.cfg.compactionInterval()) })
+	n.spawn(func() { n.replica.PauseSweeper().Run(n.ctx) })
 	n.spawn(func() { n.elections.Run(n.ctx) })
 	n.spawn(func() { n.crashes.Run(n.ctx) })
 	n.spawn(n.monitor.run)

@@ -48,7 +48,7 @@ func (e *Entry) decode(b []byte) error {
 		return d.err
 	}
 
-	// Preallocate by the input size, so that a bogus count costs little. Only ticks are shorter than
+	// Preallocate by the input size, so that a bogus count costs little. Only ticks and pauses are shorter than
 	// minKeyedOp, and leaders do not batch many of them; append grows the slice if they do.
 	e.Ops = slices.Grow(e.Ops, min(int(opCount), len(d.b)/minKeyedOp+1))
 	for i := range int(opCount) {
@@ -186,6 +186,8 @@ func (d *decoder) op(op *Op) {
 			}
 		}
 		return
+	case KindPause:
+		op.Delay = d.millis()
 	case KindStage:
 		op.Key = d.text()
 		op.Lease = d.seconds()

@@ -45,6 +45,7 @@
 //	break          an active grant has this token                  NotHeld
 //	expire         a grant has this token and is not active        NotExpired
 //	tick           always; only advances the clock
+//	pause          always; replaces the pause
 //	stage          always; stages a grant from a backup
 //	takeover       always; starts an epoch, and commits or discards the staged grants
 //
@@ -55,6 +56,12 @@
 // leader can propose the head of a queue in one entry without risking its order.
 //
 // A release with a delay leaves the grant in its slot, marked as released, with the delay as its lease.
+//
+// # The pause
+//
+// The table holds one deadline on the cluster clock, before which a leader proposes no grant ([Table.PauseEnd]). Like
+// a lease, a pause therefore cannot end early, unless a pause operation replaces it. The entry whose stamp reaches the
+// deadline removes it. Package frontend enforces the pause: the table executes any grant.
 //
 // # Tokens
 //
@@ -114,6 +121,7 @@
 //	14 release   key delay:4 token:8 identity
 //	15 stage     as 12, then token:8 slot:2 released:1
 //	16 break     key token:8
+//	17 pause     delay:4 (its length; 0 ends the pause)
 //
 // Kinds 12 to 16 are the extended operations. They are valid only for what the other kinds cannot express,
 // so a cluster that uses no such feature can be downgraded.
@@ -135,11 +143,16 @@
 //	header    as above, then longestLease:4
 //	grant     key token:8 owner:8 lease:4 deadline:8 label addr identity value limit:4 slot:2 released:1
 //
+// and in version 4, which is written only during a pause
+//
+//	header    pauseEnd:8 base:1 (a version from 1 to 3), then as in the base version
+//	grant     as in the base version
+//
 // The checksum is the CRC-64 (ECMA) of all preceding bytes and is verified before the snapshot
 // replaces the state. Even with a valid checksum, a snapshot is rejected if a token exceeds the
 // counter, a deadline is inconsistent with its lease, or the holders of a key conflict.
 //
-// The version is 3 once an extended operation has been executed. Until then it is 2 if any grant has an
+// The base version is 3 once an extended operation has been executed. Until then it is 2 if any grant has an
 // identity, and 1 otherwise. Identities have their own snapshot version and operation kinds so that a
 // release without identity support stops instead of ignoring ownership, while a cluster that never used
 // them can still be downgraded.

@@ -33,6 +33,7 @@ const (
 	kindReleaseDelayed
 	kindStageExtended
 	KindBreak // ends a grant, even one that was released with a delay; always extended
+	KindPause // replaces the pause
 )
 
 // Limits on the content of an entry. Lengths are in bytes. The limits are part of the persistent
@@ -72,7 +73,7 @@ type Takeover struct {
 // Op is one operation. Which fields matter depends on Kind.
 type Op struct {
 	Kind        Kind
-	Key         string        // all but Takeover and Tick; 1 to 512 bytes
+	Key         string        // all but Takeover, Tick and Pause; 1 to 512 bytes
 	Token       uint64        // Release, Keep, Expire, Stage, Break
 	Owner       uint64        // Grant, Stage: the acquire's correlation number
 	Lease       time.Duration // Grant, Keep, Stage: whole milliseconds, 1 s to MaxExtendedLease
@@ -84,7 +85,7 @@ type Op struct {
 	Takeover *Takeover // Takeover; must be the only operation in its entry
 
 	Value    string        // Grant, Stage: at most MaxValueLen bytes
-	Delay    time.Duration // Release: how long the grant keeps its slot; whole milliseconds
+	Delay    time.Duration // Release: how long the grant keeps its slot. Pause: its length. Whole milliseconds
 	Limit    uint32        // Grant, Stage: 1 to MaxLimit, or Unlimited; 0 means 1
 	Slot     uint32        // Stage
 	Released bool          // Stage: the grant was released with a delay of Lease
@@ -126,6 +127,8 @@ func (op *Op) validate(opsInEntry int) error {
 	switch op.Kind {
 	case KindTick:
 		return nil
+	case KindPause:
+		return validatePause(op.Delay)
 	case KindTakeover:
 		if opsInEntry != 1 || op.Takeover == nil {
 			return fmt.Errorf("%w: a takeover must be the only operation in its entry", ErrCorrupt)
@@ -186,6 +189,8 @@ func (op *Op) append(b []byte) []byte {
 			b = binary.BigEndian.AppendUint64(b, t.Unused)
 		}
 		return b
+	case KindPause:
+		return appendMillis(b, op.Delay)
 	case KindStage:
 		b = appendText(b, op.Key)
 		b = append(b, byte(op.Lease/time.Second))

@@ -37,6 +37,8 @@ var golden = []struct {
 	{"release-delayed", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindRelease, Key: "k", Token: 9, Delay: 5 * time.Minute, Identity: "billing"}}}},
 	{"stage-extended", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindStage, Key: "k", Token: 9, Owner: 2, Lease: time.Millisecond, Label: "l", Addr: "a", Identity: "billing", Value: "db1", Limit: 300, Slot: 258, Released: true}}}},
 	{"break", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindBreak, Key: "k", Token: 9}}}},
+	{"pause", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindPause, Delay: MaxPause}}}},
+	{"pause-end", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindPause}}}},
 }
 
 // Logs outlive releases, and clusters run mixed versions during upgrades. If a limit changed, one
@@ -111,6 +113,9 @@ func TestInvalidEntriesAreNotEncoded(t *testing.T) {
 		"slot at limit":   {Kind: KindStage, Key: "k", Token: 1, Lease: time.Second, Limit: 2, Slot: 2},
 		"slot 65535":      {Kind: KindStage, Key: "k", Token: 1, Lease: time.Second, Limit: Unlimited, Slot: MaxHolders},
 		"break as":        {Kind: KindBreak, Key: "k", Token: 1, Identity: "me"},
+		"pause too long":  {Kind: KindPause, Delay: MaxPause + time.Millisecond},
+		"negative pause":  {Kind: KindPause, Delay: -time.Second},
+		"pause in µs":     {Kind: KindPause, Delay: time.Microsecond},
 		"unknown kind":    {Kind: 99, Key: "k"},
 		"empty takeover":  {Kind: KindTakeover},
 	} {
@@ -175,6 +180,8 @@ func TestGoldenSnapshot(t *testing.T) {
 		{Kind: KindGrant, Key: "k", Owner: 5, Lease: time.Second, Label: "l", Addr: "a", Identity: "billing", Value: "db1", Limit: 3},
 		{Kind: KindRelease, Key: "k", Token: 78}, {Kind: KindRelease, Key: "k", Token: 79, Delay: 1500 * time.Millisecond}}}))
 	goldenSnapshot(t, "testdata/snapshot_extended.golden", table)
+	goldenSnapshot(t, "testdata/snapshot_paused_extended.golden", withPause(t, table, time.Hour))
+	goldenSnapshot(t, "testdata/snapshot_paused.golden", withPause(t, filled(t, 1), MaxPause))
 }
 
 func goldenSnapshot(t *testing.T, file string, table *Table) {

@@ -20,6 +20,7 @@ const (
 	Staged
 	Restored // a takeover that committed staged grants
 	Delayed  // the grant was released, and keeps its slot until Deadline
+	Paused   // the pause was replaced, and now ends at Deadline; 0 means that there is none
 )
 
 // Outcome is the result of one operation.
@@ -30,7 +31,7 @@ type Outcome struct {
 	Shared   bool
 	Slot     uint32        // Granted
 	Token    uint64        // Granted: the new token; Held: the holder's; Restored: the grant count
-	Deadline time.Duration // Granted, Kept, Held, Delayed
+	Deadline time.Duration // Granted, Kept, Held, Delayed, Paused
 }
 
 // executeAll executes the operations of an entry in order.
@@ -62,6 +63,8 @@ func (t *Table) execute(op *Op) Outcome {
 	switch op.Kind {
 	case KindTick:
 		return Outcome{Code: Ticked}
+	case KindPause:
+		return t.pause(op.Delay)
 	case KindStage:
 		return t.stage(op)
 	case KindGrant:

@@ -46,7 +46,8 @@ func TestOnlyExtendedOperationsPreventDowngrade(t *testing.T) {
 	for _, g := range golden {
 		r := started(t)
 		r.do(0, g.entry.Ops...)
-		want := encode(&g.entry)[18] >= 12 // the kind of the first operation
+		kind := encode(&g.entry)[18] // of the first operation
+		want := kind >= 12 && kind <= 16
 		version := persisted(t, r.Table)[len(snapshotMagic)]
 		if r.Extended() != want || (version == 3) != want || throughSnapshot(t, r.Table).Extended() != want || r.Refound().Extended() != want {
 			t.Errorf("%s: extended %v, snapshot version %d", g.name, r.Extended(), version)

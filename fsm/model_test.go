@@ -18,6 +18,7 @@ type model struct {
 	staged   []Op
 	extended bool
 	longest  time.Duration
+	pauseEnd time.Duration
 }
 
 func newModel() *model { return &model{grants: map[string][]Grant{}, longest: MaxLease} }
@@ -33,7 +34,7 @@ func (m *model) apply(index uint64, e *Entry) Result {
 	res := Result{Index: index, Clock: m.clock}
 	blocked := "" // the key whose grant has just been rejected
 	for _, op := range e.Ops {
-		m.extended = m.extended || op.Kind == KindBreak || op.Delay > 0 || op.Released || op.Value != "" ||
+		m.extended = m.extended || op.Kind == KindBreak || op.Kind == KindRelease && op.Delay > 0 || op.Released || op.Value != "" ||
 			op.Limit > 1 && (op.Kind == KindGrant || op.Kind == KindStage) ||
 			op.Lease > 255*time.Second || op.Lease%time.Second != 0
 		out := m.execute(op, op.Key == blocked)
@@ -110,6 +111,12 @@ func (m *model) execute(op Op, blocked bool) Outcome {
 	switch op.Kind {
 	case KindTick:
 		return Outcome{Code: Ticked}
+	case KindPause:
+		m.pauseEnd = 0
+		if op.Delay > 0 {
+			m.pauseEnd = m.clock + op.Delay
+		}
+		return Outcome{Code: Paused, Deadline: m.pauseEnd}
 	case KindStage:
 		m.staged = append(m.staged, op)
 		return Outcome{Code: Staged}
@@ -172,6 +179,9 @@ func (m *model) all() map[Due]Grant {
 // compare checks every way of reading the table against the model.
 func compare(t *testing.T, table *Table, m *model) {
 	t.Helper()
+	if left := max(m.pauseEnd-m.clock, 0); max(table.PauseEnd()-m.clock, 0) != left || (left == 0 && table.PauseEnd() != 0) {
+		t.Fatalf("the pause ends at %s, but at %s in the model", table.PauseEnd(), m.pauseEnd)
+	}
 	for key := range m.grants {
 		compareKey(t, table, m, key)
 	}

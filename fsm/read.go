@@ -166,7 +166,7 @@ func (f *Frozen) PacedHash(pause func()) uint64 {
 	buf := make([]byte, 0, 1024)
 	f.Grants(func(g Grant) bool {
 		h := fnv.New64a()
-		buf = appendGrant(buf[:0], &g, s.snapshotVersion())
+		buf = appendGrant(buf[:0], &g, s.baseVersion())
 		_, _ = h.Write(buf)
 		sum += mix(h.Sum64()) // addition is commutative, and grants are unordered
 

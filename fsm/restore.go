@@ -74,19 +74,19 @@ func (t *Table) load(r io.Reader, maxBytes int) error {
 	if string(magic[:len(snapshotMagic)]) != snapshotMagic {
 		return fmt.Errorf("%w: invalid magic number", ErrSnapshotCorrupt)
 	}
-	if version < snapshotPlain || version > snapshotExtended {
-		return fmt.Errorf("%w: snapshot version %d, latest supported version is %d", ErrVersion, version, snapshotExtended)
+	if version < snapshotPlain || version > snapshotPaused {
+		return fmt.Errorf("%w: snapshot version %d, latest supported version is %d", ErrVersion, version, snapshotPaused)
 	}
 
 	header, err := in.record()
 	if err != nil {
 		return fmt.Errorf("%w: header: %w", ErrSnapshotCorrupt, err)
 	}
-	wantGrants, err := t.loadHeader(header, version)
+	wantGrants, base, err := t.loadHeader(header, version)
 	if err != nil {
 		return err
 	}
-	if err := t.loadGrants(in, version, maxBytes); err != nil {
+	if err := t.loadGrants(in, base, maxBytes); err != nil {
 		return err
 	}
 
@@ -108,9 +108,19 @@ func (t *Table) load(r io.Reader, maxBytes int) error {
 	return nil
 }
 
-func (t *Table) loadHeader(b []byte, version byte) (grants uint64, err error) {
+// loadHeader returns the number of grants that follow, and the version of their records.
+func (t *Table) loadHeader(b []byte, version byte) (grants uint64, base byte, err error) {
 	d := decoder{b: b, input: string(b)}
 	s := &t.state
+	base = version
+	if version == snapshotPaused {
+		s.pauseEnd = time.Duration(d.u64())
+		base = d.u8()
+		if base < snapshotPlain || base > snapshotExtended {
+			d.fail("base version")
+		}
+	}
+
 	s.applied = d.u64()
 	s.epoch = d.u64()
 	s.clock = time.Duration(d.u64())
@@ -119,7 +129,7 @@ func (t *Table) loadHeader(b []byte, version byte) (grants uint64, err error) {
 	grants = d.u64()
 	s.leader = Takeover{NodeID: d.text(), ClientAddr: d.text(), AdminAddr: d.text(), TokenFloor: d.u64()}
 	copy(s.leader.ClusterID[:], d.take(16, "cluster id"))
-	if version == snapshotExtended {
+	if base == snapshotExtended {
 		s.longestLease = d.millis()
 		if s.longestLease < MaxLease || s.longestLease > MaxExtendedLease {
 			d.fail("longest lease")
@@ -128,10 +138,11 @@ func (t *Table) loadHeader(b []byte, version byte) (grants uint64, err error) {
 
 	malformed := d.err != nil || len(d.b) != 0
 	clockOutOfRange := s.clock < 0 || s.clock > maxStamp
-	if malformed || clockOutOfRange {
-		return 0, fmt.Errorf("%w: invalid header", ErrSnapshotCorrupt)
+	pauseOutOfRange := version == snapshotPaused && (s.pauseEnd <= s.clock || s.pauseEnd > s.clock+MaxPause)
+	if malformed || clockOutOfRange || pauseOutOfRange {
+		return 0, 0, fmt.Errorf("%w: invalid header", ErrSnapshotCorrupt)
 	}
-	return grants, nil
+	return grants, base, nil
 }
 
 // loadGrants reads grants up to and including the empty record that ends them.

@@ -46,6 +46,8 @@ func (s *script) entry(index uint64) *Entry {
 		for range s.rnd.IntN(8) {
 			e.Ops = append(e.Ops, s.op(KindGrant, key))
 		}
+	case 5:
+		e.Ops = append(e.Ops, Op{Kind: KindPause, Delay: oneOf(s, 0, time.Second, time.Minute)})
 	}
 	for range s.rnd.IntN(4) + 1 {
 		kind := oneOf(s, KindTick, KindGrant, KindGrant, KindRelease, KindKeep, KindExpire, KindExpire)

@@ -19,20 +19,29 @@ var (
 )
 
 // A snapshot starts with snapshotMagic and a version byte. In version 2, a grant may end with an
-// identity. Version 3 has the fields of extended operations.
+// identity. Version 3 has the fields of extended operations. Version 4 puts a pause in front of any of the others.
 const (
 	snapshotMagic      = "hfsnap\x00"
 	snapshotPlain      = 1
 	snapshotIdentities = 2
 	snapshotExtended   = 3
+	snapshotPaused     = 4
 )
 
 // recordPrefixLen is the size of the length that precedes the header and each grant.
 const recordPrefixLen = 2
 
 // snapshotVersion returns the lowest version that can hold the state, so that a cluster can be downgraded
-// until it has used a newer feature.
+// while it uses no newer feature.
 func (s *state) snapshotVersion() byte {
+	if s.paused() {
+		return snapshotPaused
+	}
+	return s.baseVersion()
+}
+
+// baseVersion returns the lowest version that can hold the state apart from its pause.
+func (s *state) baseVersion() byte {
 	switch {
 	case s.extended():
 		return snapshotExtended
@@ -113,9 +122,9 @@ func (f *Frozen) Persist(w io.Writer) error {
 
 	sum := crc64.New(crcTable)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)
-	version := f.state.snapshotVersion()
+	version := f.state.baseVersion()
 
-	buf := append([]byte(snapshotMagic), version)
+	buf := append([]byte(snapshotMagic), f.state.snapshotVersion())
 	buf = append(buf, 0, 0) // the header's length, which is filled in once it is known
 	headerAt := len(buf)
 	buf = appendHeader(buf, &f.state)
@@ -151,6 +160,11 @@ func (f *Frozen) Persist(w io.Writer) error {
 }
 
 func appendHeader(b []byte, s *state) []byte {
+	if s.paused() {
+		b = binary.BigEndian.AppendUint64(b, uint64(s.pauseEnd))
+		b = append(b, s.baseVersion())
+	}
+
 	b = binary.BigEndian.AppendUint64(b, s.applied)
 	b = binary.BigEndian.AppendUint64(b, s.epoch)
 	b = binary.BigEndian.AppendUint64(b, uint64(s.clock))

@@ -44,6 +44,7 @@ func persisted(tb testing.TB, table *Table) []byte {
 func TestCorruptSnapshotLeavesStateUnchanged(t *testing.T) {
 	checkCorruptSnapshots(t, filled(t, 20))
 	checkCorruptSnapshots(t, mixed(t))
+	checkCorruptSnapshots(t, withPause(t, filled(t, 2), time.Hour))
 }
 
 func checkCorruptSnapshots(t *testing.T, source *Table) {
@@ -68,7 +69,7 @@ func checkCorruptSnapshots(t *testing.T, source *Table) {
 	}
 	rejected("longer", append(bytes.Clone(good), 0))
 	newer := bytes.Clone(good)
-	newer[len(snapshotMagic)] = 4
+	newer[len(snapshotMagic)] = snapshotPaused + 1
 	if err := table.Restore(bytes.NewReader(newer)); !errors.Is(err, ErrVersion) {
 		t.Errorf("newer version: %v", err)
 	}

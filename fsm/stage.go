@@ -135,6 +135,7 @@ func (t *Table) Refound() *Table {
 	next := NewTable(t.hash)
 	s := &next.state
 	s.clock = f.state.clock
+	s.pauseEnd = f.state.pauseEnd
 	s.epoch = f.state.epoch
 	s.applied = f.state.applied
 	s.lastToken = f.state.lastToken + refoundGap

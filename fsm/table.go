@@ -37,6 +37,7 @@ type Table struct {
 
 	staged     []grantRecord // awaiting the next Takeover; never part of a snapshot
 	hasGranted bool          // this cluster has granted a lock, or may have
+	resumedAt  uint64        // see ResumedAt
 }
 
 // state is the part of a Table that a snapshot captures.
@@ -50,6 +51,7 @@ type state struct {
 	// delay so far, and at least MaxLease.
 	longestLease time.Duration
 	clock        time.Duration
+	pauseEnd     time.Duration // after clock, or 0 if there is no pause
 	epoch        uint64
 	applied      uint64 // log index
 	lastToken    uint64
@@ -147,7 +149,7 @@ func (t *Table) Apply(index uint64, entry []byte) Result {
 		return Result{Index: index, Clock: t.state.clock, Outcomes: []Outcome{out}}
 	}
 
-	t.state.clock = max(t.state.clock, e.Stamp)
+	t.advanceClock(e.Stamp)
 	return Result{Index: index, Clock: t.state.clock, Outcomes: t.executeAll(e.Ops)}
 }
 

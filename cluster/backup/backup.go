@@ -68,6 +68,10 @@ type Manifest struct {
 	// least. Read sets it for an older backup that lacks it.
 	LongestLeaseMS int64 `json:"longest_lease_ms"`
 
+	// PauseLeftMS is what was left of the cluster's pause. The table is saved without it, so that a release that knows
+	// no pause can read the backup.
+	PauseLeftMS int64 `json:"pause_left_ms,omitempty"`
+
 	// Origin lists the cluster's ancestors, for the cluster that the backup is restored into. It is zero in a backup from
 	// release 0.8 or earlier.
 	Origin origin.Origin `json:"origin,omitzero"`
@@ -76,6 +80,11 @@ type Manifest struct {
 // LongestLease returns LongestLeaseMS as a duration.
 func (m Manifest) LongestLease() time.Duration {
 	return time.Duration(m.LongestLeaseMS) * time.Millisecond
+}
+
+// Pause returns how long a cluster that takes over from this backup must grant nothing.
+func (m Manifest) Pause() time.Duration {
+	return fsm.PauseAfterLoss(m.LongestLease(), time.Duration(m.PauseLeftMS)*time.Millisecond)
 }
 
 // Write writes a backup of view to w. The caller sets Version, Cluster, Node, Taken and Origin in m; Write
@@ -88,6 +97,8 @@ func Write(w io.Writer, m Manifest, view *fsm.Frozen) error {
 	m.Locks = view.Len()
 	m.LastToken = view.LastToken()
 	m.LongestLeaseMS = view.LongestLease().Milliseconds()
+	m.PauseLeftMS = view.PauseLeft().Milliseconds()
+	view = view.WithoutPause()
 	m.Taken = m.Taken.UTC().Truncate(time.Second)
 	manifest, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
@@ -210,7 +221,7 @@ func readManifest(in *tar.Reader) (m Manifest, manifest []byte, err error) {
 func (m Manifest) describes(table *fsm.Table) bool {
 	id := table.ClusterID()
 	return m.Locks == table.Len() && m.LastToken == table.LastToken() && m.ClusterID == hex.EncodeToString(id[:]) &&
-		m.LongestLease() == table.LongestLease()
+		m.LongestLease() == table.LongestLease() && m.PauseLeftMS >= 0 && m.PauseLeftMS <= fsm.MaxPause.Milliseconds()
 }
 
 // nextMember advances to the next archive member, which must be a regular file with this name and at

@@ -234,7 +234,7 @@ func (q *sequencer) replyBusy(s *session, owner uint64, key string, l limit) {
 
 func (q *sequencer) busyReason(l limit) string {
 	if l == limitGrantPause {
-		return q.grantPause.reason
+		return q.grantPauseReason()
 	}
 	return limits[l].reason
 }

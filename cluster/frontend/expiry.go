@@ -87,7 +87,7 @@ func (q *sequencer) summarizeExpiries() {
 // next leader's clock starts close behind this one's.
 func (q *sequencer) tick() {
 	busy := q.pending() || q.inflight > 0
-	if busy || q.mono < q.nextTick() || q.table.Len() == 0 {
+	if busy || q.mono < q.nextTick() || !q.clockMatters() {
 		return
 	}
 	q.add(fsm.Op{Kind: fsm.KindTick}, record{})

@@ -14,11 +14,13 @@ const busyDelay = 3 * time.Second
 // 8192 acquires at a time, and reports a timeout for those that it could not send within their wait.
 const maxDelayedPerSession = 4096
 
-// grantPause is the sequencer's view of Config.NoGrantsUntil. It follows the wall clock in both directions, so a node
-// that starts with its clock ahead pauses once that is corrected.
+// grantPause is the sequencer's view of the two deadlines before which it grants nothing. The table's pause is on the
+// cluster clock. Config.NoGrantsUntil follows the wall clock in both directions, so a node that starts with its clock
+// ahead pauses once that is corrected.
 type grantPause struct {
-	left   time.Duration // as of the latest advanceClock
-	reason string        // what a client is told with Busy
+	// As of the latest updateGrantPause.
+	left      time.Duration // until the later deadline
+	bySetting bool          // the later deadline is NoGrantsUntil
 }
 
 func (p *grantPause) active() bool { return p.left > 0 }
@@ -32,23 +34,40 @@ func (c *Config) grantPauseLeft() time.Duration {
 	return max(until.Sub(c.wallClock()), 0)
 }
 
-// updateGrantPause reads the wall clock, and begins or ends the pause.
+// grantPauseReason returns what a client is told with Busy.
+func (q *sequencer) grantPauseReason() string {
+	if q.grantPause.bySetting {
+		return "the leader grants no new locks until " + q.cfg.NoGrantsUntil.UTC().Format(time.RFC3339Nano) + " (--no-grants-until)"
+	}
+	if !q.grantPause.active() { // the pause has ended since it cut the wait short
+		return "grants were paused (holdfast pause)"
+	}
+	return "the cluster grants no new locks for another " + max(q.grantPause.left.Round(time.Second), time.Second).String() + " (holdfast pause)"
+}
+
+// updateGrantPause compares both deadlines with their clocks, and begins or ends the pause.
 func (q *sequencer) updateGrantPause() {
 	p := &q.grantPause
 	wasActive := p.active()
-	p.left = q.cfg.grantPauseLeft()
+	stored := q.storedPause.left(q.clock.cluster)
+	setting := q.cfg.grantPauseLeft()
+	p.left = max(stored, setting)
+	if p.active() {
+		p.bySetting = setting > stored
+	}
 	if p.active() == wasActive {
 		return
 	}
 
-	until := q.cfg.NoGrantsUntil.UTC().Format(time.RFC3339Nano)
-	if p.active() {
-		p.reason = "the leader grants no new locks until " + until + " (--no-grants-until)"
-		q.log.Warn("grants are paused by --no-grants-until", "until", until, "left", p.left.Round(time.Second).String())
+	switch {
+	case p.active():
+		q.log.Warn("grants are paused", "reason", q.grantPauseReason(), "left", p.left.Round(time.Second).String())
 		return
+	case p.bySetting:
+		q.log.Info("grants are no longer paused; remove --no-grants-until", "waiters", q.queuedAcquires())
+	case q.leading: // a follower merely stops tracking the table's pause
+		q.log.Info("grants are no longer paused", "waiters", q.queuedAcquires())
 	}
-
-	q.log.Info("grants are no longer paused; remove --no-grants-until", "until", until, "waiters", q.queuedAcquires())
 	for _, w := range q.waits { // not q.keys, whose order is random
 		if !w.isWatcher() && w == w.key.head {
 			q.reconcileKey(w.key)

@@ -118,6 +118,10 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 			} else {
 				q.replyReleaseOrKeep(r, code == fsm.Kept, wire.OpKept)
 			}
+		case fsm.KindPause, fsm.KindTick:
+			if r.notify != nil {
+				r.notify(nil)
+			}
 		case fsm.KindExpire:
 			if code == fsm.Expired && !r.expired.Released { // the end of a delay is not a lost lease
 				q.stats.expired.Add(1)
@@ -135,7 +139,7 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 // reconcileKeys reconciles the keys whose holders a resolved entry may have changed.
 func (q *sequencer) reconcileKeys(e *entry) {
 	for i := range e.recs {
-		if r := &e.recs[i]; r.kind != fsm.KindTick && r.kind != fsm.KindKeep {
+		if r := &e.recs[i]; r.key != nil && r.kind != fsm.KindKeep {
 			q.reconcileKey(r.key)
 		}
 	}

@@ -92,6 +92,7 @@ type termState struct {
 	keys          map[string]*keyState
 	listedKeys    []*keyState // the keys that admission must decide, in FIFO order
 	earlyHandoffs earlyHandoffs
+	storedPause   storedPause
 
 	accounts   map[string]*account // by identity
 	reserved   int                 // bytes reserved by waiters, watchers and unresolved grants
@@ -111,7 +112,7 @@ type termState struct {
 // record holds what the sequencer needs to resolve one operation of an entry.
 type record struct {
 	kind  fsm.Kind
-	key   *keyState // nil for a tick
+	key   *keyState // nil for a tick or a pause
 	wait  *waiter   // grant: the acquire to answer
 	sess  *session  // release or keep: the requesting session, if any
 	owner uint64    // release or keep: the request's correlation number
@@ -126,7 +127,7 @@ type record struct {
 	successor *fsm.Op // keep of a regrant: the grant that replaces the renewed one, without its lease
 	replaces  uint64  // grant of a successor: the token that it replaces
 
-	notify   func(error) // release by an operator: receives the result
+	notify   func(error) // release or pause by an operator: receives the result
 	brokenBy string      // release by an operator: its author, for the audit note
 	expired  *fsm.Grant  // expiry: the grant that it ends
 }
@@ -197,8 +198,8 @@ func (q *sequencer) advanceClock(at timestamp) {
 }
 
 func (q *sequencer) advanceLeaderClock(at timestamp) {
-	noLeases := q.inflight == 0 && q.table.Len() == 0 // an entry in flight may hold a grant
-	if noLeases {
+	noDeadlines := q.inflight == 0 && !q.clockMatters() // an entry in flight may hold a grant
+	if noDeadlines {
 		q.clock.skip(at)
 	} else {
 		q.reconnect.holdClock(&q.clock)
@@ -334,11 +335,13 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 		wakeBy(max(q.batchUntil(), q.retryAt))
 	}
 
-	if deadline, some := q.table.NextDeadline(); some {
+	if q.clockMatters() {
 		if q.inflight == 0 && !q.pending() {
 			wakeBy(q.nextTick())
 		}
 		wakeBy(q.mono + clockInterval) // a longer sleep could be taken for a process pause
+	}
+	if deadline, some := q.table.NextDeadline(); some {
 		// A deadline in the past needs no timer: either an entry is in flight and its result wakes the
 		// sequencer, or the expiry is deferred until retryAt.
 		if at := max(q.clock.at(deadline), q.retryAt); at > q.mono {
@@ -457,7 +460,7 @@ func shift[T any](s []T, n int) []T {
 func (q *sequencer) add(op fsm.Op, r record) *keyState {
 	r.kind = op.Kind
 	r.token = op.Token
-	if op.Kind != fsm.KindTick {
+	if op.Kind != fsm.KindTick && op.Kind != fsm.KindPause {
 		r.key = q.stateFor(op.Key)
 	}
 

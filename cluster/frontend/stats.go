@@ -47,7 +47,9 @@ type Stats struct {
 	SessionLimitWarning string
 
 	NoGrantsUntil  time.Time     // as in Config
-	GrantPauseLeft time.Duration // until then, by this node's wall clock; 0 if grants are not paused
+	GrantPauseLeft time.Duration // until then, by this node's wall clock; 0 if that has passed
+	// StoredPauseLeft is what is left of the cluster's pause, as of the last entry that this node has applied.
+	StoredPauseLeft time.Duration
 
 	MemoryUsed   int // bytes that count against MemoryBudget now
 	MemoryBudget int // as in Config
@@ -88,7 +90,7 @@ func (s *Server) Stats() Stats {
 		Sessions: int(c.sessions.Load()), Waiters: int(c.waiters.Load()), Queue: int(c.queue.Load()),
 		Watchers:   int(c.watchers.Load()),
 		MemoryUsed: s.q.table.Bytes() + int(c.reserved.Load()), MemoryBudget: s.cfg.MemoryBudget,
-		NoGrantsUntil: s.cfg.NoGrantsUntil, GrantPauseLeft: s.cfg.grantPauseLeft(),
+		NoGrantsUntil: s.cfg.NoGrantsUntil, GrantPauseLeft: s.cfg.grantPauseLeft(), StoredPauseLeft: s.q.table.PauseLeft(),
 		SessionsAccepted: c.accepted.Load(), SessionsTurnedAway: c.rejected.Load(), SessionLimitWarning: s.sessionLimitWarning(),
 		Acquires: c.acquires.Load(), Queued: c.queued.Load(), Granted: c.granted.Load(), Timeouts: c.timeouts.Load(),
 		Busy: c.busy.Load(), Moved: c.moved.Load(), Refused: c.refused.Load(), Forbidden: c.forbidden.Load(),

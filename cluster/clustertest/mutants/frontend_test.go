@@ -6,6 +6,26 @@ var frontendMutants = []mutant{
 	{"waiters are granted during a grant pause", "cluster/frontend/admission.go",
 		" || q.grantPause.active()", "",
 		"./cluster/systemtest", "TestGrantPauseSurvivesLeadersAndRestarts"},
+	// After a failover, a rival gets a key whose grant a recovery has lost.
+	{"a new leader ignores the stored pause", "cluster/frontend/leadership.go",
+		"q.storedPause.end = q.table.PauseEnd()", "",
+		"./cluster/frontend", "TestStoredPauseOutlastsATerm"},
+	// A key is granted after the pause in the log.
+	{"a pause counts only once it is applied", "cluster/frontend/storedpause.go",
+		"p.end = max(p.end, q.clock.cluster+d)", "",
+		"./cluster/frontend", "TestUnresolvedPause"},
+	// A pause never ends in a cluster without locks.
+	{"the clock stops during a pause", "cluster/frontend/storedpause.go",
+		" || q.table.PauseEnd() != 0 }", " }",
+		"./cluster/frontend", "TestStoredPauseOutlastsATerm"},
+	// A pause stops the members that have not been upgraded.
+	{"a pause starts beside an older member", "cluster/node_pause.go",
+		"version < peers.ProtocolPause", "version < peers.ProtocolExtended",
+		"./cluster", "TestPauseNeedsEveryMember"},
+	// After a downgrade, a node with a new disk exits.
+	{"an empty node is sent the entries of a pause", "cluster/internal/storage/truncatedlog.go",
+		"first != 1", "first != 0",
+		"./cluster", "TestOlderNodeJoinsOnlyAfterThePause"},
 	// A scheduler skips its job in silence, although no machine runs it.
 	{"a wait times out during a grant pause", "cluster/frontend/requests.go",
 		" || q.grantPause.active()", "",

@@ -162,6 +162,10 @@ func (m *Changer) checkAdmissible(server raft.ServerID) error {
 			"because features of protocol version 2 have been used: upgrade that node",
 			ErrRefused, serverid.NodeOf(server))
 	}
+	if m.cfg.Replica.NeedsPauseSupport() && m.cfg.Protocols.Of(server).Version < peers.ProtocolPause {
+		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data while grants are paused: "+
+			"upgrade that node, or wait until the pause has ended", ErrRefused, serverid.NodeOf(server))
+	}
 	return nil
 }
 

@@ -18,6 +18,7 @@ const (
 	ProtocolUnknown  = 0 // no report yet
 	ProtocolBasic    = wire.Version
 	ProtocolExtended = wire.Version2
+	ProtocolPause    = 3 // adds the pause to the log and the snapshots; the client protocol stays at version 2
 )
 
 // maxProtocolReports is the number of reports at which those of non-members are dropped.

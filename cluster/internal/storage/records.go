@@ -35,7 +35,7 @@ type Operation struct {
 	Owner    uint64 `json:"owner,omitempty,string"`
 	LeaseS   int    `json:"lease_s,omitempty"` // rounded down
 	LeaseMS  int64  `json:"lease_ms,omitempty"`
-	DelayMS  int64  `json:"delay_ms,omitempty"` // of a delayed release
+	DelayMS  int64  `json:"delay_ms,omitempty"` // of a delayed release, or the length of a pause
 	Limit    int    `json:"limit,omitempty"`    // of a semaphore; 0 for an exclusive or shared lock
 	Shared   bool   `json:"shared,omitempty"`
 	Slot     int    `json:"slot,omitempty"` // granted or staged
@@ -51,13 +51,13 @@ type Operation struct {
 
 var kindNames = map[fsm.Kind]string{
 	fsm.KindTakeover: "takeover", fsm.KindTick: "tick", fsm.KindGrant: "grant", fsm.KindRelease: "release",
-	fsm.KindKeep: "keep", fsm.KindExpire: "expire", fsm.KindStage: "stage", fsm.KindBreak: "break",
+	fsm.KindKeep: "keep", fsm.KindExpire: "expire", fsm.KindStage: "stage", fsm.KindBreak: "break", fsm.KindPause: "pause",
 }
 
 var outcomeNames = map[fsm.OutcomeCode]string{
 	fsm.Granted: "granted", fsm.Held: "held by another", fsm.Released: "released", fsm.NotHeld: "not held", fsm.Kept: "kept",
 	fsm.Expired: "expired", fsm.NotExpired: "not expired", fsm.Ticked: "", fsm.TookOver: "took over", fsm.Forbidden: "forbidden",
-	fsm.Staged: "staged", fsm.Restored: "restored a backup", fsm.Delayed: "release delayed",
+	fsm.Staged: "staged", fsm.Restored: "restored a backup", fsm.Delayed: "release delayed", fsm.Paused: "",
 }
 
 // Records calls yield for each log entry, in order, until it returns false. To determine outcomes, it

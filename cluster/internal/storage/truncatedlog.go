@@ -19,6 +19,7 @@ type truncatedLog struct {
 	owner      *Store
 	snapshot   atomic.Uint64 // last index of the snapshot that the FSM restored or began last
 	unreadable atomic.Uint64 // the entry that getCovered last warned about
+	dropsFirst atomic.Bool   // DropFirstEntry is running
 }
 
 // logPlaceholder is the type of an entry that truncatedLog makes up. Raft would panic rather than apply it.
@@ -55,6 +56,15 @@ func (l *truncatedLog) GetLog(index uint64, out *raft.Log) error {
 // getCovered reads an entry that the snapshot covers. Only a lagging follower needs it, and raft sends the snapshot
 // if it is not found, so an unreadable one is not a storage fault.
 func (l *truncatedLog) getCovered(index uint64, out *raft.Log) error {
+	// raft-wal still reads a deleted entry from the segment that it appends to.
+	first, err := l.FirstIndex()
+	if err != nil {
+		return err
+	}
+	if index < first {
+		return raft.ErrLogNotFound
+	}
+
 	read := func() (err error) {
 		defer recoverInto(&err)
 		return l.store.GetLog(index, out)
@@ -120,6 +130,19 @@ func (l *truncatedLog) DeleteRange(lo, hi uint64) error {
 		hi = snapshot
 	}
 	return l.asyncSyncLog.DeleteRange(lo, hi)
+}
+
+// DropFirstEntry deletes the entry with index 1, if the log still has it, whatever the retention. All retained snapshots
+// must cover it, and none may be in progress.
+func (s *Store) DropFirstEntry() error {
+	first, err := s.Log.FirstIndex()
+	if err != nil || first != 1 {
+		return err
+	}
+
+	s.truncated.dropsFirst.Store(true)
+	defer s.truncated.dropsFirst.Store(false)
+	return s.Log.DeleteRange(1, 1) // through the cache, which may have the entry too
 }
 
 // SetSnapshotIndex records the last index of a snapshot that the FSM has restored or begun. The log

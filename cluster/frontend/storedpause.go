@@ -1,0 +1,83 @@
+package frontend
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+)
+
+// storedPause is a leader's view of the table's pause. Within a term, only its own operations replace that pause.
+type storedPause struct {
+	end        time.Duration // cluster time; the latest of the table's deadline and those of the unresolved operations
+	unresolved int
+}
+
+func (p *storedPause) left(now time.Duration) time.Duration { return max(p.end-now, 0) }
+
+// Pause replaces the table's pause with one that lasts for d, in whole milliseconds. 0 ends it. No grant follows the
+// new pause in the log. The caller must have checked that every member can apply a pause, unless d is 0. An error that
+// wraps fsm.ErrUnknown means that the pause may have been replaced.
+func (s *Server) Pause(ctx context.Context, d time.Duration) error {
+	// An invalid operation would keep its whole entry from being encoded.
+	if _, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindPause, Delay: d}}}); err != nil {
+		return fmt.Errorf("pause for %v: want whole milliseconds up to %v", d, fsm.MaxPause)
+	}
+
+	done := make(chan error, 1)
+	started := false
+	s.do(func() {
+		started = s.q.leading
+		if started {
+			s.q.addPause(d, func(err error) { done <- err })
+		}
+	})
+	if !started {
+		return ErrNotLeading
+	}
+
+	select {
+	case err := <-done:
+		return err
+	case <-s.stop:
+	case <-ctx.Done():
+	}
+	return fmt.Errorf("%w: the node stopped or timed out", fsm.ErrUnknown)
+}
+
+// addPause adds a pause operation to the batch. A longer pause takes effect at once, and a shorter one when it is applied.
+func (q *sequencer) addPause(d time.Duration, notify func(error)) {
+	p := &q.storedPause
+	op := fsm.Op{Kind: fsm.KindPause, Delay: d}
+	// With no pause to end, a tick proves that this node still leads, and a member of any release can apply it.
+	if d == 0 && p.unresolved == 0 && q.table.PauseEnd() == 0 {
+		op.Kind = fsm.KindTick
+	}
+
+	p.unresolved++
+	p.end = max(p.end, q.clock.cluster+d)
+	q.updateGrantPause()
+
+	epoch := q.epoch
+	q.add(op, record{notify: func(err error) {
+		if q.leading && q.epoch == epoch {
+			q.pauseResolved()
+		}
+		notify(err)
+	}})
+}
+
+// pauseResolved takes the deadline from the table, once no operation can change it.
+func (q *sequencer) pauseResolved() {
+	p := &q.storedPause
+	p.unresolved--
+	p.end = max(p.end, q.table.PauseEnd())
+	if p.unresolved == 0 {
+		p.end = q.table.PauseEnd()
+	}
+	q.updateGrantPause()
+}
+
+// clockMatters reports whether the table has a deadline, so that the cluster clock must run and reach the log.
+func (q *sequencer) clockMatters() bool { return q.table.Len() > 0 || q.table.PauseEnd() != 0 }
