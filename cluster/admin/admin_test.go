@@ -78,8 +78,15 @@ func (n *fakeNode) change(words ...string) error {
 
 func (n *fakeNode) Status() cluster.Status  { return n.status }
 func (n *fakeNode) CheckExtendedOps() error { return n.extended }
+func (n *fakeNode) CheckPause() error       { return nil }
 func (n *fakeNode) Ready() error            { return n.ready }
 func (n *fakeNode) Liveness() error         { return n.live }
+
+// Pause counts as a break, which is how the tests see that the front end was asked for a change.
+func (c *fakeClients) Pause(_ context.Context, d time.Duration) error {
+	c.broken = append(c.broken, "pause "+d.String())
+	return nil
+}
 
 type fakeClients struct {
 	stats   frontend.Stats

@@ -57,6 +57,7 @@ func TestChangesRequirePermission(t *testing.T) {
 		"":      func(string, string) bool { return false },
 		"boss2": func(string, string) bool { return false },
 	}
+	bodies[pausePath] = []string{`{"pause_ms":1000}`, `{"pause_ms":0}`}
 	for path := range s.srv.h.changes() {
 		tries := bodies[path]
 		if tries == nil {

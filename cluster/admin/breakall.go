@@ -63,6 +63,8 @@ func (cmd *command) checkSelectors() error {
 	switch {
 	case !cmd.breaksMany() && hasBreakAllField:
 		return errors.New("only the break-all routes take prefix, identity, through_token and dry_run")
+	case cmd.Path != pausePath && c.PauseMS != nil:
+		return errors.New("only " + pausePath + " takes pause_ms")
 	case cmd.breaksMany() && (selectsOne || !selectsMany):
 		return errors.New("select the grants with prefix, identity or both")
 	}

@@ -30,6 +30,9 @@ type Change struct {
 	Identity     string `json:"identity,omitempty"`
 	ThroughToken string `json:"through_token,omitempty"`
 	DryRun       bool   `json:"dry_run,omitempty"`
+
+	// PauseMS is the length of the pause for /v1/pause. 0 ends it, so the field is required.
+	PauseMS *int64 `json:"pause_ms,omitempty"`
 }
 
 // Changed is the response to a change that was applied or was already in effect.
@@ -39,6 +42,8 @@ type Changed struct {
 	Matched *Matched `json:"matched,omitempty"`
 	// FreeInMS is the time until the last grant of a graceful break ends. A leader change can prolong it.
 	FreeInMS *int64 `json:"free_in_ms,omitempty"`
+	// PauseLeftMS is what is left of the cluster's pause after a change of the pause or a restore.
+	PauseLeftMS *int64 `json:"pause_left_ms,omitempty"`
 
 	// The name and ID of the cluster that made the change.
 	Cluster   string `json:"cluster"`
@@ -71,6 +76,7 @@ func (h *handler) changes() map[string]changeFunc {
 		"/v1/members/promote": member("promoted member %s to voter", func(ctx context.Context, c Change) error { return n.PromoteMember(ctx, c.Node) }),
 		"/v1/members/remove":  member("removed member %s", func(ctx context.Context, c Change) error { return n.RemoveMember(ctx, c.Node) }),
 		transferPath:          h.transfer,
+		pausePath:             h.pause,
 		breakPath:             h.breakLock,
 		breakAllPath:          h.breakAll,
 		gracefulPath:          h.breakLock,

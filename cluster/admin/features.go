@@ -24,6 +24,7 @@ type features struct {
 	history     interface{ History() *history.Recorder }
 	fsyncs      interface{ FsyncLatency() cluster.FsyncLatency }
 	extendedOps interface{ CheckExtendedOps() error }
+	pauseGate   interface{ CheckPause() error }
 	drift       interface{ Drift() drift.Report }            // package node adds it
 	expiries    interface{ Expiries() []secure.Expiry }      // likewise
 	rejections  interface{ Rejections() []secure.Rejection } // likewise
@@ -44,6 +45,9 @@ type features struct {
 	busy     interface{ BusyReplies() map[string]uint64 }
 	breaker  interface {
 		BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, error)
+	}
+	pauser interface {
+		Pause(ctx context.Context, d time.Duration) error
 	}
 	gracefulBreaker interface {
 		BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, fsm.Grant, error)
@@ -70,6 +74,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.history, cfg.Node)
 	resolve(&f.fsyncs, cfg.Node)
 	resolve(&f.extendedOps, cfg.Node)
+	resolve(&f.pauseGate, cfg.Node)
 	resolve(&f.drift, cfg.Node)
 	resolve(&f.expiries, cfg.Node)
 	resolve(&f.ages, cfg.Node)
@@ -82,6 +87,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.tenants, cfg.Clients)
 	resolve(&f.busy, cfg.Clients)
 	resolve(&f.breaker, cfg.Clients)
+	resolve(&f.pauser, cfg.Clients)
 	resolve(&f.gracefulBreaker, cfg.Clients)
 
 	resolve(&f.lookup, cfg.Locks)

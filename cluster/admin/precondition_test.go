@@ -38,6 +38,9 @@ func TestChangesNameTheCluster(t *testing.T) {
 		if path == breakAllPath || path == gracefulAllPath {
 			request = `{"prefix":"k"}`
 		}
+		if path == pausePath {
+			request = `{"pause_ms":1000}`
+		}
 		code, body := s.post(path, request, here, ClusterHeader+": prod", ClusterIDHeader+": 0011")
 		var done Changed
 		if err := json.Unmarshal([]byte(body), &done); err != nil || code != http.StatusOK || done.Cluster != "prod" || done.ClusterID != "0011" {

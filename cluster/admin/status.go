@@ -47,6 +47,9 @@ type Status struct {
 	Protocol2        string `json:"protocol2,omitempty"`         // one of the Protocol2 constants
 	Protocol2Problem string `json:"protocol2_problem,omitempty"` // why it is unavailable, and the remedy
 
+	// PauseLeftMS is what is left of the cluster's pause. It does not count the node's --no-grants-until.
+	PauseLeftMS int64 `json:"pause_left_ms,omitempty"`
+
 	// Replaying means that the node's lock table is incomplete; see [cluster.Status]. The longest lease is then unknown.
 	// LongestLeaseMS is its upper bound, which is safe for a program that waits that long.
 	Replaying bool `json:"replaying,omitempty"`
@@ -73,6 +76,9 @@ const (
 func (s Status) LongestLease() time.Duration {
 	return time.Duration(s.LongestLeaseMS) * time.Millisecond
 }
+
+// PauseLeft returns PauseLeftMS as a Duration.
+func (s Status) PauseLeft() time.Duration { return time.Duration(s.PauseLeftMS) * time.Millisecond }
 
 // ClockText returns the cluster clock, formatted for display.
 func (s Status) ClockText() string {
@@ -127,6 +133,10 @@ func (h *handler) newStatus() Status {
 	s.Problems = node.Problems
 	if groups := h.has.replicaResult().Groups; groups != "" {
 		s.Problems = append(s.Problems, replicasProblem(groups))
+	}
+	if clients.StoredPauseLeft > 0 {
+		s.PauseLeftMS = ceilMS(clients.StoredPauseLeft)
+		s.Problems = append(s.Problems, StoredPauseProblem(s.PauseLeft()))
 	}
 	if clients.GrantPauseLeft > 0 {
 		s.Problems = append(s.Problems, grantPauseProblem(node.NodeID, clients.NoGrantsUntil, clients.GrantPauseLeft))

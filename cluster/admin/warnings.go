@@ -70,7 +70,7 @@ func withProblems(health Health, problems []problem.Problem) Health {
 
 func grantPauseProblem(node string, until time.Time, left time.Duration) problem.Problem {
 	text := fmt.Sprintf("node %s grants no new locks until %s (--no-grants-until), which is in %s by its clock; "+
-		"renewals and releases go on", node, until.UTC().Format(time.RFC3339Nano), max(left.Round(time.Second), time.Second))
+		"renewals and releases go on", node, until.UTC().Format(time.RFC3339Nano), roundPause(left))
 	return problem.Problem{Kind: problem.GrantsPaused, Text: text}
 }
 

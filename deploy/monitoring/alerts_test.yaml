@@ -548,7 +548,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: Cluster holdfast is set to grant no new locks
-              description: The pause of --no-grants-until ends in 7m 0s. Renewals and releases go on.
+              description: The pause ends in 7m 0s. Renewals and releases go on.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastgrantspaused
       - {eval_time: 9m, alertname: HoldfastGrantsPaused, exp_alerts: []}
       - eval_time: 9m

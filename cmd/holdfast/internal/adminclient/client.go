@@ -192,6 +192,10 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 			return false, Errorf(ErrRefused, "%s or its leader runs a release without graceful breaks: "+
 				"upgrade all nodes, or stop the holder and then break the lock with --now", redact.URL(addr))
 		}
+		if err == nil && lacksPause(path, code) {
+			return false, Errorf(ErrRefused, "%s or its leader runs a release that cannot store a pause: "+
+				"upgrade all nodes, or use their setting no-grants-until", redact.URL(addr))
+		}
 		if err == nil {
 			err = refusalOf(code, body)
 		}

@@ -23,6 +23,7 @@ func Commands(env *cli.Env) []*cobra.Command {
 		newMember(env),
 		newLeader(env),
 		newBreak(env),
+		newPause(env),
 		newSnapshot(env),
 		newPing(env),
 	}

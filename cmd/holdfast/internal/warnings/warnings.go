@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/internal/advisory"
@@ -52,8 +53,16 @@ func blockingIf(blocks bool) Level {
 
 // problems includes those of a kind that only a later release knows.
 func problems(statuses []adminclient.NodeStatus) (found []Warning) {
+	var longestPause time.Duration // the nodes differ a little in what is left
+	for _, s := range statuses {
+		longestPause = max(longestPause, s.PauseLeft())
+	}
+
 	for _, s := range statuses {
 		for _, p := range s.Problems {
+			if p == admin.StoredPauseProblem(s.PauseLeft()) {
+				p = admin.StoredPauseProblem(longestPause)
+			}
 			w := Warning{Blocking, escape.Text(p.Text)}
 			if !slices.Contains(found, w) {
 				found = append(found, w)

@@ -114,7 +114,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Cluster {{ $labels.job }} is set to grant no new locks
-          description: "The pause of --no-grants-until ends in {{ $value | humanizeDuration }}. Renewals and releases go on."
+          description: "The pause ends in {{ $value | humanizeDuration }}. Renewals and releases go on."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastgrantspaused
 
       - alert: HoldfastNodeDown
