@@ -144,7 +144,7 @@ func newDamageTrial(t *testing.T, store string, where layout) *damageTrial {
 func (d *damageTrial) recoverVictim() error {
 	dir := filepath.Join(bubble.TempDir(d.t), "new")
 	defer os.RemoveAll(dir)
-	rec, err := Recover(d.victim.cfg.DataDir, dir, "")
+	rec, err := Recover(d.victim.cfg.DataDir, dir, "", noPause)
 	if err == nil && rec.Locks != len(d.tokens) {
 		d.t.Fatalf("recovered %d of %d locks", rec.Locks, len(d.tokens))
 	}

@@ -75,3 +75,5 @@ func TestOlderNodeJoinsOnlyAfterThePause(t *testing.T) {
 		})
 	}
 }
+
+func noPause(Recovered) time.Duration { return 0 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
@@ -35,12 +36,13 @@ func OpenStopped(dir string) (*Stopped, error) { return storage.OpenStopped(dir)
 // Recover forces a new single-node cluster from the data directory of the last surviving node. The new
 // directory has every lock and token that the node knew. Every lease restarts in full, because a lost node
 // may have known of a later renewal. oldDir is only read, and newDir appears once it is complete. An empty
-// peerAddr keeps the node's address.
+// peerAddr keeps the node's address. The new cluster grants nothing for as long as pause returns, which is at most
+// fsm.MaxPause. That replaces any pause in the old directory.
 //
 // The new directory is a different server and its cluster gets a new ID. If the lost nodes return with
 // their disks, they and the new cluster reject each other, and the one that is not serving yet gives way.
-func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
-	return storage.Recover(oldDir, newDir, peerAddr)
+func Recover(oldDir, newDir, peerAddr string, pause func(Recovered) time.Duration) (rec Recovered, err error) {
+	return storage.Recover(oldDir, newDir, peerAddr, pause)
 }
 
 // PreviewRecovery returns what [Recover] would find in a data directory, and writes nothing.

@@ -25,7 +25,7 @@ func TestSurvivorIsSeenBeforeItHasSavedItsID(t *testing.T) {
 		for _, tn := range []*testNode{first, second} {
 			old := tn.cfg.DataDir
 			tn.cfg.DataDir += ".new"
-			if _, err := Recover(old, tn.cfg.DataDir, ""); err != nil {
+			if _, err := Recover(old, tn.cfg.DataDir, "", noPause); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -23,7 +23,7 @@ func TestRecoveriesFromOneDirectoryReuseNoToken(t *testing.T) {
 			tn.shutdown()
 			time.Sleep(time.Second)
 			tn.cfg.DataDir += ".new"
-			if _, err := Recover(oldDir, tn.cfg.DataDir, ""); err != nil {
+			if _, err := Recover(oldDir, tn.cfg.DataDir, "", noPause); err != nil {
 				t.Fatal(err)
 			}
 			tn.start()

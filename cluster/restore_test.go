@@ -169,7 +169,7 @@ func TestRestoreAndRecoverExtendedGrants(t *testing.T) {
 		check("a second restore")
 
 		tn.shutdown()
-		rec, err := Recover(tn.cfg.DataDir, tn.cfg.DataDir+".new", "")
+		rec, err := Recover(tn.cfg.DataDir, tn.cfg.DataDir+".new", "", noPause)
 		if err != nil || rec.Locks != 406 || rec.LongestLease != 2*time.Hour {
 			t.Fatalf("%+v, %v", rec, err)
 		}

@@ -156,12 +156,12 @@ func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 		tn.kill()
 		snaps := snapshotsOf(t, tn)
 		flip(t, filepath.Join(snaps[0], "state.bin"))
-		rec, err := Recover(tn.cfg.DataDir, filepath.Join(bubble.TempDir(t), "new"), "")
+		rec, err := Recover(tn.cfg.DataDir, filepath.Join(bubble.TempDir(t), "new"), "", noPause)
 		if err != nil || rec.Locks != keys {
 			t.Errorf("%d of %d locks, %v", rec.Locks, keys, err)
 		}
 		flip(t, filepath.Join(snaps[1], "state.bin"))
-		if _, err := Recover(tn.cfg.DataDir, filepath.Join(bubble.TempDir(t), "new"), ""); err == nil || !strings.Contains(err.Error(), "is corrupt") {
+		if _, err := Recover(tn.cfg.DataDir, filepath.Join(bubble.TempDir(t), "new"), "", noPause); err == nil || !strings.Contains(err.Error(), "is corrupt") {
 			t.Errorf("recover with a corrupt newest snapshot: %v", err)
 		}
 	})
@@ -213,7 +213,7 @@ func TestCorruptSnapshots(t *testing.T) {
 			if err := os.Symlink(tn.cfg.DataDir, beside); err != nil {
 				t.Fatal(err)
 			}
-			if rec, err := Recover(beside, strings.TrimSuffix(beside, ".tmp")+"/", ""); err != nil || rec.Locks != want {
+			if rec, err := Recover(beside, strings.TrimSuffix(beside, ".tmp")+"/", "", noPause); err != nil || rec.Locks != want {
 				t.Errorf("%s: recovered %d of %d locks: %v", file, rec.Locks, want, err)
 			}
 			if _, err := os.Lstat(beside); err != nil {

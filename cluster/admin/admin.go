@@ -246,7 +246,7 @@ func (h *handler) endpoints() []endpoint {
 		{path: "/metrics", serve: metrics.ServeHTTP},
 		{path: "/v1/snapshot", serve: h.save, adminOnly: true},
 		{path: "/v1/snapshot/saved", serve: h.backupSaved, mutates: true, adminOnly: true},
-		{path: restorePath, serve: h.restore, mutates: true, maxBody: backup.MaxBytes},
+		{path: restorePath, params: []string{"pause"}, serve: h.restore, mutates: true, maxBody: backup.MaxBytes},
 	}
 	return slices.Concat(list, h.activityEndpoints(), pageFiles(), h.signInEndpoints(), h.changeEndpoints(), h.profiles())
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -35,6 +36,9 @@ type features struct {
 	advisor interface { // likewise
 		Advisories() []advisory.Advisory
 		Disk() advisory.Disk
+	}
+	restorer interface {
+		RestoreAfter(ctx context.Context, m backup.Manifest, table *fsm.Table, prepare func() error) (cluster.Restoration, error)
 	}
 	relay interface {
 		RelayTo(ctx context.Context, node string, request json.RawMessage) (json.RawMessage, error)
@@ -81,6 +85,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.rejections, cfg.Node)
 	resolve(&f.replicas, cfg.Node)
 	resolve(&f.advisor, cfg.Node)
+	resolve(&f.restorer, cfg.Node)
 	resolve(&f.relay, cfg.Node)
 
 	resolve(&f.activity, cfg.Clients)

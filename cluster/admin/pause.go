@@ -2,10 +2,12 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/problem"
 )
@@ -49,6 +51,40 @@ func (h *handler) storePause(ctx context.Context, d time.Duration) error {
 		}
 	}
 	return h.has.pauser.Pause(ctx, d)
+}
+
+// pauseForBackup pauses grants if the backup's cluster may have made grants that this one has never seen. It returns what
+// to add to the summary of the restore.
+func (h *handler) pauseForBackup(ctx context.Context, m backup.Manifest) (note string, err error) {
+	node := h.cfg.Node.Status()
+	isOwnPast := m.ClusterID == node.ClusterID && m.Index <= node.AppliedIndex
+	if isOwnPast {
+		return "", nil
+	}
+
+	d := m.Pause()
+	own := h.cfg.Clients.Stats()
+	if own.StoredPauseLeft >= d {
+		return fmt.Sprintf("; grants stay paused for %s", roundPause(own.StoredPauseLeft)), nil
+	}
+
+	err = h.storePause(ctx, d)
+	switch {
+	case errors.Is(err, cluster.ErrRefused) && own.GrantPauseLeft > 0: // as the manual of release 0.17 has it
+		return "; a member cannot store a pause, so only --no-grants-until pauses grants", nil
+	case errors.Is(err, cluster.ErrRefused):
+		return "", fmt.Errorf("%w; nothing was restored, because the backup may lack grants that jobs still hold; "+
+			"if there are no such jobs, add --no-pause", err)
+	case err != nil:
+		return "", err
+	}
+
+	reason := fmt.Sprintf("the backup's longest lease is %s", m.LongestLease())
+	if d == m.PauseLeft() {
+		reason = "the backup was taken with that much left of a pause"
+	}
+	return fmt.Sprintf(`; paused grants for %s, because %s; "holdfast pause end" ends the pause, `+
+		"which is safe once no job works under a lost grant", d, reason), nil
 }
 
 func pauseSummary(d, before time.Duration) string {

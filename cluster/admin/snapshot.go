@@ -76,6 +76,12 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	pause := r.URL.Query().Get("pause")
+	if r.URL.Query().Has("pause") && pause != "true" && pause != "false" {
+		writeError(w, http.StatusBadRequest, "invalid pause %s: use true or false", printable(pause))
+		return
+	}
+
 	// A large backup can take longer than the server's usual deadlines.
 	end := time.Now().Add(backupTimeout)
 	_ = http.NewResponseController(w).SetReadDeadline(end)
@@ -95,9 +101,7 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 
 	var done Changed
 	if err == nil {
-		var res cluster.Restoration
-		res, err = h.cfg.Node.Restore(ctx, m, table)
-		done.Done = restoreSummary(m, res)
+		done, err = h.pauseAndRestore(ctx, m, table, pause != "false")
 	}
 	h.audit(cmd, done, err)
 
@@ -106,6 +110,24 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 		res = h.errorResult(err)
 	}
 	writeJSON(w, res.Code, res.Body)
+}
+
+// pauseAndRestore restores a backup on the leader. If mayPause is set, it first protects the grants that the backup lacks.
+func (h *handler) pauseAndRestore(ctx context.Context, m backup.Manifest, table *fsm.Table, mayPause bool) (Changed, error) {
+	if h.has.restorer == nil {
+		res, err := h.cfg.Node.Restore(ctx, m, table)
+		return Changed{Done: restoreSummary(m, res)}, err
+	}
+
+	note := ""
+	res, err := h.has.restorer.RestoreAfter(ctx, m, table, func() (err error) {
+		if mayPause {
+			note, err = h.pauseForBackup(ctx, m)
+		}
+		return err
+	})
+	left := ceilMS(h.cfg.Clients.Stats().StoredPauseLeft)
+	return Changed{Done: restoreSummary(m, res) + note, PauseLeftMS: &left}, err
 }
 
 // readBackup reads a backup, unless its locks would not fit in the memory budget beside the cluster's own.

@@ -82,9 +82,12 @@ func (m Manifest) LongestLease() time.Duration {
 	return time.Duration(m.LongestLeaseMS) * time.Millisecond
 }
 
+// PauseLeft returns PauseLeftMS as a duration.
+func (m Manifest) PauseLeft() time.Duration { return time.Duration(m.PauseLeftMS) * time.Millisecond }
+
 // Pause returns how long a cluster that takes over from this backup must grant nothing.
 func (m Manifest) Pause() time.Duration {
-	return fsm.PauseAfterLoss(m.LongestLease(), time.Duration(m.PauseLeftMS)*time.Millisecond)
+	return fsm.PauseAfterLoss(m.LongestLease(), m.PauseLeft())
 }
 
 // Write writes a backup of view to w. The caller sets Version, Cluster, Node, Taken and Origin in m; Write

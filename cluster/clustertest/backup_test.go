@@ -81,6 +81,7 @@ func TestBackup(t *testing.T) {
 			t.Errorf("the holder of %s could not renew", key)
 		}
 	}
+	c.operate("pause", "end")
 	newer := conn.Lock("new", 200)
 	if newer <= tokens["job1099"] {
 		t.Errorf("token %d after %d", newer, tokens["job1099"])
@@ -159,6 +160,7 @@ func TestRecoverFromOneSurvivor(t *testing.T) {
 	if conn.Keep("job", token, 200) != wire.OpKept {
 		t.Error("the holder could not renew")
 	}
+	c.operate("pause", "end")
 	if next := conn.Lock("next", 200); next <= token {
 		t.Errorf("token %d after %d", next, token)
 	}

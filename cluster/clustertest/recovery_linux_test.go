@@ -41,6 +41,7 @@ func (h *hosts) finish() {
 	h.expect(73, "", asOps+"holdfast acquire free --lease 15s --wait 0")
 
 	h.expect(0, "", asOps+"sed -i /no-grants-until/d prod/cluster.yaml\n"+shellBlocks(h.t, "pause.md", endPause)[0])
+	h.expect(0, "", asOps+"holdfast pause end")
 	h.expect(75, "", asOps+"holdfast acquire long --lease 15s --wait 0")
 	h.expect(0, "served", asOps+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")
 }
@@ -138,7 +139,7 @@ done`)
 
 	// A second recovery must not silently use the data from before the first.
 	h.on(n1, 0, `recovered-from-n1-\w+ is a data directory too`, "holdfast recover /var/lib/holdfast again")
-	h.on(n1, 0, `(?s)with --no-grants-until\.\n[^-]*has diverged`, "touch again/DIVERGED; holdfast recover again third")
+	h.on(n1, 0, `(?s)until 24h1m0s after.*has diverged`, "touch again/DIVERGED; holdfast recover again third")
 }
 
 // TestRebuildByHand follows the page after all disks are lost.
@@ -158,8 +159,7 @@ func TestRebuildByHand(t *testing.T) {
 	settings := recoverySettings(t, "rebuild.md", rebuildByHand)
 	h.expect(0, "7h", "holdfast snapshot inspect locks.tar")
 	h.expect(0, "", asOps+steps[0])
-	date := regexp.MustCompile("date -u[^`]+").FindString(section(t, "pause.md", "Choose the pause"))
-	h.expect(0, `\nlong `, asOps+date+" >until\n"+settings[0]+steps[1])
+	h.expect(0, `\nlong `, asOps+settings[0]+steps[1])
 	for _, host := range all {
 		h.on("10.0.0.9", 7, "", "curl "+host+":7420")
 		h.on("10.0.0.9", 7, "", "curl "+host+":7423")

@@ -168,10 +168,9 @@ var recoverySlips = map[string]func(*recoveryRun){
 	},
 	"skip-3-without-join-only": func(r *recoveryRun) {
 		r.follow(1, 2, 4)
-		// The empty cluster would grant the key, but for the pause.
+		// Two slips form an empty cluster, which has no pause. The page must still lead back to the old locks.
 		r.expect(0, "", asOps+"sed -i /join-only/d prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
 		r.expect(0, "^free at n", secondHolders)
-		r.expect(73, "", asOps+"holdfast acquire long --lease 15s --wait 0")
 		r.run(stopAll)
 		r.fails(r.steps[3], 70, `(?s)holdfast: cluster ID .* 1 lock, longest lease 7h.*recovered: cluster ID .* 0 locks.*stop all nodes`)
 		r.chooseAnotherName()

@@ -87,12 +87,13 @@ func (f *fixture) inspectVersion2() {
 
 func (f *fixture) recover() {
 	out := f.c.operate("recover", f.path("n1"), f.c.Nodes[0].Dir)
-	if f.from.protocol >= wire.Version2 && !strings.Contains(out, "grant no new lock until 3h0m0s") {
+	if f.from.protocol >= wire.Version2 && !strings.Contains(out, "grant no new lock until 3h1m0s") {
 		f.t.Errorf("recover does not name the longest lease:\n%s", out)
 	}
 	f.requireSecrets()
 	f.c.Start()
 	f.c.WaitReady()
+	f.as("app", 0, "pause", "end")
 	f.checkLocks()
 }
 
@@ -130,7 +131,7 @@ func (f *fixture) restore() {
 	f.requireSecrets()
 	f.c.Start()
 	f.c.WaitReady()
-	f.as("app", 0, "snapshot", "restore", f.path("backup.tar"))
+	f.as("app", 0, "snapshot", "restore", "--no-pause", f.path("backup.tar"))
 	f.c.WaitReady()
 	f.checkLocks()
 }

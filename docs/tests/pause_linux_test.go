@@ -12,7 +12,7 @@ import (
 // The commands that compute the end of a pause work with the date of GNU and of BusyBox.
 func TestPauseTimes(t *testing.T) {
 	commands := matches("`(date -[^`]+)`", read(t, "docs/pause.md"))
-	pauses := []time.Duration{121 * time.Minute, 10 * time.Minute, 0}
+	pauses := []time.Duration{121 * time.Minute, 0}
 	if len(commands) != len(pauses) {
 		t.Fatalf("got %q, want %d commands", commands, len(pauses))
 	}

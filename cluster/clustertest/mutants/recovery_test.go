@@ -2,6 +2,18 @@ package mutants
 
 // Each comment states the failure that a user would see.
 var recoveryMutants = []mutant{
+	// After "holdfast recover", a rival gets a key whose grant was lost.
+	{"a recovery stores no pause", "cluster/internal/storage/recover.go",
+		"setPause(first, pause(found))", "setPause(first, 0)",
+		"./cmd/holdfast/internal/operatorcmd", "TestPauseOfARecoveryBindsEveryLeader"},
+	// After a revert and a restore, a rival gets a key whose grant the backup lacks.
+	{"a backup that is ahead pauses nothing", "cluster/admin/pause.go",
+		" && m.Index <= node.AppliedIndex", "",
+		"./cmd/holdfast/internal/operatorcmd", "TestBackupThatIsAheadPausesUnlessItIsRefused"},
+	// A restore cuts short the pause that an operator has chosen.
+	{"a restore shortens a pause", "cluster/admin/pause.go",
+		"own.StoredPauseLeft >= d", "false",
+		"./cmd/holdfast/internal/operatorcmd", "TestRestorePausesForGrantsThatTheBackupLacks"},
 	// Two clusters grant the same keys.
 	{"a repeat recovers a second survivor", "cmd/holdfast/internal/recovery/assess.go",
 		"s.checkEarlierPlans()", "error(nil)",

@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft-wal/metadb"
 	"go.etcd.io/bbolt"
@@ -247,7 +248,7 @@ func TestRecoverToleratesDamageThatAffectsOnlyWrites(t *testing.T) {
 			path := filepath.Join(d.Dir, c.file)
 			damageBolt(t, path, c.damage)
 			d.refuses(path+" is corrupt", c.defect, Remedy)
-			recovered, err := Recover(d.Dir, d.Dir+".new", "")
+			recovered, err := Recover(d.Dir, d.Dir+".new", "", func(Recovered) time.Duration { return 0 })
 			if err != nil || recovered.Locks != usedLocks {
 				t.Fatalf("recovered %d of %d locks: %v", recovered.Locks, usedLocks, err)
 			}

@@ -21,6 +21,7 @@ type Recovered struct {
 	Index               uint64        // of the last log entry that was recovered
 	Locks               int           // each holder of a key counts
 	LongestLease        time.Duration // longest lease or delayed release in the recovered log; 255 s at least
+	PauseLeft           time.Duration // of a pause in the recovered log
 
 	ClusterID string    // of the old directory; empty if that is itself recovered and has never served
 	Term      uint64    // of the last log entry
@@ -29,7 +30,7 @@ type Recovered struct {
 
 // Recover writes newDir as a single-node cluster with the state in oldDir. It is documented at
 // cluster.Recover.
-func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
+func Recover(oldDir, newDir, peerAddr string, pause func(Recovered) time.Duration) (rec Recovered, err error) {
 	if err := checkUnused(newDir); err != nil {
 		return rec, err
 	}
@@ -53,12 +54,24 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 	if err != nil {
 		return found, err
 	}
+	if err := setPause(first, pause(found)); err != nil {
+		return found, err
+	}
 	oldOrigin, _ := readOrigin(old.Dir, old.Incarnation) // an unreadable origin is unknown, and must not prevent a recovery
 	node := Options{Dir: newDir, NodeID: old.NodeID, ClusterName: old.ClusterName, LogStore: old.LogStore}
 	return found, NewCluster{
 		Node: node, PeerAddr: peerAddr, Table: first, Index: found.Index, Term: max(found.Term, old.Term),
 		Ancestor: origin.NewCluster(table.ClusterID(), oldOrigin),
 	}.Create()
+}
+
+// setPause replaces the pause of a table that no node has used yet.
+func setPause(table *fsm.Table, d time.Duration) error {
+	entry, err := fsm.AppendEntry(nil, &fsm.Entry{Epoch: table.Epoch(), Ops: []fsm.Op{{Kind: fsm.KindPause, Delay: d}}})
+	if err != nil {
+		return err
+	}
+	return table.Apply(table.AppliedIndex(), entry).Err
 }
 
 // PreviewRecovery is documented at cluster.PreviewRecovery.
@@ -83,7 +96,7 @@ func (d *Stopped) read() (*fsm.Table, Recovered, error) {
 	}
 	return table, Recovered{
 		NodeID: d.NodeID, ClusterName: d.ClusterName, ClusterID: d.ClusterID, Index: index, Term: term,
-		LastWrite: d.writeTime(index), Locks: table.Len(), LongestLease: table.LongestLease(),
+		LastWrite: d.writeTime(index), Locks: table.Len(), LongestLease: table.LongestLease(), PauseLeft: table.PauseLeft(),
 	}, nil
 }
 

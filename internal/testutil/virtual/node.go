@@ -280,12 +280,18 @@ func (n *Node) DataDir() string {
 	return n.Config.Cluster.DataDir
 }
 
-// Recover runs "holdfast recover" on a node that is not running, and gives it the new directory. It returns the old one.
+// Recover runs "holdfast recover --no-pause" on a node that is not running, and gives it the new directory. It returns the old one.
 func (n *Node) Recover() (oldDir string) {
+	n.c.t.Helper()
+	return n.RecoverWithPause(0)
+}
+
+// RecoverWithPause is Recover with --pause.
+func (n *Node) RecoverWithPause(pause time.Duration) (oldDir string) {
 	n.c.t.Helper()
 	oldDir = n.DataDir()
 	n.Config.Cluster.DataDir = filepath.Join(oldDir, "recovered")
-	_, err := cluster.Recover(oldDir, n.Config.Cluster.DataDir, n.Peer)
+	_, err := cluster.Recover(oldDir, n.Config.Cluster.DataDir, n.Peer, func(cluster.Recovered) time.Duration { return pause })
 	check(n.c.t, err)
 	return oldDir
 }

@@ -200,9 +200,20 @@ func (c *Client) BreakAll(ctx context.Context, selection admin.Change, graceful 
 	return done, err
 }
 
-// Restore restores the locks of an uncompressed backup.
-func (c *Client) Restore(ctx context.Context, archive []byte) (admin.Changed, error) {
-	return c.send(ctx, "/v1/snapshot/restore", "application/x-tar", archive, 10*time.Minute)
+// Restore restores the locks of an uncompressed backup. The result lacks PauseLeftMS if the node's release never pauses.
+func (c *Client) Restore(ctx context.Context, archive []byte, mayPause bool) (admin.Changed, error) {
+	send := func(query string) (admin.Changed, error) {
+		return c.send(ctx, "/v1/snapshot/restore"+query, "application/x-tar", archive, 10*time.Minute)
+	}
+	if mayPause {
+		return send("")
+	}
+
+	done, err := send("?pause=false")
+	if errors.Is(err, ErrRefused) && strings.Contains(err.Error(), "unknown parameter") { // release 0.17, which never pauses
+		return send("")
+	}
+	return done, err
 }
 
 // get returns the document that read decodes.

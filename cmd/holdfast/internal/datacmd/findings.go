@@ -45,12 +45,12 @@ func printDirectories(env *cli.Env, dirs []string) {
 func warnIfOutdated(env *cli.Env, dir string) (isOutdated bool) {
 	if _, err := os.Stat(filepath.Join(dir, datadir.Diverged)); err == nil {
 		env.Warnf("warning: this node has diverged from its cluster, so its locks and its longest lease " +
-			"may be incomplete: pause grants for the nodes' --max-lease")
+			"may be incomplete")
 		isOutdated = true
 	}
 	if _, err := os.Stat(filepath.Join(dir, datadir.Superseded)); err == nil {
 		env.Warnf("warning: another cluster has superseded this node's, so this directory lacks the locks " +
-			"that were granted there: pause grants for the nodes' --max-lease")
+			"that were granted there")
 		isOutdated = true
 	}
 	for _, inner := range datadir.Nested(dir) {

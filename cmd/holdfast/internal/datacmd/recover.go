@@ -6,14 +6,12 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/plural"
@@ -21,7 +19,8 @@ import (
 )
 
 func newRecover(env *cli.Env) *cobra.Command {
-	addr := ""
+	var addr, pauseText string
+	var noPause bool
 	cmd := &cobra.Command{
 		Use:   "recover DATA-DIR NEW-DIR",
 		Short: "Force a new cluster from one node after permanent loss of quorum",
@@ -34,10 +33,13 @@ Kubernetes "holdfast recover-pods". Each runs the whole procedure.
 Writes that the other nodes acknowledged but this node had not received are
 lost. If several nodes survive, choose the one whose last log entry has the
 highest term, then the highest index; "holdfast inspect --entries 1" shows both.
-Every lease and delayed release restarts, and tokens keep increasing. A client may
-still hold a lock that was lost, so give every node the no-grants-until setting
-that this command prints. If a backup has the same cluster ID and a higher log
-index, restore that instead.
+Every lease and delayed release restarts, and tokens keep increasing. If a backup
+has the same cluster ID and a higher log index, restore that instead.
+
+A client may still hold a lock that was lost, so the new cluster grants nothing
+for the longest lease plus a minute, or until an earlier pause has ended. If the
+node has diverged or is superseded, 24h counts as the longest lease. "holdfast
+pause" changes or ends the pause once the cluster runs.
 
 No file in DATA-DIR is modified, and NEW-DIR may be inside it. Set NEW-DIR as
 --data-dir on all nodes, so that none of them has to give up its old data.
@@ -57,7 +59,10 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
   chown -R holdfast: /var/lib/holdfast/recovered`,
 		Args: cli.PathArgs("DATA-DIR", "NEW-DIR"),
 	}
-	env.Flags(cmd).String(&addr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its previous address")
+	flags := env.Flags(cmd)
+	flags.String(&addr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its previous address")
+	flags.String(&pauseText, "pause", "duration", "Grant no new lock for this long, and not for the longest lease")
+	flags.Bool(&noPause, "no-pause", "Grant at once, even keys that lost grants still hold")
 	checkCluster := dataDirGuard(env, cmd, stoppedClusterName)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if addr != "" {
@@ -65,15 +70,19 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 				return exit.Usagef("--peer-addr: %v", err)
 			}
 		}
+		pause, err := choosePause(pauseText, flags.FromFlag("pause"), noPause)
+		if err != nil {
+			return err
+		}
 		if _, err := checkCluster(args[0]); err != nil {
 			return err
 		}
 		if err := refuseExisting(env, args[0], args[1]); err != nil {
 			return err
 		}
-		isOutdated := warnIfOutdated(env, args[0])
+		pause.isOutdated = warnIfOutdated(env, args[0])
 		syscall.Umask(0o077) // same as serve
-		r, err := cluster.Recover(args[0], args[1], addr)
+		r, err := cluster.Recover(args[0], args[1], addr, pause.length)
 		if err != nil {
 			return exit.Errorf(exit.Failed, "%s", exit.OneLine(err))
 		}
@@ -83,28 +92,11 @@ Start the node with this directory. Once it is the leader, start the lost nodes 
 directories and --join-only. Never start them with their old data.
 `, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, plural.Count(r.Locks, "lock"),
 			escape.Text(args[0]), describeData(r))
-		printPause(env, r.LongestLease, isOutdated)
+		pause.print(env.Out, r)
 		reportMembers(cmd.Context(), env, args[0])
 		return nil
 	}
 	return cmd
-}
-
-// printPause prints the setting that protects the lost grants. Outdated data does not know their leases, so it gets no
-// time that someone could copy.
-func printPause(env *cli.Env, longestLease time.Duration, isOutdated bool) {
-	if isOutdated {
-		fmt.Fprintln(env.Out, "This data may lack longer leases, so pause grants for the nodes' --max-lease, with --no-grants-until.")
-		return
-	}
-	fmt.Fprintf(env.Out, `To protect the lost grants, grant no new lock until %v after the last old node stopped.
-That is the longest lease this node knows of; wait longer if clients may have used a longer one.
-You can omit the pause only if this node was the last leader and has reported no corrupt file,
-and no node was reverted, has diverged or is superseded.
-If all old nodes are off by now, and none was reverted, give every node this setting before it starts.
-It needs release 0.10 or later on all of them.
-no-grants-until: %s
-`, longestLease, recovery.PauseEnd(time.Now(), longestLease).Format(time.RFC3339))
 }
 
 // refuseExisting fails if newDir exists, and prints what it and the other data directories hold.

@@ -1,14 +1,20 @@
 package operatorcmd
 
 import (
+	"bytes"
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/fsm/seeded"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -96,5 +102,116 @@ func TestPauseCommandRefusals(t *testing.T) {
 		all.exits(0, "pause 2h")
 		all.exits(exit.Refused, "pause end", "ended the pause.*--no-grants-until still pauses")
 		all.wantPaused(true)
+	})
+}
+
+// save returns the name of a new backup.
+func (o operator) save() string {
+	file := filepath.Join(o.t.TempDir(), "locks.tar")
+	if err := os.WriteFile(file, []byte(o.exits(0, "snapshot save -")), 0o600); err != nil {
+		o.t.Fatal(err)
+	}
+	return file
+}
+
+// loseAll replaces the cluster with an empty one.
+func loseAll(c *virtual.Cluster) {
+	for _, n := range c.Nodes {
+		n.Kill()
+		n.WipeDisk()
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitReady()
+}
+
+func TestRestorePausesForGrantsThatTheBackupLacks(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		file := all.save()
+		all.exits(0, "snapshot restore "+file) // from this cluster's past
+		all.wantPaused(false)
+
+		loseAll(c)
+		all.wantPaused(false) // so the cluster has been used
+		all.exits(0, "snapshot restore --no-pause "+file)
+		all.wantPaused(false)
+		all.at(c.Others(c.Leader())[0]).exits(0, "snapshot restore "+file, "paused grants for 5m15s, because .* 4m15s; .holdfast pause end")
+		all.wantPaused(true)
+
+		all.exits(0, "pause 2h")
+		all.exits(0, "snapshot restore "+file, "grants stay paused for (2h|1h59m)")
+		during := all.save()
+		loseAll(c)
+		all.exits(0, "snapshot restore "+during, "paused grants for (2h|1h59m).* left of a pause")
+	})
+}
+
+func TestBackupThatIsAheadPausesUnlessItIsRefused(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		write := func(cluster string, index uint64) string {
+			takeover := &fsm.Takeover{NodeID: "n1", ClusterID: c.Leader().Parts().Cluster.Table().ClusterID()}
+			entry, _ := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: takeover}}})
+			table := seeded.NewTable()
+			table.Apply(index, entry)
+
+			var archive bytes.Buffer
+			file := filepath.Join(all.t.TempDir(), "locks.tar")
+			err := backup.Write(&archive, backup.Manifest{Cluster: cluster, Taken: time.Now()}, table.Freeze())
+			if err := errors.Join(err, os.WriteFile(file, archive.Bytes(), 0o600)); err != nil {
+				all.t.Fatal(err)
+			}
+			return file
+		}
+
+		all.exits(exit.Refused, "snapshot restore "+write("other", 1000), "other")
+		all.wantPaused(false)
+		all.exits(0, "snapshot restore "+write("test", 1000), "paused grants")
+		all.wantPaused(true)
+	})
+}
+
+func TestRestoreThatCannotPauseIsRefused(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		file := all.save()
+		loseAll(c)
+		restartWithoutN3 := func(until time.Time) {
+			for _, n := range c.Running() {
+				n.Kill()
+			}
+			for _, n := range c.Nodes[:2] {
+				n.Config.FrontEnd.NoGrantsUntil = until
+				n.Start()
+			}
+			c.WaitLeader()
+		}
+
+		restartWithoutN3(time.Time{})
+		all.exits(exit.Refused, "snapshot restore "+file, "member n3 is unreachable.*nothing was restored.*--no-pause")
+		all.exits(0, "snapshot restore --no-pause "+file)
+		restartWithoutN3(time.Now().Add(time.Hour))
+		all.exits(0, "snapshot restore "+file, "only --no-grants-until pauses")
+	})
+}
+
+// The node that leads here has joined with an empty disk, and has no setting that pauses it.
+func TestPauseOfARecoveryBindsEveryLeader(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		c.Nodes[0].RecoverWithPause(time.Minute)
+		time.Sleep(time.Hour) // time without a leader does not count
+		for _, n := range c.Nodes[1:] {
+			n.WipeDisk()
+		}
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		c.WaitReady()
+		all.exits(0, "leader transfer n3")
+		all.wantPaused(true)
+		time.Sleep(time.Minute)
+		all.wantPaused(false)
 	})
 }

@@ -60,8 +60,10 @@ lock gets a full lease, and a delayed release its full delay. A key that is
 currently held keeps its holders, and holders from the backup are added only if
 its limit allows. All future tokens are higher than any in the backup.
 
-If the old cluster was lost, a client may hold a lock that is newer than the
-backup. Pause grants for the longest lease, which "snapshot inspect" shows.
+If the backup is from another cluster ID, or is ahead of this cluster's log, a
+client may hold a lock that is newer than the backup. The restore then first
+pauses grants for the backup's longest lease plus a minute, unless they are paused
+for longer. Add --no-pause for a clone or a drill, where no such client exists.
 
 In a new cluster that has not granted any lock yet, the locks keep their tokens
 and their holders can renew them. In any other cluster a key may have been
@@ -75,11 +77,21 @@ A corrupt backup, or one from a cluster with a different name, is rejected
 before anything changes. With -, the backup is read from standard input.`,
 		Args: cli.PathArgs("FILE"),
 	}
+	var noPause bool
+	env.Flags(cmd).Bool(&noPause, "no-pause", "Do not pause grants, even if jobs may hold locks that the backup lacks")
 	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done admin.Changed, err error) {
 		var archive bytes.Buffer
-		if _, _, err := loadBackup(env, args[0], &archive); err != nil {
+		m, _, err := loadBackup(env, args[0], &archive)
+		if err != nil {
 			return done, err
 		}
-		return o.Restore(ctx, archive.Bytes())
+
+		done, err = o.Restore(ctx, archive.Bytes(), !noPause)
+		cannotPause := err == nil && done.PauseLeftMS == nil
+		if cannotPause && !noPause && m.ClusterID != done.ClusterID {
+			env.Warnf("warning: the leader's release cannot store a pause: unless the nodes have no-grants-until, " +
+				"they grant keys that jobs may hold under grants that the backup lacks")
+		}
+		return done, err
 	})
 }

@@ -196,6 +196,7 @@ func (s *site) examine(n *recovery.Node) error {
 		host.Clock = report.Clock
 		host.Data = report.Data
 		host.Rebuilds = report.Rebuilds
+		host.StoresPause = report.StoresPause
 		host.MemoryBudget = report.MemoryBudget
 		n.Host = &host
 	}

@@ -164,8 +164,9 @@ func (s *site) deleteWorkers(ctx context.Context) {
 	}
 }
 
-func (s *site) Recover(id, oldDir, newDir string) error {
-	return s.createDirectory("recovering", id, newDir, nil, "recover", oldDir, newDir, "--peer-addr="+s.set.settings().peerAddr(id))
+func (s *site) Recover(id, oldDir, newDir string, flags ...string) error {
+	args := []string{"recover", oldDir, newDir, "--peer-addr=" + s.set.settings().peerAddr(id)}
+	return s.createDirectory("recovering", id, newDir, nil, append(args, flags...)...)
 }
 
 // createDirectory runs holdfast in a node's worker, unless the last look has found the directory.

@@ -76,6 +76,8 @@ type Host struct {
 	Rebuilds     bool `json:"rebuilds"`      // its program can write a backup as a data directory
 	MemoryBudget int  `json:"memory_budget"` // as installed, or else the default for its memory
 
+	StoresPause bool `json:"stores_pause"` // its "holdfast recover" stores a pause unless it is given --no-pause
+
 	Data map[Lineage]Data `json:"data"` // the base directory, and every data directory inside it
 }
 
@@ -94,6 +96,7 @@ type Data struct {
 	LastWrite    time.Time         `json:"last_write"`
 	Locks        int               `json:"locks"`
 	LongestLease time.Duration     `json:"longest_lease"`
+	PauseLeft    time.Duration     `json:"pause_left"` // of a stored pause
 }
 
 func (d Data) hasServed() bool { return d.ClusterID != "" }

@@ -55,6 +55,7 @@ func (s Situation) plan(rescued []Backup) (plan, error) {
 	p.Lineage = s.parentLineage().next(s.Founder().ID, best)
 	// A pause that is still on protects the grants that an earlier recovery has lost.
 	p.safeEnd = later(PauseEnd(s.Clock(), p.lease), s.earlierPause())
+	p.safeEnd = later(p.safeEnd, s.Clock().Add(s.storedPause(rescued)).UTC().Truncate(time.Second))
 	p.NoGrantsUntil = p.safeEnd
 	if s.ChoosesPause() {
 		p.NoGrantsUntil = s.Until
@@ -149,6 +150,18 @@ func (s Situation) longestLease() (lease time.Duration) {
 		lease = max(lease, s.data(n).LongestLease)
 	}
 	return lease
+}
+
+// storedPause returns the most that is left of a pause in the nodes' data and the backups.
+func (s Situation) storedPause(rescued []Backup) time.Duration {
+	left := s.source().PauseLeft
+	for _, n := range s.nodes.reached() {
+		left = max(left, s.data(n).PauseLeft)
+	}
+	for _, b := range s.comparedBackups(rescued) {
+		left = max(left, b.PauseLeft())
+	}
+	return left
 }
 
 // maxLease returns the highest --max-lease of the nodes.

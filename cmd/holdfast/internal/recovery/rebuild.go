@@ -17,7 +17,7 @@ import (
 const ErrNoDisk = Refusal("no node has a disk within reach, and the backup needs one: provide one, and repeat the command")
 
 func (b Backup) data() Data {
-	return Data{ClusterID: b.ClusterID, Index: b.Index, LastWrite: b.Taken, Locks: b.Locks, LongestLease: b.LongestLease()}
+	return Data{ClusterID: b.ClusterID, Index: b.Index, LastWrite: b.Taken, Locks: b.Locks, LongestLease: b.LongestLease(), PauseLeft: b.PauseLeft()}
 }
 
 // isNewerThan reports whether the backup is of a later state of the data's cluster, or of a descendant.

@@ -67,7 +67,13 @@ func createDirectory(site Site, s Situation, l Lineage) error {
 	if s.FromBackup != nil {
 		return site.Rebuild(n.ID, s.FromBackup.Archive, n.dir(l))
 	}
-	return site.Recover(n.ID, n.dir(s.current), n.dir(l))
+
+	// The plan's pause is a setting, which outlasts any stored one. A second pause would not follow the operator's choice.
+	var flags []string
+	if n.Host.StoresPause {
+		flags = []string{"--no-pause"}
+	}
+	return site.Recover(n.ID, n.dir(s.current), n.dir(l), flags...)
 }
 
 // complete goes on with a committed recovery.

@@ -141,6 +141,7 @@ func TestPlans(t *testing.T) {
 		"backup's lease":    {"01T01:01:00Z", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 100, s.now) }},
 		"ancestor's backup": {"warning: b.tar has cluster ID older", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "older", 999, s.now.Add(-time.Hour)) }},
 		"own time":          {"warning: until.*themselves at .*00:02:00Z", func(s *fakeSite, r *Request) { r.Until = s.now.Add(2 * time.Minute) }},
+		"stored pause":      {"01T03:00:00Z", onN2(func(d *Data) { d.PauseLeft = 3 * time.Hour })},
 		"no pause":          {"at once.warning: until", func(_ *fakeSite, r *Request) { r.NoPause = true }},
 		"reverted and diverged": {"longer one\n +grants resume +2030-01-02T00:01:00Z", func(s *fakeSite, r *Request) {
 			r.Reverted = []string{"n1"}

@@ -15,8 +15,8 @@ type Storage interface {
 	Rescue(ids []string) ([]Backup, error)
 	// MarkReverted makes later looks report a directory as reverted.
 	MarkReverted(id, dir string) error
-	// Recover creates newDir, unless it exists.
-	Recover(id, oldDir, newDir string) error
+	// Recover creates newDir, unless it exists. It passes the flags to "holdfast recover".
+	Recover(id, oldDir, newDir string, flags ...string) error
 	// Rebuild is Recover for an uncompressed backup.
 	Rebuild(id string, archive []byte, newDir string) error
 }

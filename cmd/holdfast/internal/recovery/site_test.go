@@ -242,7 +242,7 @@ func (s *fakeSite) MarkReverted(id, dir string) error {
 	return s.change("mark "+id, func() { s.edit(id, l, func(d *Data) { d.Reverted = true }) })
 }
 
-func (s *fakeSite) Recover(id, oldDir, newDir string) error {
+func (s *fakeSite) Recover(id, oldDir, newDir string, _ ...string) error {
 	_, from := SplitDir(oldDir)
 	_, to := SplitDir(newDir)
 	data := s.host(id).Data

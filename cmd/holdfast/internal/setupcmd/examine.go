@@ -41,6 +41,7 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			base, _ := recovery.SplitDir(cmp.Or(h.DataDir, args[2]))
 			h.Data = examineTree(base)
 			h.Rebuilds = true
+			h.StoresPause = true
 			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment").Output()
 			machine, _ := memlimit.Of(os.DirFS("/"))
 			h.MemoryBudget = cmp.Or(h.MemoryBudget, serviceMemoryBudget(string(unit), machine))
@@ -117,7 +118,7 @@ func examineData(dir string) recovery.Data {
 	voters, errVoters := readVoters(dir)
 	d := recovery.Data{
 		Incarnation: id.Incarnation, ClusterID: cmp.Or(r.ClusterID, id.ClusterID), Voters: voters,
-		Term: r.Term, Index: r.Index, LastWrite: r.LastWrite, Locks: r.Locks, LongestLease: r.LongestLease,
+		Term: r.Term, Index: r.Index, LastWrite: r.LastWrite, Locks: r.Locks, LongestLease: r.LongestLease, PauseLeft: r.PauseLeft,
 		Diverged:   !missing(filepath.Join(dir, datadir.Diverged)),
 		Superseded: !missing(filepath.Join(dir, datadir.Superseded)),
 		Reverted:   !missing(filepath.Join(dir, revertedFile)),

@@ -149,10 +149,11 @@ func (s *sshSite) MarkReverted(id, dir string) error {
 	return s.step("marking the reverted data of", id, `touch "$1"`, path.Join(dir, revertedFile))
 }
 
-func (s *sshSite) Recover(id, oldDir, newDir string) error {
+func (s *sshSite) Recover(id, oldDir, newDir string, flags ...string) error {
 	n, _ := s.plan.node(id)
-	const line = `{ [ -e "$2" ] || holdfast recover "$1" "$2" --peer-addr "$3"; } && chown -R ` + servecmd.ServiceUser + `: "$2"`
-	return s.step("recovering", id, line, oldDir, newDir, n.addr(connect.PeerPort))
+	const line = `{ [ -e "$2" ] || holdfast recover "$@"; } && chown -R ` + servecmd.ServiceUser + `: "$2"`
+	args := []string{oldDir, newDir, "--peer-addr", n.addr(connect.PeerPort)}
+	return s.step("recovering", id, line, append(args, flags...)...)
 }
 
 func (s *sshSite) Rebuild(id string, archive []byte, newDir string) error {
