@@ -29,6 +29,7 @@
 //	node.go              Node: assembly, start and proposals
 //	node_divergence.go   the stop of a follower whose lock table differs
 //	node_membership.go   an operator's changes to the members and the leader
+//	node_pause.go        whether the members can store a pause
 //	node_relay.go        requests that one node forwards to another
 //	node_restore.go      the restore of a backup; missinggrants.go makes it idempotent
 //	node_shutdown.go     the order of the stop
@@ -131,6 +132,8 @@
 //
 // Once the table has applied an extended operation, reports no longer restrict the leader, and it neither
 // adds nor promotes a server of an older release.
+//
+// A pause needs version 3 in the same way ([Node.CheckPause]), but only while it lasts: see replica.PauseSweeper.
 //
 // # Leadership
 //

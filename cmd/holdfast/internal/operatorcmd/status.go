@@ -49,9 +49,9 @@ node's HTTP API for locks, if it has one.
 Warnings name the nodes whose data files are missing or outdated, those at a limit
 on connections, the running peers that a node cannot dial, the files that a node
 has failed to reload, the settings that differ between nodes, the certificates
-that are due for renewal, and the disks that are nearly full. While
---no-grants-until pauses grants, they also show the time left by each node's own
-clock. A note names a follower that has no sessions while another has many.`,
+that are due for renewal, and the disks that are nearly full. While grants are
+paused, they also show the time left. A note names a follower that has no
+sessions while another has many.`,
 		Args: cli.ExactArgs(),
 	}
 	o, shared := connect.AdminFlags(env, cmd)
