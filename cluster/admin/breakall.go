@@ -43,12 +43,19 @@ type selection struct {
 	through  uint64
 	view     *fsm.Frozen
 	mayBreak func(key string) bool
+	lineage  interface{ FirstToken(g *fsm.Grant) uint64 } // may be nil
 }
 
 func (s *selection) matches(g *fsm.Grant) bool {
 	holderMatches := s.Identity == "" || g.Identity == s.Identity
 	selected := holderMatches && strings.HasPrefix(g.Key, s.Prefix)
-	return selected && g.Token <= s.through && g.Deadline > s.view.Clock()
+	return selected && s.existedAtThrough(g) && g.Deadline > s.view.Clock()
+}
+
+// existedAtThrough reports whether the lock of g was granted by the time of the token through. A gateway's lock can have
+// got a higher token since.
+func (s *selection) existedAtThrough(g *fsm.Grant) bool {
+	return g.Token <= s.through || (s.lineage != nil && s.lineage.FirstToken(g) <= s.through)
 }
 
 func (cmd *command) breaksMany() bool { return cmd.Path == breakAllPath || cmd.Path == gracefulAllPath }
@@ -96,7 +103,7 @@ func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
 	}
 
 	mayBreak := func(key string) bool { return h.cfg.Access.May(cmd.Operator.Name, secure.Break, []byte(key)) }
-	s := selection{Change: cmd.Change, view: h.cfg.Locks.Freeze(), mayBreak: mayBreak}
+	s := selection{Change: cmd.Change, view: h.cfg.Locks.Freeze(), mayBreak: mayBreak, lineage: h.has.lineage}
 	defer s.view.Release()
 
 	s.through = s.view.LastToken()

@@ -137,7 +137,7 @@ func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
 		lock.hideValue()
 	}
 	if cmd.graceful() {
-		text := fmt.Sprintf("gracefully broke lock %s held by %s, token %d", Visible(c.Key), holder(g), token)
+		text := fmt.Sprintf("gracefully broke lock %s held by %s, token %d", Visible(c.Key), holder(g), g.Token)
 		return Changed{Done: text, Lock: &lock}.freeIn(lock.RemainingMS), nil
 	}
 
@@ -145,7 +145,7 @@ func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
 	if g.Released {
 		format = "ended the delayed release of lock %s by %s, token %d"
 	}
-	return Changed{Done: fmt.Sprintf(format, Visible(c.Key), holder(g), token), Lock: &lock}, nil
+	return Changed{Done: fmt.Sprintf(format, Visible(c.Key), holder(g), g.Token), Lock: &lock}, nil
 }
 
 // change authorizes and decodes a mutating request, then applies it locally or forwards it to the
@@ -300,6 +300,8 @@ func (h *handler) audit(cmd command, done Changed, err error) {
 	case errors.Is(err, fsm.ErrUnknown), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		h.cfg.Logger.Warn("operator change has an unknown outcome", append(args, "reason", err)...)
 		done.Done = "outcome of " + cmd.Path + " is unknown"
+	case errors.Is(err, errGrantGone): // the answer that every waiting "holdfast break" gets in the end
+		return
 	case err != nil:
 		h.cfg.Logger.Warn("operator change failed", append(args, "reason", err)...)
 		return

@@ -53,6 +53,7 @@ type features struct {
 	pauser interface {
 		Pause(ctx context.Context, d time.Duration) error
 	}
+	lineage         interface{ FirstToken(g *fsm.Grant) uint64 }
 	gracefulBreaker interface {
 		BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, fsm.Grant, error)
 	}
@@ -92,6 +93,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.tenants, cfg.Clients)
 	resolve(&f.busy, cfg.Clients)
 	resolve(&f.breaker, cfg.Clients)
+	resolve(&f.lineage, cfg.Clients)
 	resolve(&f.pauser, cfg.Clients)
 	resolve(&f.gracefulBreaker, cfg.Clients)
 

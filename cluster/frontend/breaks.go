@@ -161,6 +161,10 @@ func (s *Server) startBreaks(ctx context.Context, refs []grantRef, add breakFunc
 func (q *sequencer) addBreak(b *breaks, ref grantRef, by string) {
 	var g fsm.Grant
 	g = q.breakGrant(ref.key, ref.token, by, func(err error) {
+		if q.breakSuccessor((*sequencer).addBreak, b, ref, by, err) {
+			return
+		}
+
 		// The break was proposed as a release, which fails if a delayed release was applied first. It is then repeated,
 		// and breakGrant makes it a KindBreak.
 		if errors.Is(err, ErrNotHeld) && q.leading && !g.Released {

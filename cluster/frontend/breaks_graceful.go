@@ -37,6 +37,10 @@ func (q *sequencer) addGracefulBreak(b *breaks, ref grantRef, by string) {
 
 	before, _ := q.table.LookupToken(ref.key, ref.token)
 	notify := func(err error) {
+		if q.breakSuccessor((*sequencer).addGracefulBreak, b, ref, by, err) {
+			return
+		}
+
 		g, found := q.table.LookupToken(ref.key, ref.token)
 		if !found { // a later entry may have ended it already
 			g = before

@@ -102,6 +102,7 @@ func successorTokens(e *entry, outcomes []fsm.Outcome) (tokens map[uint64]uint64
 // replyRegrant answers a regrant with its successor's token. The successor is not released if the reply is lost, because
 // the caller may have held the lock all along.
 func (q *sequencer) replyRegrant(r *record, token uint64) {
+	q.lineages.add(q.table, r.successor.Key, r.token, token)
 	q.stats.kept.Add(1)
 	q.reply(r.sess, &wire.Reply{Op: wire.OpGranted, Owner: r.owner, Token: token}, grantRef{})
 }

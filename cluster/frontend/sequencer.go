@@ -48,6 +48,8 @@ type sequencer struct {
 	redirects  []*waiter     // were queued when a term ended, and have yet to be answered Moved
 	redirectAt time.Duration // monotonic: when their next batch is due
 
+	lineages lineages // tokens never repeat, so they outlast a term
+
 	// Totals over all terms.
 	arrivals uint64 // waiters created for acquires
 	built    uint64 // operations built
