@@ -22,13 +22,18 @@ import (
 func cloneCluster(t *testing.T, c *Cluster, nodes int) *Cluster {
 	t.Helper()
 	clones := c.Neighbor(Config{Name: "staging", Nodes: nodes, Stopped: true, Tune: func(cfg *node.Config) { cfg.Cluster.ClusterName = c.Name }})
-	for i, clone := range clones.Nodes {
-		original := c.Nodes[i]
-		original.Stop()
-		check(t, os.CopyFS(clone.DataDir(), os.DirFS(original.DataDir())))
-		original.Start()
-		c.WaitReady()
+
+	// Copies from different times could reuse a term for other entries. Their tables would then differ, which stops a clone.
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
+	for i, clone := range clones.Nodes {
+		check(t, os.CopyFS(clone.DataDir(), os.DirFS(c.Nodes[i].DataDir())))
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitReady()
 	return clones
 }
 
