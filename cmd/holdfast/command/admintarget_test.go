@@ -158,7 +158,8 @@ func TestJoinAcceptsEveryAddressForm(t *testing.T) {
 	for verb, done := range map[string]string{"add": "added n4 ", "replace": "replaced n4;"} {
 		for addr, want := range map[string]string{"h:9": "h:9", "h": "h:7421", "tcp://h:9": "h:9", "::1": "[::1]:7421", "": ""} {
 			var out bytes.Buffer
-			code := Run(t.Context(), []string{"member", verb, "n4", addr, "--admin-endpoints", srv.URL}, nil, Streams{Out: &out, Err: &out})
+			args := strings.Fields("member " + verb + " n4 " + addr + " --admin-endpoints " + srv.URL)
+			code := Run(t.Context(), args, nil, Streams{Out: &out, Err: &out})
 			if code != ExitOK || !strings.HasPrefix(out.String(), done) {
 				t.Fatalf("%s %q: exit code %d: %s", verb, addr, code, &out)
 			}

@@ -20,11 +20,10 @@ var mayBeEmpty = []string{
 
 // checkEmptyFlag returns an error if the text of a flag is empty, and must not be.
 func (s *Setting) checkEmptyFlag(text string) error {
-	blanks := " \t\r\n"
 	if s.many {
-		blanks += ","
+		text = strings.Trim(text, ", \t\r\n") // as from "$a,$b"
 	}
-	if strings.Trim(text, blanks) != "" || slices.Contains(mayBeEmpty, s.Name) {
+	if text != "" || slices.Contains(mayBeEmpty, s.Name) {
 		return nil
 	}
 	return &Error{

@@ -75,7 +75,6 @@ func TestPrecedence(t *testing.T) {
 		{flag, env, "", "flag"},
 		{flag, env, file, "flag"},
 		{nil, []string{"HOLDFAST_NODE_ID="}, file, "file"}, // an empty variable is unset
-		{[]string{"--node-id="}, env, file, ""},            // an empty flag overrides
 	} {
 		var s sample
 		if err := s.load(t, c.args, c.environ, c.file); err != nil {

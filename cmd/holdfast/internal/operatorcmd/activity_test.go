@@ -36,7 +36,7 @@ func TestHistoryCommand(t *testing.T) {
 		time.Sleep(time.Minute)
 		conn.Lock("jobs/a", 60)
 		time.Sleep(3 * time.Second)
-		follower.exits(0, "break jobs/a --yes")
+		follower.exits(0, "break jobs/a --yes --now")
 		cl := c.Client()
 		for _, key := range []string{"jobs/a", "jobs/b", "other"} {
 			l, err := cl.Acquire(all.t.Context(), key, client.WithLimit(3))
