@@ -193,7 +193,7 @@ func (j *joiner) whyJoinOnly() string {
 
 	// A recovery leaves the nodes' data in a subdirectory, so the old settings point to an empty directory above it.
 	if nested := datadir.Nested(n.cfg.DataDir); len(nested) > 0 {
-		return fmt.Sprintf(`an operator: %s is empty but has data in %s, so it must not form a new cluster: `+
+		return fmt.Sprintf(`an operator: %s is empty but contains the data directory %s, so it must not form a new cluster: `+
 			`set --data-dir to the directory that is in use and restart %[1]s; if none is, rename each to aside.NAME`,
 			n.cfg.NodeID, strings.Join(nested, " and "))
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -24,19 +25,24 @@ const (
 
 // Nested returns the data directories inside dir, where the manual's recovery creates them. It omits the outdated data
 // that the manual moves aside, a link to dir itself, and whatever is unreadable, as lost+found usually is.
+//
+// Each recovery adds a level, and on a new disk the levels above the data have only directories. Nested searches those too.
 func Nested(dir string) (dirs []string) {
 	own, _ := os.Stat(dir)
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		inner := filepath.Join(dir, e.Name())
-		_, err := os.Stat(filepath.Join(inner, Identity))
-		if err != nil || strings.HasPrefix(e.Name(), "aside.") {
+		if strings.HasPrefix(e.Name(), "aside.") {
 			continue
 		}
 
+		_, err := os.Stat(filepath.Join(inner, Identity))
 		target, _ := os.Stat(inner)
-		if !os.SameFile(target, own) {
+		switch {
+		case err == nil && !os.SameFile(target, own):
 			dirs = append(dirs, inner)
+		case err != nil && e.IsDir() && hasOnlyDirectories(inner):
+			dirs = append(dirs, Nested(inner)...)
 		}
 	}
 	return dirs
@@ -60,4 +66,9 @@ func ClusterName(dir string) (string, error) {
 		return "", fmt.Errorf("read %s: %w", path, err)
 	}
 	return identity.ClusterName, nil
+}
+
+func hasOnlyDirectories(dir string) bool {
+	entries, _ := os.ReadDir(dir)
+	return !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !e.IsDir() })
 }

@@ -16,7 +16,8 @@ func TestNested(t *testing.T) {
 	var err error
 	for _, file := range []string{
 		"rebuilt/node.json", "recovered.123456/node.json",
-		"node.json", "wal/wal-meta.db", "lost+found/#12", "backups/locks.tar", "backups/monday/node.json", "n1/data/node.json",
+		"node.json", "wal/wal-meta.db", "lost+found/#12", "backups/locks.tar", "backups/monday/node.json", "first/second/third/node.json",
+		"first/aside.old/node.json",
 		"aside.old/node.json", "aside.Xy12/rebuilt/node.json", "unreadable/file",
 	} {
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(at(file)), 0o700), os.WriteFile(at(file), nil, 0o600))
@@ -28,7 +29,7 @@ func TestNested(t *testing.T) {
 	}
 	defer os.Chmod(at("unreadable"), 0o700) // so that it can be removed
 
-	want := []string{at("rebuilt"), at("recovered.123456"), at("volume")}
+	want := []string{at("first/second/third"), at("rebuilt"), at("recovered.123456"), at("volume")}
 	if got := Nested(dir); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
