@@ -8,7 +8,8 @@
 //
 //  1. A difference is only reported, unless the node is outvoted: in two consecutive rounds, a quorum of voters has answered
 //     with one hash for one index, and the node has another. That quorum runs and does not include the node, so the
-//     cluster can spare it. Only voters of the node's own version count, so that a release whose hash has changed by
+//     cluster can spare it, unless those voters cannot reach each other.
+//     Only voters of the node's own version count, so that a release whose hash has changed by
 //     mistake stops no node during an upgrade. A voter counts even if its table came from a snapshot, as nearly
 //     every table does at some time.
 //  2. A difference needs proof: two current members with different hashes at one index.
