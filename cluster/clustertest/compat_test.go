@@ -77,7 +77,8 @@ func recordSurface(t *testing.T, program string, routes []string) *surface {
 	s.recordLines(strings.NewReplacer("TOKEN", token, "FILE", dir+"/backup"),
 		"acquire other --lease 255s -o json", "acquire k --lease 15s --wait 0s", "keep k TOKEN -o json", "query k -o json",
 		"query free -o json", "locks -o json", "status -o json", "member list -o json", "ping -o json",
-		"version -o json", "snapshot save FILE -o json", "snapshot inspect FILE -o json", "break other -o json",
+		"version -o json", "snapshot save FILE -o json", "snapshot inspect FILE -o json",
+		"acquire brief --lease 10s", "break brief -o json", // which waits for the lease
 		"member promote n9", "lock x -- /no/such/program", "lock x -- /dev/null", "acquire", "serve --check-config")
 	c.awaitProtocol2()
 	s.recordVersion2()
