@@ -59,7 +59,7 @@ func (h *handler) pauseForBackup(ctx context.Context, m backup.Manifest) (note s
 	node := h.cfg.Node.Status()
 	isOwnPast := m.ClusterID == node.ClusterID && m.Index <= node.AppliedIndex
 	if isOwnPast {
-		return "", nil
+		return `; grants were not paused, because the backup is from this cluster's past: after a revert, run "holdfast pause"`, nil
 	}
 
 	d := m.Pause()
@@ -70,11 +70,9 @@ func (h *handler) pauseForBackup(ctx context.Context, m backup.Manifest) (note s
 
 	err = h.storePause(ctx, d)
 	switch {
-	case errors.Is(err, cluster.ErrRefused) && own.GrantPauseLeft > 0: // as the manual of release 0.17 has it
-		return "; a member cannot store a pause, so only --no-grants-until pauses grants", nil
 	case errors.Is(err, cluster.ErrRefused):
 		return "", fmt.Errorf("%w; nothing was restored, because the backup may lack grants that jobs still hold; "+
-			"if there are no such jobs, add --no-pause", err)
+			"if there are no such jobs, or all nodes have a late enough no-grants-until, add --no-pause", err)
 	case err != nil:
 		return "", err
 	}

@@ -205,7 +205,7 @@ func restoreSummary(m backup.Manifest, res cluster.Restoration) string {
 	case res.Tokens:
 		text += "; their holders have one lease period to renew them"
 	default:
-		text += "; this cluster has already granted locks, so the restored ones have new tokens and only block their keys for one lease period"
+		text += "; this cluster may already have granted locks, so the restored ones have new tokens and only block their keys for one lease period"
 	}
 	return text
 }

@@ -60,7 +60,7 @@ func TestOriginBesideRelease(t *testing.T) {
 	c.operate("acquire", "later", "--lease", "255s")
 	c.operate("snapshot", "save", file)
 	roll(r.binary(t))
-	c.operate("snapshot", "restore", file)
+	c.operate("snapshot", "restore", "--no-pause", file)
 	if locks := c.WaitReady().Locks("").Locks; len(locks) != 1 || locks[0].Key != "later" {
 		t.Errorf("the downgraded cluster has %+v", locks)
 	}

@@ -35,7 +35,7 @@ func TestRepeatedRestoreBesideRelease(t *testing.T) {
 	}
 	restore := func(at *Node, want string) []admin.Lock {
 		t.Helper()
-		out := c.operate("snapshot", "restore", file, "--admin-endpoints", at.Admin)
+		out := c.operate("snapshot", "restore", "--no-pause", file, "--admin-endpoints", at.Admin)
 		locks := c.WaitReady().Locks("").Locks
 		if !strings.Contains(out, want) || len(locks) != len(lines) {
 			t.Fatalf("restore at %s says %q, want %q, and leaves %+v", at.ID, out, want, locks)

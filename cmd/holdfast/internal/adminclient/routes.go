@@ -200,17 +200,19 @@ func (c *Client) BreakAll(ctx context.Context, selection admin.Change, graceful 
 	return done, err
 }
 
-// Restore restores the locks of an uncompressed backup. The result lacks PauseLeftMS if the node's release never pauses.
+// Restore restores the locks of an uncompressed backup. With mayPause, it refuses a node whose release never pauses.
 func (c *Client) Restore(ctx context.Context, archive []byte, mayPause bool) (admin.Changed, error) {
 	send := func(query string) (admin.Changed, error) {
 		return c.send(ctx, "/v1/snapshot/restore"+query, "application/x-tar", archive, 10*time.Minute)
 	}
-	if mayPause {
-		return send("")
-	}
 
-	done, err := send("?pause=false")
-	if errors.Is(err, ErrRefused) && strings.Contains(err.Error(), "unknown parameter") { // release 0.17, which never pauses
+	done, err := send(fmt.Sprint("?pause=", mayPause))
+	neverPauses := errors.Is(err, ErrRefused) && strings.Contains(err.Error(), "unknown parameter") // release 0.17
+	switch {
+	case neverPauses && mayPause:
+		return done, Errorf(ErrRefused, "nothing was restored, because the node's release cannot pause grants: upgrade all nodes; "+
+			"if no job holds a grant that the backup lacks, or all nodes have a late enough no-grants-until, add --no-pause")
+	case neverPauses:
 		return send("")
 	}
 	return done, err

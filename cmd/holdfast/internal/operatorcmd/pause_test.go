@@ -129,7 +129,7 @@ func loseAll(c *virtual.Cluster) {
 func TestRestorePausesForGrantsThatTheBackupLacks(t *testing.T) {
 	operate(t, func(all operator, c *virtual.Cluster) {
 		file := all.save()
-		all.exits(0, "snapshot restore "+file) // from this cluster's past
+		all.exits(0, "snapshot restore "+file, "not paused, because the backup is from this cluster's past")
 		all.wantPaused(false)
 
 		loseAll(c)
@@ -190,7 +190,7 @@ func TestRestoreThatCannotPauseIsRefused(t *testing.T) {
 		all.exits(exit.Refused, "snapshot restore "+file, "member n3 is unreachable.*nothing was restored.*--no-pause")
 		all.exits(0, "snapshot restore --no-pause "+file)
 		restartWithoutN3(time.Now().Add(time.Hour))
-		all.exits(0, "snapshot restore "+file, "only --no-grants-until pauses")
+		all.exits(exit.Refused, "snapshot restore "+file, "no-grants-until, add --no-pause") // the next leader may lack the setting
 	})
 }
 

@@ -46,6 +46,9 @@ func newSnapshotInspect(env *cli.Env) *cobra.Command {
 		t.Add("locks", m.Locks)
 		t.Add("last token", m.LastToken)
 		t.Add("longest lease", m.LongestLease())
+		if m.PauseLeft() > 0 {
+			t.Add("pause left", m.PauseLeft())
+		}
 		return out.Print(m, t.Lines(0)...)
 	}
 	return cmd
@@ -62,8 +65,9 @@ its limit allows. All future tokens are higher than any in the backup.
 
 If the backup is from another cluster ID, or is ahead of this cluster's log, a
 client may hold a lock that is newer than the backup. The restore then first
-pauses grants for the backup's longest lease plus a minute, unless they are paused
-for longer. Add --no-pause for a clone or a drill, where no such client exists.
+pauses grants for the backup's longest lease plus a minute, or for the rest of
+the backup's own pause, unless they are paused for longer. Add --no-pause for a
+clone or a drill, where no such client exists.
 
 In a new cluster that has not granted any lock yet, the locks keep their tokens
 and their holders can renew them. In any other cluster a key may have been
@@ -81,17 +85,9 @@ before anything changes. With -, the backup is read from standard input.`,
 	env.Flags(cmd).Bool(&noPause, "no-pause", "Do not pause grants, even if jobs may hold locks that the backup lacks")
 	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done admin.Changed, err error) {
 		var archive bytes.Buffer
-		m, _, err := loadBackup(env, args[0], &archive)
-		if err != nil {
+		if _, _, err := loadBackup(env, args[0], &archive); err != nil {
 			return done, err
 		}
-
-		done, err = o.Restore(ctx, archive.Bytes(), !noPause)
-		cannotPause := err == nil && done.PauseLeftMS == nil
-		if cannotPause && !noPause && m.ClusterID != done.ClusterID {
-			env.Warnf("warning: the leader's release cannot store a pause: unless the nodes have no-grants-until, " +
-				"they grant keys that jobs may hold under grants that the backup lacks")
-		}
-		return done, err
+		return o.Restore(ctx, archive.Bytes(), !noPause)
 	})
 }
