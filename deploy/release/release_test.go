@@ -214,12 +214,14 @@ func checkJar(t *testing.T, dir string, v version, server string) {
 		t.Fatalf("start a node: %v", err)
 	}
 	_, example, _ := strings.Cut(read(t, filepath.Join(checkout, "client/java/README.md")), "```java\n")
-	example, _, _ = strings.Cut(regexp.MustCompile(`127[^"]*`).ReplaceAllString(example, endpoint), "```")
+	example, _, _ = strings.Cut(example, "```")
 	outside := t.TempDir()
 	if err := os.WriteFile(filepath.Join(outside, "Report.java"), []byte(example), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	match(t, must(t, outside, "java", "-p", name+".jar", "--add-modules", "io.github.holdfastlock", "Report.java"), `writing with token \d+`)
+	output := must(t, outside, "env", "HOLDFAST_ENDPOINTS="+endpoint,
+		"java", "-p", name+".jar", "--add-modules", "io.github.holdfastlock", "Report.java")
+	match(t, output, `writing with token \d+`)
 }
 
 func TestMissingToolsAreListed(t *testing.T) {
