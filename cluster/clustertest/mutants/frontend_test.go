@@ -130,9 +130,17 @@ var frontendMutants = []mutant{
 	{"grants of one entry escape the quota", "cluster/frontend/budget.go",
 		" - w.account.granting", "",
 		"./cluster/frontend", "TestGrantQuotaIsExact"},
+	// A break reports success, but misses a gateway's lock that was adopted after the preview.
+	{"a break does not follow a regrant", "cluster/frontend/regrant.go",
+		"q.lineages.add(q.table, r.successor.Key, r.token, token)", "",
+		"./cmd/holdfast/internal/redisgateway", "TestBreakFollowsAdoptionsButSparesTheNextLock"},
+	// A plain break exits with 0 while a new leader still keeps the key for the broken grant.
+	{"a break trusts the announced end", "cmd/holdfast/internal/operatorcmd/break_wait.go",
+		"case ended:", "case ended || true:",
+		"./cmd/holdfast/internal/operatorcmd", "TestPlainBreakWaitsForTheLease"},
 	// An operator revokes a lock that the preview did not show.
 	{"a mass break includes later grants", "cluster/admin/breakall.go",
-		"g.Token <= s.through && ", "",
+		"s.existedAtThrough(g) && ", "",
 		"./cluster/admin", "TestBreakAllBreaksWhatWasPreviewed"},
 	// A member that has not been upgraded stops at an entry that it cannot decode.
 	{"extended operations without every member", "cluster/frontend/version2.go",
