@@ -78,8 +78,8 @@ var enclosingCases = []testCase{
 		c.hold(c.wrapped(processID(os.Getpid())), wrappedKey, long, 8)
 	}},
 	{"enclosing-lock:daemon-that-ignores-hangups", func(c *trial) {
-		if signal.Ignored(syscall.SIGHUP) {
-			c.t.Skip("the suite, which acts as the wrapper, ignores SIGHUP too")
+		if signal.Ignored(syscall.SIGHUP) { // as under nohup; the suite acts as the wrapper, which must not ignore it
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 		}
 		c.command = c.underWatchdog("nohup " + inShell(inShell(c.command)))
 		c.hold(c.wrapped(processID(os.Getpid())), wrappedKey, long, 8)

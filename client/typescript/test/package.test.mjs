@@ -98,7 +98,8 @@ describe("the manual's recipe", () => {
   it("to skip a job skips it on a later machine", async () => {
     const job = recipe("skips it").replaceAll("hourly-job", "twice");
     assert.equal(await node("first.mjs", CLIENT + job), "this machine runs the job\n");
-    assert.equal(await node("later.mjs", CLIENT + job.replace("waitMs: 10_000", "waitMs: 0")), "this machine skips it\n");
+    const withoutWait = job.replace("atLeastMs:", "waitMs: 0, atLeastMs:");
+    assert.equal(await node("later.mjs", CLIENT + withoutWait), "this machine skips it\n");
   });
 
   it("to skip a job reports the timeout of an inner lock", async () => {

@@ -47,7 +47,7 @@ def test_a_job_is_skipped_only_if_its_own_key_is_taken(client, key, capsys):
         names = dict(holdfast=holdfast, client=client, key=key + "/outer")
         exec(recipe.replace('print("backing up")', f'client.acquire("{key}/inner", wait=0)'), names)
 
-    for code in recipe, recipe.replace("wait=10", "wait=0"):
+    for code in recipe, recipe.replace("at_least=", "wait=0, at_least="):
         exec(code, dict(holdfast=holdfast, client=client, key=key))
     output = capsys.readouterr().out
     assert re.findall("backing up|skipped", output) == ["backing up", "skipped"]

@@ -35,7 +35,8 @@ class JavaTest {
             new Example("primary", Manual.CLIENT.block("client.watch"), "\"the primary is at \"", "work.run()"),
             new Example("inventory", Manual.CLIENT.block("client.asLock"), "\"counting\"", "work.run()")));
     /** With its full wait, the callers that skip the job would occupy their threads for over a minute. */
-    private final Example hourly = new Example("backup", Manual.replace("ofSeconds(10)", "ofMillis(100)", options[2]),
+    private final Example hourly = new Example("backup",
+            Manual.replace("defaults()", "waiting(Duration.ofMillis(100))", options[2]),
             "\"backing up\"", "work.run()");
 
     /** Code that locks the key, and the expression in it that the work replaces. */
