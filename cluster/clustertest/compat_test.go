@@ -78,10 +78,10 @@ func recordSurface(t *testing.T, program string, routes []string) *surface {
 		"acquire other --lease 255s -o json", "acquire k --lease 15s --wait 0s", "keep k TOKEN -o json", "query k -o json",
 		"query free -o json", "locks -o json", "status -o json", "member list -o json", "ping -o json",
 		"version -o json", "snapshot save FILE -o json", "snapshot inspect FILE -o json",
-		"acquire brief --lease 10s", "break brief -o json", // which waits for the lease
 		"member promote n9", "lock x -- /no/such/program", "lock x -- /dev/null", "acquire", "serve --check-config")
 	c.awaitProtocol2()
 	s.recordVersion2()
+	s.recordLines(strings.NewReplacer(), "acquire brief --lease 10s", "break brief -o json") // a delayed release, of version 2
 	s.recordHTTP(leader, c.Others(leader)[0])
 	s.recordRoutes(leader)
 	s.recordMetrics(leader)

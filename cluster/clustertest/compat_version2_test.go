@@ -18,7 +18,7 @@ func (s *surface) recordVersion2() {
 		"acquire pool --limit 3 --lease 1h -o json", "acquire read --shared --lease 1h -o json", "query pool -o json",
 		"acquire pool --lease 15s --wait 0s -E 0", "lock pool --wait 0s -E 9 -- true", "lock once --at-least 1h -- true",
 		"lock once --wait 0s -- true", "keep pool TOKEN --lease 2h -o json", "break pool", "locks -o json",
-		"release pool TOKEN --after 1h -o json", "break pool --token TOKEN -o json", "status -o json",
+		"release pool TOKEN --after 1h -o json", "break pool --graceful=false --token TOKEN -o json", "status -o json",
 		"query pool --cluster-name another", "acquire pool --lease 15s --shared --limit 2")
 }
 
