@@ -41,6 +41,7 @@ type snapshotSummary struct {
 	LastToken uint64   `json:"last_token,string"`
 
 	LongestLeaseMS int64 `json:"longest_lease_ms"`
+	PauseLeftMS    int64 `json:"pause_left_ms,omitempty"`
 }
 
 func newInspect(env *cli.Env) *cobra.Command {
@@ -100,6 +101,7 @@ func inspect(d *cluster.Stopped, limit int, key string) *inspection {
 			sum.Locks = t.Len()
 			sum.LastToken = t.LastToken()
 			sum.LongestLeaseMS = t.LongestLease().Milliseconds()
+			sum.PauseLeftMS = t.PauseLeft().Milliseconds()
 		}
 		if s.Problem != nil {
 			sum.Problem = exit.OneLine(s.Problem)
@@ -139,6 +141,9 @@ func (v *inspection) lines() (lines []string) {
 			continue
 		}
 		lines = append(lines, fmt.Sprintf("snapshot %s: log index %d, %s, last token %d, members %s", s.ID, s.Index, plural.Count(s.Locks, "lock"), s.LastToken, strings.Join(s.Members, ", ")))
+		if s.PauseLeftMS > 0 {
+			lines = append(lines, fmt.Sprintf("  grants are paused for another %s", time.Duration(s.PauseLeftMS)*time.Millisecond))
+		}
 	}
 	lines = append(lines, fmt.Sprintf("log in %s: entries %d to %d\n", cmp.Or(v.LogStore, "-"), v.First, v.Last))
 	t := table.New("INDEX", "TERM", "WRITTEN", "CLOCK", "OPERATION", "TOKEN", "OUTCOME")
@@ -179,6 +184,13 @@ func (v *inspection) lines() (lines []string) {
 
 // describe summarizes an operation.
 func describe(o *cluster.Operation) string {
+	switch {
+	case o.Op == "pause" && o.DelayMS == 0:
+		return "end the pause"
+	case o.Op == "pause":
+		return fmt.Sprintf("pause grants for %s", time.Duration(o.DelayMS)*time.Millisecond)
+	}
+
 	text := o.Op
 	add := func(applies bool, format string, args ...any) {
 		if applies {
