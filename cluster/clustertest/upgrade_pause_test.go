@@ -4,10 +4,62 @@ package clustertest
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
+
+// TestStoredPause opens the paused data directories that testdata/upgrade/make.sh has written.
+func TestStoredPause(t *testing.T) {
+	t.Parallel()
+	archives, _ := filepath.Glob("testdata/upgrade/*-paused.tar.gz")
+	if len(archives) == 0 {
+		t.Fatal("no fixture has a pause")
+	}
+	for _, archive := range archives {
+		for _, place := range []string{"log", "snapshot"} {
+			t.Run(filepath.Base(archive)+"/"+place, func(t *testing.T) {
+				t.Parallel()
+				checkStoredPause(t, filepath.Join(unpack(t, archive), place), place == "snapshot")
+			})
+		}
+	}
+}
+
+func checkStoredPause(t *testing.T, dir string, isInSnapshot bool) {
+	var format []byte
+	if states, _ := filepath.Glob(filepath.Join(dir, "snapshots/*/state.bin")); len(states) > 0 {
+		format, _ = os.ReadFile(states[0])
+	}
+	if strings.HasPrefix(string(format), "hfsnap\x00\x04") != isInSnapshot {
+		t.Fatalf("the fixture's snapshot begins with %.8q", format)
+	}
+
+	c := New(t, 1)
+	shown := "pause grants for 3h0m0s"
+	if isInSnapshot {
+		shown = "grants are paused for another 2h59m"
+	}
+	if out := c.operate("inspect", dir); !strings.Contains(out, shown) {
+		t.Errorf("inspect does not say %q:\n%s", shown, out)
+	}
+
+	c.Nodes[0].Dir = dir
+	c.Nodes[0].Start()
+	leader := c.WaitReady()
+	left := time.Duration(leader.status().PauseLeftMS) * time.Millisecond
+	if left < 170*time.Minute || left > 3*time.Hour {
+		t.Errorf("the pause of three hours has %s left", left)
+	}
+	if locks := leader.Locks("").Locks; len(locks) != 1 || locks[0].Key != "kept" {
+		t.Errorf("the locks are %+v", locks)
+	}
+	c.runProgram(c.binary(), 73, "acquire", "free", "--lease", "1m")
+	c.operate("pause", "end")
+	c.operate("acquire", "free", "--lease", "1m")
+}
 
 // TestDowngradeAfterAPause gives a release the backup, the directories and the log of a cluster that has been paused.
 func TestDowngradeAfterAPause(t *testing.T) {

@@ -8,6 +8,9 @@
 # If the release has protocol version 2, the keys "snap/..." and "log/..." use all its features, and the
 # log also contains a restore. If it has "lock --once", completed.json lists the jobs that have a marker.
 #
+# If the release has "holdfast pause", NAME-paused.tar.gz contains two data directories with the lock "kept" and a pause
+# of three hours: log/ has the pause only in its log, and snapshot/ has it in a snapshot.
+#
 # NAME-setup.tar.gz contains prod/, as "holdfast setup" wrote it. Its keys are for tests only. If the release
 # can revoke credentials, prod/ has settings too, and leaked/ is a revoked directory of the client "billing".
 # If it has cluster.sh, that script has written prod/client-hosts.
@@ -49,7 +52,7 @@ version2() {
   as app release "$1/nightly" "$(token app "$1/nightly" --lease 15s)" --after 3h
   broken=$(token app "$1/broken" --lease 15s)
   as app release "$1/broken" "$broken" --after 3h
-  now=$("$bin" break --help | sed -n 's/^ *\(--now\) .*/\1/p') # up to 0.17, every break was immediate by default
+  now=$("$bin" break --help | sed -n 's/^ *\(--now\)$/\1/p') # up to 0.17, every break was immediate by default
   as app break "$1/broken" --token "$broken" ${now:+"$now"}
 }
 
@@ -80,6 +83,7 @@ stop() {
 has_version2() { "$bin" acquire --help | grep -q -e --shared; }
 has_once() { "$bin" lock --help | grep -q -e --once; }
 has_history() { "$bin" serve --help | grep -q -e --history-bytes; }
+has_pause() { "$bin" --help | grep -q '^ *pause '; }
 has_revoke() { "$bin" setup --help | grep -q -e --revoke; }
 
 for store in wal bolt; do
@@ -105,6 +109,21 @@ for store in wal bolt; do
   "$bin" snapshot inspect backup.tar -o json >backup.json
   tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-$store.tar.gz" -- *
 done
+
+if has_pause; then
+  mkdir "$tmp/paused" && cd "$tmp/paused"
+  store=wal
+  start
+  kept=$(token app kept --lease 255s)
+  as app pause 3h >/dev/null
+  stop
+  cp -pR n1 log
+  start
+  until ls n1/snapshots/*[0-9]/state.bin >/dev/null 2>&1; do as app keep kept "$kept" --lease 255s >/dev/null; done
+  stop
+  mv n1 snapshot
+  tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-paused.tar.gz" -- *
+fi
 
 if "$bin" setup --help >/dev/null 2>&1; then
   mkdir "$tmp/setup" && cd "$tmp/setup"
