@@ -65,6 +65,7 @@ type Node struct {
 	// Each part has its own state. See "Files" in doc.go.
 	identity  *replica.IdentityWriter
 	origin    *peers.OriginRecord
+	members   *peers.EverMembers
 	joiner    *joiner
 	readiness *readiness
 	replay    *replica.Replay
@@ -174,6 +175,10 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	n.members, err = peers.LoadEverMembers(n.store, n.cfg.peerAddrs(), n.log)
+	if err != nil {
+		return nil, err
+	}
 	report := peers.Report{Version: cmp.Or(opt.protocol, peers.ProtocolPause), HTTPAddr: cfg.AdvertiseHTTPAddr, TakesWaited: true}
 	n.protocols = peers.NewProtocols(n.replica.Self(), report, n.table, n.replica.Servers)
 
@@ -184,12 +189,12 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		}
 	}
 	n.openTransport(ln)
-	n.prober = peers.NewProber(&n.replica, n.stream, n.origin, n.monitor.record)
+	n.prober = peers.NewProber(&n.replica, n.stream, n.origin, n.members, n.monitor.record)
 	n.discovery = &discovery{cfg: &n.cfg, replica: &n.replica, stream: n.stream, prober: n.prober, others: n.others}
 	n.others.loadMarker()
 
 	n.assembleLeadership()
-	n.replica.OpenStateMachine(n.noteApplied)
+	n.replica.OpenStateMachine(n.noteApplied, n.members.NoteConfiguration)
 	return n, nil
 }
 
@@ -294,7 +299,7 @@ func (n *Node) newChanger(ctx context.Context) *membership.Changer {
 	return membership.NewChanger(ctx, membership.Config{
 		Self: n.id.Self, Listed: n.cfg.peerAddrs(), JoinTimeout: n.cfg.JoinTimeout,
 		Replica: &n.replica, Prober: n.prober, Protocols: n.protocols, Stream: n.stream, Dialer: n.dialer,
-		Log: n.log, Warnings: &n.warnings,
+		EverMembers: n.members, Log: n.log, Warnings: &n.warnings,
 	})
 }
 
@@ -329,6 +334,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(func() { n.identity.Run(n.ctx) })
 	n.spawn(func() { n.origin.Run(n.ctx, n.prober.Leader) })
+	n.spawn(func() { n.members.Run(n.ctx) })
 	n.spawn(func() { n.watchdog.Run(n.ctx) })
 	n.spawn(n.replica.Files().Run)
 	n.spawn(func() { replica.NewCompactor(&n.replica).Run(n.ctx, n.cfg.compactionInterval()) })

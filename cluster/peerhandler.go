@@ -55,6 +55,7 @@ func (h peerHandler) Probe() transport.ProbeResponse {
 	resp.Recovered = n.others.isRecovered()
 	resp.Cluster = n.replica.ClusterID()
 	resp.Origin = n.origin.Get()
+	resp.EverMembers = n.members.Report()
 
 	// A superseded node reports no leader, although raft still makes a recovered node the leader of its cluster of one.
 	if addr, id := n.replica.Leader(); !n.others.isSuperseded() {

@@ -35,11 +35,12 @@ type Config struct {
 	Listed      map[string]string // the peer list, by node ID
 	JoinTimeout time.Duration     // limit for one step of a change
 
-	Replica   *replica.Replica
-	Prober    *peers.Prober
-	Protocols *peers.Protocols
-	Stream    *transport.Stream
-	Dialer    *tcp.Dialer // the one that Stream uses
+	Replica     *replica.Replica
+	Prober      *peers.Prober
+	Protocols   *peers.Protocols
+	EverMembers *peers.EverMembers
+	Stream      *transport.Stream
+	Dialer      *tcp.Dialer // the one that Stream uses
 
 	Log      *slog.Logger
 	Warnings *logging.Limiter

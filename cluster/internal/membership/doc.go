@@ -9,12 +9,13 @@
 //
 // Each join request takes one step. The leader:
 //
-//   - adds a fresh node that is in its own peer list;
+//   - adds a fresh node that is in its own peer list, and whose ID has never been a member (see [peers.EverMembers]);
 //   - adds a fresh node that has a member's node ID and answers at that member's address, and removes the
 //     old incarnation;
 //   - requires "member replace" if that node is at another address, as the old one may still exist;
 //   - requires "member add" for any other fresh node, and for a data directory that was removed from the
-//     cluster, even if it is listed.
+//     cluster. A removed node thus stays out with or without its data, even if it is listed: its host may still have old
+//     access rules.
 //
 // A join has three steps: add as non-voter, remove the old incarnation, and promote once the applied index
 // is within [replica.InFlight] entries of what was committed up to a second earlier. A node ID thus never has two

@@ -60,6 +60,9 @@ func (m *Changer) admit(ctx context.Context, from serverid.Name, req transport.J
 	// The server is not in the configuration. See "Joining" in doc.go for who may join without an operator.
 	_, listed := m.cfg.Listed[from.Node]
 	req.Member = req.Member || m.removed[from.ID()]
+	if !req.Member && len(old) == 0 { // an empty data directory does not know that its node was removed
+		req.Member = m.wasMember(ctx, from.Node)
+	}
 	switch {
 	case req.Member: // it was removed on purpose: by an operator, or for its successor
 		m.recordPending(from, req)
@@ -79,6 +82,17 @@ func (m *Changer) admit(ctx context.Context, from serverid.Name, req transport.J
 		}
 	}
 	return transport.JoinResponse{State: transport.JoinNonvoter}, m.add(ctx, from, req.Addr, conf, index)
+}
+
+// wasMember reports whether a node ID that is not in the configuration has been in it before.
+func (m *Changer) wasMember(ctx context.Context, node string) bool {
+	// This leader may have received a snapshot in place of the node's whole membership, and not have probed since. An
+	// unlisted node needs an operator anyway, so its requests do not cost a round of probes each.
+	_, listed := m.cfg.Listed[node]
+	if listed && !m.cfg.EverMembers.Contains(node) {
+		m.cfg.Prober.OtherVoters(ctx, func(raft.ServerID) bool { return true }) // the answers are merged into EverMembers
+	}
+	return m.cfg.EverMembers.Contains(node)
 }
 
 // advance takes the next step for a server that is already in the configuration: it updates a changed

@@ -15,4 +15,9 @@
 // The origin changes at a bootstrap or a restore, on one node, and a Takeover follows both. The other nodes therefore
 // ask the leader after each Takeover. One that gets no answer learns the origin from its regular probes.
 // [OriginRecord] saves it in the data directory.
+//
+// # Former members
+//
+// A node learns [EverMembers] from each configuration that it applies. A snapshot skips configurations, so the node
+// also merges the set in each answer from its own cluster ID. A recovered cluster has a new ID, and starts a new set.
 package peers

@@ -24,12 +24,13 @@ type Prober struct {
 	replica *replica.Replica
 	stream  *transport.Stream
 	origin  *OriginRecord
+	members *EverMembers
 	onState func(raft.ServerID, *quorum.State)
 }
 
 // NewProber returns a Prober that passes the state in each answer to onState. An older release's state is nil.
-func NewProber(rp *replica.Replica, stream *transport.Stream, record *OriginRecord, onState func(raft.ServerID, *quorum.State)) *Prober {
-	return &Prober{replica: rp, stream: stream, origin: record, onState: onState}
+func NewProber(rp *replica.Replica, stream *transport.Stream, record *OriginRecord, members *EverMembers, onState func(raft.ServerID, *quorum.State)) *Prober {
+	return &Prober{replica: rp, stream: stream, origin: record, members: members, onState: onState}
 }
 
 // Result is the outcome of one probe.
@@ -39,7 +40,7 @@ type Result struct {
 	Err  error
 }
 
-// One probes a peer, and records its state and what it knows of this cluster's origin.
+// One probes a peer, and records its state and what it knows of this cluster's origin and former members.
 func (pr *Prober) One(ctx context.Context, p Peer) Result {
 	resp, err := pr.stream.Probe(ctx, p.ID, p.Addr)
 	if err != nil {
@@ -50,6 +51,7 @@ func (pr *Prober) One(ctx context.Context, p Peer) Result {
 	sameCluster := resp.Cluster.Known() && resp.Cluster == pr.replica.ClusterID()
 	if sameCluster {
 		pr.origin.Merge(resp.Origin)
+		pr.members.Merge(resp.EverMembers...)
 	}
 	return Result{Peer: p, Resp: resp}
 }

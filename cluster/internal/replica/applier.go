@@ -29,6 +29,9 @@ type Applier struct {
 	// restored is called when a snapshot was restored, on raft's FSM goroutine.
 	restored func(*raft.SnapshotMeta)
 
+	// configured is called with each committed configuration, on raft's FSM goroutine.
+	configured func(raft.Configuration)
+
 	// snapshotting is held while this node takes a snapshot and compacts its log, or installs the leader's.
 	snapshotting chan struct{}
 
@@ -139,6 +142,8 @@ func (a *Applier) Restore(rc io.ReadCloser) error {
 
 // recordConf keeps a committed configuration, unless a newer one is known.
 func (a *Applier) recordConf(c raft.Configuration, index uint64) {
+	a.configured(c)
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if index > a.confIndex {

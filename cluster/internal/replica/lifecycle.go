@@ -62,8 +62,8 @@ func (rp *Replica) Connect(stream *transport.Stream, t *transport.Transport) {
 }
 
 // OpenStateMachine prepares the lock table for raft. applied runs on raft's FSM goroutine after each batch of entries
-// and each restored snapshot, and must be cheap.
-func (rp *Replica) OpenStateMachine(applied func()) {
+// and each restored snapshot, and configured with each committed configuration in them. Both must be cheap.
+func (rp *Replica) OpenStateMachine(applied func(), configured func(raft.Configuration)) {
 	rp.sweeper = &PauseSweeper{rp: rp, wake: make(chan struct{}, 1)}
 	afterBatch := func() {
 		rp.sweeper.applied()
@@ -75,6 +75,7 @@ func (rp *Replica) OpenStateMachine(applied func()) {
 		applied:      afterBatch,
 		snapshotAt:   rp.store.SetSnapshotIndex,
 		restored:     rp.noteRestored,
+		configured:   configured,
 		snapshotting: make(chan struct{}, 1),
 	}
 }

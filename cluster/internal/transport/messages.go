@@ -77,6 +77,8 @@ type ProbeResponse struct {
 	Recovered bool              `json:"recovered,omitempty"` // its directory is from a recovery, and has not served yet
 	Origin    origin.Origin     `json:"origin,omitzero"`     // of its cluster
 
+	EverMembers []string `json:"ever_members,omitempty"` // node IDs that it knows to be or to have been members of its cluster
+
 	State         *quorum.State         `json:"state,omitempty"`         // nil = an older release
 	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release
 }
