@@ -367,8 +367,9 @@ func (j *joiner) joinOnce(ctx context.Context, probes []probeResult) string {
 
 	j.removed.Store(resp.State == transport.JoinRemoved)
 	switch resp.State {
-	case transport.JoinRemoved:
-		return fmt.Sprintf("an operator: this node was removed from the cluster: stop it, or add it again with 'holdfast member add %s'", n.cfg.NodeID)
+	case transport.JoinRemoved: // the command fails on this node, because the leader accepts forwarded changes only from members
+		return fmt.Sprintf("an operator: this node was removed from the cluster: stop it, or add it again with 'holdfast member add %s' on a member, such as %s",
+			n.cfg.NodeID, name.Node)
 	case transport.JoinVoter:
 		return "the leader's log, to become a voting member"
 	case transport.JoinNonvoter:

@@ -206,7 +206,7 @@ func assessHealth(o Overview, known quorum.View) Health {
 
 	switch {
 	case o.Status.Role == string(cluster.RoleRemoved):
-		return Health{"bad", "This node was removed", "It serves no clients. Stop it, or add it again: holdfast member add " + o.Status.Node}
+		return Health{"bad", "This node was removed", "It serves no clients. Stop it, or add it again on a member: holdfast member add " + o.Status.Node}
 	case o.Status.Role == string(cluster.RoleSuperseded):
 		return Health{"bad", "This node is superseded", "It neither votes nor grants locks."}
 	case voters == 0:
