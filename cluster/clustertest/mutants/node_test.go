@@ -2,6 +2,24 @@ package mutants
 
 // Each comment states what a user would suffer.
 var nodeMutants = []mutant{
+	// A removed host votes again, and admits clients that have been revoked since.
+	{"a removed node rejoins with an empty disk", "cluster/internal/membership/join.go",
+		"req.Member = m.wasMember(ctx, from.Node)", "",
+		"./cluster", "TestRemovedNodeStaysOutWithAnEmptyDisk"},
+	{"a restart forgets the former members", "cluster/node.go",
+		"n.spawn(func() { n.members.Run(n.ctx) })", "",
+		"./cluster", "TestRemovedNodeStaysOutWithAnEmptyDisk"},
+	{"a new disk does not learn the former members", "cluster/internal/peers/prober.go",
+		"pr.members.Merge(resp.EverMembers...)", "",
+		"./cluster", "TestRemovedNodeStaysOutWithAnEmptyDisk"},
+	{"a leader admits a node without asking its peers", "cluster/internal/membership/join.go",
+		"if listed && !m.cfg.EverMembers.Contains(node) {", "if listed && false {",
+		"./cluster", "TestLeaderThatMissedAMemberAsksItsPeers"},
+	// A node whose disk has died stays out until an operator notices.
+	{"a member with a new disk counts as removed", "cluster/internal/membership/join.go",
+		"if !req.Member && len(old) == 0 {", "if !req.Member {",
+		"./cluster", "TestRemovedNodeStaysOutWithAnEmptyDisk"},
+
 	// After a leader's clock was ahead, a restored cluster issues tokens that a resource has seen.
 	{"a restore leaves no gap", "cluster/node_restore.go",
 		"m.Taken, wallClock())", "m.Taken, wallClock())*0 + table.LastToken()",
