@@ -111,7 +111,8 @@ func newMemberAdd(env *cli.Env) *cobra.Command {
 		Long: `Add a running node to the cluster and show its progress. It is a non-voter until
 it has caught up. PEER-ADDRESS is not needed if the node was started with this
 cluster in its --peers, because it has then already requested to join. A node
-that was removed can be added again with its data. The default peer port is 7421.
+that was removed needs this command, with or without its data. The default peer
+port is 7421.
 
 Grow the cluster two nodes at a time: two members tolerate no failure, like one,
 and four tolerate one failure, like three.`,
@@ -164,12 +165,9 @@ func newMemberRemove(env *cli.Env) *cobra.Command {
 remaining reachable members would not form a quorum. If the member is the
 leader, it transfers leadership first.
 
-A removed node stays out, even after a restart, until "member add" adds it
-again. If its data directory is deleted it counts as a new node, and rejoins
-automatically if the other nodes list it in --peers. It then enforces its own,
-possibly outdated access rules. To retire a node, disable its service, take it
-out of --peers on the other nodes, and restart those one at a time. With fewer
-than three voters left, such a restart interrupts the service.`,
+A removed node stays out until "member add" adds it again, even if it returns
+with an empty data directory. A node that has only lost its disk need not be
+removed: see "member replace".`,
 		Args: cli.ExactArgs("NODE"),
 	}
 	return memberChange(env, cmd, (*adminclient.Client).RemoveMember)
