@@ -18,6 +18,7 @@ type securityConfig struct {
 	accessFile          string
 	certOrSecret        bool
 	profiles            bool
+	insecure            bool
 
 	reloader  secure.Keeper
 	adminPort *secure.Port   // nil = plain HTTP
@@ -30,6 +31,7 @@ func securitySettings(t *settings.Table, c *serveConfig) {
 	s := &c.security
 	s.minVersion = "1.3"
 	t.Group("Security")
+	t.Bool(&s.insecure, "insecure", "Let the client, HTTP and peer ports listen beyond loopback without authentication. Any host that reaches them can then take or release any lock, and read all locks on the admin port. No effect if the client and peer ports both authenticate")
 	for _, p := range []struct {
 		name, ca string
 		files    *secure.Files
@@ -128,23 +130,4 @@ func (c *serveConfig) peerCertificateWarnings() []string {
 	}
 	return []string{fmt.Sprintf("peers would refuse --peer-tls-cert: %v; it needs serverAuth, clientAuth, "+
 		"this node's host in --peers and an issuer in --peer-tls-ca", err)}
-}
-
-// warnIfExposed logs a warning for each port that other machines can use without authentication.
-func (c *serveConfig) warnIfExposed(log *slog.Logger) {
-	if c.frontend.Access == nil && (c.frontend.TLS == nil || !c.frontend.TLS.Asks()) {
-		const risk = " port is unauthenticated: any host that reaches it can acquire any lock; set --client-tls-ca or --access-file"
-		if !isLoopback(c.clientAddr) {
-			log.Warn("client"+risk, "addr", c.clientAddr)
-		}
-		if c.httpAddr != "" && !isLoopback(c.httpAddr) {
-			log.Warn("HTTP"+risk, "addr", c.httpAddr)
-		}
-	}
-	if c.security.access == nil && (c.security.adminPort == nil || !c.security.adminPort.Asks()) && c.adminChanges == changesAny && !isLoopback(c.adminAddr) {
-		log.Warn("admin port is unauthenticated: any host that reaches it can break locks and remove members; set --admin-tls-ca or --access-file", "addr", c.adminAddr)
-	}
-	if c.node.PeerTLS == nil && !isLoopback(c.node.PeerAddr) {
-		log.Warn("peer port is unauthenticated: any host that reaches it can impersonate a node; set --peer-tls-cert, --peer-tls-key and --peer-tls-ca", "addr", c.node.PeerAddr)
-	}
 }

@@ -30,9 +30,12 @@ func newServe(env *cli.Env) *cobra.Command {
 		Short: "Run one node of a cluster",
 		Long: `Run one node of a cluster until SIGINT or SIGTERM.
 
-Give every node the same --peers. See "holdfast help configuration" for
-environment variables and the configuration file.`,
-		Example: `  holdfast serve --node-id n1 --data-dir /var/lib/holdfast \
+Give every node the same --peers. A client, HTTP or peer port beyond loopback
+needs authentication, which "holdfast setup" configures, or --insecure. See
+"holdfast help configuration" for environment variables and the configuration
+file.`,
+		Example: `  holdfast serve --config /etc/holdfast/holdfast.yaml
+  holdfast serve --insecure --node-id n1 --data-dir /var/lib/holdfast \
     --client-addr 10.0.0.1:7420 --peer-addr 10.0.0.1:7421 \
     --peers n1=10.0.0.1:7421,n2=10.0.0.2:7421,n3=10.0.0.3:7421`,
 		Args:        cli.ExactArgs(),
@@ -71,6 +74,9 @@ environment variables and the configuration file.`,
 		plain := cfg.log.New(out, env.InJournal())
 		logger := plain.With("node", cfg.node.NodeID)
 		if err := cfg.security.open(&cfg, logger); err != nil {
+			return err
+		}
+		if err := cfg.checkExposure(cmd.Context(), net.DefaultResolver.LookupIP); err != nil {
 			return err
 		}
 		warnings = append(warnings, cfg.peerCertificateWarnings()...)
@@ -123,7 +129,6 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	if n == nil {
 		return err
 	}
-	cfg.warnIfExposed(log)
 	if err := n.Start(ln); err != nil {
 		return exit.Errorf(exit.Failed, "%v", err)
 	}

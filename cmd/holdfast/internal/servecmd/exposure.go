@@ -1,0 +1,80 @@
+package servecmd
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+)
+
+// authenticatesClients reports whether the client and HTTP ports require credentials. The answer holds until the node
+// stops, because a reload keeps the previous CA or rules if their file is missing or invalid.
+func (s *securityConfig) authenticatesClients() bool { return s.client.CA != "" || s.accessFile != "" }
+
+// authenticatesPeers reports whether the peer port requires mutual TLS.
+func (s *securityConfig) authenticatesPeers() bool { return s.peer.CA != "" }
+
+// checkExposure refuses a client, HTTP or peer port that other machines could use without credentials, unless
+// --insecure is set. It reads no file.
+func (c *serveConfig) checkExposure(ctx context.Context, lookup lookupFunc) error {
+	s := &c.security
+	if s.insecure {
+		return nil
+	}
+
+	const forClients = "--client-tls-ca or --access-file"
+	var exposed, remedies []string
+	for _, p := range []struct {
+		name, addr, remedy string
+		authenticates      bool
+	}{
+		{"client", c.clientAddr, forClients, s.authenticatesClients()},
+		{"HTTP", c.httpAddr, forClients, s.authenticatesClients()},
+		{"peer", c.node.PeerAddr, "--peer-tls-cert, --peer-tls-key and --peer-tls-ca", s.authenticatesPeers()},
+	} {
+		if p.addr == "" || p.authenticates || listensOnLoopback(ctx, lookup, p.addr) {
+			continue
+		}
+		exposed = append(exposed, fmt.Sprintf("the %s port (%s)", p.name, p.addr))
+		remedies = append(remedies, p.remedy)
+	}
+	if len(exposed) == 0 {
+		return nil
+	}
+
+	return exit.Configf(`%s would listen beyond loopback without authentication, so any host could take or release any lock: `+
+		`secure the cluster with "holdfast setup", or set %s; if you trust every host that can connect, set --insecure (HOLDFAST_INSECURE=true)`,
+		strings.Join(exposed, " and "), strings.Join(slices.Compact(remedies), ", and "))
+}
+
+// listensOnLoopback reports whether only this machine can reach a listener on addr. A host name counts if it resolves,
+// and only to loopback addresses.
+func listensOnLoopback(ctx context.Context, lookup lookupFunc, addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	if host == "" || host == "localhost" || net.ParseIP(host) != nil {
+		return isLoopback(addr)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	ips, err := lookup(ctx, "ip", host)
+	reachable := slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.IsLoopback() })
+	return err == nil && len(ips) > 0 && !reachable
+}
+
+// CheckExposure returns the error with which "holdfast serve" would refuse these settings because a port lacks
+// authentication, or because they are invalid. It does not read the files that they name.
+func CheckExposure(ctx context.Context, from settings.Sources) error {
+	var c serveConfig
+	if err := serveSettings(&c).Load(from); err != nil {
+		return err
+	}
+	if err := c.finish(); err != nil {
+		return err
+	}
+	return c.checkExposure(ctx, net.DefaultResolver.LookupIP)
+}
