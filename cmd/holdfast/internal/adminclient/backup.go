@@ -38,7 +38,7 @@ func (c *Client) ReportSaved(ctx context.Context, m backup.Manifest) {
 	wg.Wait()
 }
 
-// fromBestNode calls fetch for one node after another until one is available: the leader, then followers
+// fromBestNode calls fetch for one node after another until one is available and accepts the sender: the leader, then followers
 // of a leader, then the rest, each by highest applied index. A partitioned node has stale state, so current
 // reports whether the source was the leader or one of its followers.
 func (c *Client) fromBestNode(ctx context.Context, fetch func(NodeStatus) (backup.Manifest, error)) (m backup.Manifest, current bool, err error) {
@@ -50,17 +50,21 @@ func (c *Client) fromBestNode(ctx context.Context, fetch func(NodeStatus) (backu
 	slices.SortStableFunc(statuses, func(a, b NodeStatus) int {
 		return cmp.Or(rank(a)-rank(b), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(b.LastIndex, a.LastIndex))
 	})
-	var unavailable error // of the best node, which says most about what to do
+	var unavailable, forbidden error // of the best node, which says most about what to do
 	for _, s := range statuses {
-		if m, err = fetch(s); err == nil {
+		m, err = fetch(s)
+		switch {
+		case err == nil:
 			return m, s.HasLeader(), nil
-		}
-		if !errors.Is(err, ErrUnavailable) {
+		case errors.Is(err, ErrForbidden): // the node on this machine may still serve it
+			forbidden = cmp.Or(forbidden, err)
+		case errors.Is(err, ErrUnavailable):
+			unavailable = cmp.Or(unavailable, err)
+		default:
 			return m, false, err
 		}
-		unavailable = cmp.Or(unavailable, err)
 	}
-	return m, false, unavailable
+	return m, false, cmp.Or(unavailable, forbidden)
 }
 
 // Download copies a node's backup to w, provided that the node still belongs to the cluster in its status.

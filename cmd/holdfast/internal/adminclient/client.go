@@ -117,7 +117,10 @@ func (c *Client) onLeader(ctx context.Context, change bool, f func(ctx context.C
 		retry := true
 		if err == nil {
 			c.pin(node)
-			retry, err = f(ctx, node.Endpoint)
+			err = c.reach(ctx, node, change, func(addr string) (err error) {
+				retry, err = f(ctx, addr)
+				return err
+			})
 		}
 		if err == nil || !retry || errors.Is(err, ErrRefused) || time.Now().After(end) {
 			return err
@@ -241,7 +244,7 @@ func (c *Client) read(ctx context.Context, path string, into any) error {
 			return nil
 		}
 		if !node.Replaying {
-			return c.readFrom(ctx, node.Endpoint, path, into)
+			return c.readNode(ctx, node, path, into)
 		}
 		err = Errorf(ErrUnavailable, "the leader, %s, is unreachable", node.Leader.Node)
 	}
@@ -258,7 +261,7 @@ func (c *Client) readAnyNode(ctx context.Context, path string, into any, noLeade
 
 	var unavailable error // of the best node, which says most about what to do
 	for _, s := range statuses {
-		err := c.readFrom(ctx, s.Endpoint, path, into)
+		err := c.readNode(ctx, s, path, into)
 		if err == nil || errors.Is(err, ErrRefused) {
 			return err
 		}

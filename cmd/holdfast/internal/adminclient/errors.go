@@ -59,10 +59,14 @@ func (e *Error) Unwrap() error { return e.Kind }
 
 // nodeError adds the node's address to the error of a request. Anything but a refusal is an outage.
 func nodeError(addr string, err error) error {
-	if errors.Is(err, ErrRefused) {
-		return Errorf(ErrRefused, "%s: %v", redact.URL(addr), err)
+	kind := ErrUnavailable
+	switch {
+	case errors.Is(err, ErrForbidden):
+		kind = ErrForbidden
+	case errors.Is(err, ErrRefused):
+		kind = ErrRefused
 	}
-	return Errorf(ErrUnavailable, "%s: %v", redact.URL(addr), err)
+	return Errorf(kind, "%s: %v", redact.URL(addr), err)
 }
 
 // refusalOf returns a refusal if the response rejects the credentials, the sender or the cluster, and

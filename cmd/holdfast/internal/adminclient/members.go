@@ -1,7 +1,9 @@
 package adminclient
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -121,5 +123,15 @@ func (c *Client) readMember(ctx context.Context, member, path string, into any) 
 	if via.Node != member && !slices.ContainsFunc(via.Members, func(m admin.Member) bool { return m.Node == member }) {
 		return Errorf(ErrUnavailable, "%q is not a member: see holdfast member list", member)
 	}
-	return c.readFrom(ctx, via.Endpoint, through(member)+path, into)
+
+	// Only the node on this machine may accept the sender, and a read is relayed at most once.
+	var refusal error
+	for _, s := range slices.Concat([]NodeStatus{via}, slices.DeleteFunc(nodes, func(s NodeStatus) bool { return s.Node == via.Node })) {
+		err := c.readFrom(ctx, s.Endpoint, through(member)+path, into)
+		if !errors.Is(err, ErrForbidden) {
+			return err
+		}
+		refusal = cmp.Or(refusal, err)
+	}
+	return refusal
 }
