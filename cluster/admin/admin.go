@@ -76,11 +76,17 @@ type Config struct {
 	// Addr is the advertised admin address, if any. A loopback listener accepts its host name in the
 	// Host header.
 	Addr string
-	// RemoteChanges accepts unauthenticated changes from other machines, not only from this one.
+	// Insecure lets anonymous callers on other machines read what those on this machine may read. Otherwise they
+	// get only the probes and the public routes.
+	Insecure bool
+	// RemoteChanges also lets them make changes, if the port has no authentication. It requires Insecure.
 	RemoteChanges bool
 	// TLS is the port's TLS configuration; nil means plain HTTP. If it has a CA, every route except the
 	// probes requires a certificate issued by that CA, or a secret.
 	TLS *secure.Port
+	// Issuers verify the callers' certificates if TLS has no CA. A member's certificate counts as a caller on this
+	// machine, and a client's has the rights that Access gives it.
+	Issuers secure.Issuers
 	// Access is the ACL that authorizes changes. If nil, a change is authorized by its source address
 	// or, with a CA, by its client certificate.
 	Access *secure.Access
@@ -122,8 +128,10 @@ type Server struct {
 // Serve wraps http.Server.Serve. While it runs, it samples the node for the rates and recent events of
 // the overview.
 func (s *Server) Serve(ln net.Listener) error {
-	if s.h.cfg.TLS != nil {
+	if s.h.readsNeedAuth() {
 		ln = s.h.cfg.TLS.Listener(ln)
+	} else {
+		ln = s.h.cfg.Issuers.Listener(ln, s.h.cfg.TLS)
 	}
 
 	done := make(chan struct{})
@@ -182,6 +190,7 @@ func New(cfg Config) (*Server, error) {
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          errorLog,
 		ConnState:         conns.state,
+		ConnContext:       withConn,
 	}}, nil
 }
 
@@ -206,13 +215,15 @@ type handler struct {
 	grants     grantCounts
 }
 
-// endpoint is one route and the query parameters that it accepts.
+// endpoint is one route and the query parameters that it accepts. Unless it is open or public, it refuses an anonymous
+// caller on another machine.
 type endpoint struct {
 	path       string
 	params     []string
 	serve      http.HandlerFunc
 	mutates    bool  // POST only
 	open       bool  // needs no credentials
+	public     bool  // has no key, value or token, and needs credentials only on a port with a CA
 	adminOnly  bool  // exposes tokens or process internals
 	needsQuery bool  // exposes what clients do; the handler filters it with queryFilter
 	maxBody    int64 // request body limit; 0 = maxBodyBytes
@@ -235,15 +246,15 @@ func (h *handler) endpoints() []endpoint {
 		{path: "/livez", params: []string{"verbose"}, serve: h.livez, open: true},
 		{path: "/readyz", params: []string{"verbose"}, serve: h.readyz, open: true},
 		{path: "/v1/leader", serve: h.leader, open: true},
-		{path: "/v1/status", serve: h.status},
-		{path: "/v1/members", serve: h.members},
-		{path: "/v1/quorum", serve: h.serveQuorum},
+		{path: "/v1/status", serve: h.status, public: true},
+		{path: "/v1/members", serve: h.members, public: true},
+		{path: "/v1/quorum", serve: h.serveQuorum, public: true},
 		{path: "/v1/overview", serve: h.overview},
 		{path: "/v1/locks", params: []string{"prefix", "after", "after_token", "limit"}, serve: h.locks},
 		{path: "/v1/identity", serve: h.identity},
-		{path: "/v1/settings", serve: h.settings},
+		{path: "/v1/settings", serve: h.settings, public: true},
 		{path: "/v1/digest", serve: h.digest},
-		{path: "/metrics", serve: metrics.ServeHTTP},
+		{path: "/metrics", serve: metrics.ServeHTTP, public: true},
 		{path: "/v1/snapshot", serve: h.save, adminOnly: true},
 		{path: "/v1/snapshot/saved", serve: h.backupSaved, mutates: true, adminOnly: true},
 		{path: restorePath, params: []string{"pause"}, serve: h.restore, mutates: true, maxBody: backup.MaxBytes},
@@ -256,6 +267,7 @@ func (h *handler) endpoints() []endpoint {
 func (h *handler) routes() http.Handler {
 	endpoints := h.endpoints()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = withTLS(r)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Cache-Control", "no-store")
 		if !web.ExpectedHost(r, h.cfg.Addr) {
@@ -292,8 +304,8 @@ func (h *handler) routes() http.Handler {
 
 		forOtherMember := member != "" && member != h.cfg.Node.Status().NodeID
 		if forOtherMember && !isRelayed(r) { // a read is relayed at most once
-			// The member checks the parameters, which depend on its version. Even a probe needs credentials,
-			// because it costs a connection.
+			// The member checks the parameters, which depend on its version. Even a probe is neither open nor
+			// public, because it costs a connection, and the member's own port may be out of the caller's reach.
 			e = endpoint{path: e.path, serve: func(w http.ResponseWriter, r *http.Request) { h.relay(w, r, member, route) }}
 		} else if e.path != "/metrics" && !checkParams(w, r, e.params) { // scrapers may add parameters of their own
 			return

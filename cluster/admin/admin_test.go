@@ -175,10 +175,17 @@ func (s *site) grant(stamp time.Duration, key string, lease time.Duration) {
 	s.apply(stamp, fsm.Op{Kind: fsm.KindGrant, Key: key, Owner: 1<<63 + 1, Lease: lease, Label: "web/<7>", Addr: "10.1.1.1:4000"})
 }
 
+// localRequest returns a request from the node's own machine.
+func localRequest(method, target string, body io.Reader) *http.Request {
+	r := httptest.NewRequest(method, target, body)
+	r.RemoteAddr = here
+	return r
+}
+
 func (s *site) do(method, target string) (int, string, http.Header) {
 	s.t.Helper()
 	rec := httptest.NewRecorder()
-	s.srv.Handler.ServeHTTP(rec, httptest.NewRequest(method, target, nil))
+	s.srv.Handler.ServeHTTP(rec, localRequest(method, target, nil))
 	body, err := io.ReadAll(rec.Result().Body)
 	if err != nil {
 		s.t.Fatal(err)

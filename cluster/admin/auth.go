@@ -22,8 +22,8 @@ func (h *handler) readsNeedAuth() bool { return h.cfg.TLS != nil && h.cfg.TLS.As
 // identify returns the client's identity: the name in its certificate or the owner of its secret. It
 // returns "" if the request has no credentials and an error if they are invalid.
 func (h *handler) identify(r *http.Request) (string, error) {
-	if who, ok := r.Context().Value(relayedIdentity{}).(string); ok {
-		return who, nil // the relaying member has authenticated the client
+	if read, ok := r.Context().Value(relayedKey{}).(relayedRead); ok {
+		return read.Identity, nil // the relaying member has authenticated the client
 	}
 
 	// A secret takes precedence over a cookie, and a cookie over a certificate.
@@ -33,10 +33,7 @@ func (h *handler) identify(r *http.Request) (string, error) {
 	case signedIn != "" && !given:
 		return signedIn, nil
 	case h.cfg.Access == nil || !given:
-		if h.cfg.TLS == nil {
-			return "", nil
-		}
-		return h.cfg.TLS.Identity(r.TLS)
+		return h.certifiedName(r)
 	case r.TLS == nil && !h.cfg.PlainSecrets && !isLocal(r):
 		return "", errors.New("secret was sent over an unencrypted connection (use TLS, and replace the secret)")
 	}
@@ -47,18 +44,38 @@ func (h *handler) identify(r *http.Request) (string, error) {
 	return "", errors.New("unknown secret")
 }
 
+// certifiedName returns the identity in the request's certificate, or "". On a port without a CA, only a client's
+// certificate that the access file lists has one.
+func (h *handler) certifiedName(r *http.Request) (string, error) {
+	if h.readsNeedAuth() {
+		return h.cfg.TLS.Identity(r.TLS)
+	}
+	if h.cfg.Access == nil || h.cfg.Issuers.Client == nil {
+		return "", nil
+	}
+
+	who, err := h.cfg.Issuers.Client.Identity(r.TLS)
+	if err != nil || !h.cfg.Access.Knows(who) {
+		return "", nil // it may still be a member's certificate
+	}
+	return who, nil
+}
+
 // admit reports whether a request may reach an endpoint; if not, it has written the response. The
 // probes are always open, because supervisors have no certificate.
 func (h *handler) admit(w http.ResponseWriter, r *http.Request, e *endpoint) bool {
-	if !h.authEnabled() || e.open {
+	if e.open {
 		return true
 	}
 
 	who, err := h.identify(r)
-	needsIdentity := e.adminOnly || e.needsQuery || h.readsNeedAuth()
+	needsRights := h.authEnabled() && (e.adminOnly || e.needsQuery)
+	needsIdentity := h.readsNeedAuth() || needsRights || (!e.public && h.isStranger(r))
 	switch {
 	case err != nil:
 		h.unauthorized(w, err.Error())
+	case who == "" && needsIdentity && !h.authEnabled():
+		h.refuseStranger(w, e.path)
 	case who == "" && needsIdentity:
 		fromBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
 		if e.isPlainRead() && fromBrowser {
@@ -95,12 +112,13 @@ func (h *handler) mayQueryAny(r *http.Request) bool {
 	return h.cfg.Access.Administers(who) || h.cfg.Access.MayAny(who, secure.Query)
 }
 
-// keyFilter returns a predicate for the keys that the client may see. If the port does not require
-// authentication for reads, all keys are visible. Otherwise the client sees the keys that --access-file
+// keyFilter returns a predicate for the keys that the client may see. If it could read without an
+// identity, all keys are visible. Otherwise the client sees the keys that --access-file
 // lets it query or break.
 func (h *handler) keyFilter(r *http.Request) func(key string) bool {
 	all := func(string) bool { return true }
-	if h.cfg.Access == nil || !h.readsNeedAuth() {
+	needsIdentity := h.readsNeedAuth() || h.isStranger(r)
+	if h.cfg.Access == nil || !needsIdentity {
 		return all
 	}
 

@@ -182,6 +182,7 @@ func TestRemoteAndBrowserChangesAreRejected(t *testing.T) {
 	if len(s.node.asked) != 1 {
 		t.Errorf("asked: %v", s.node.asked)
 	}
+	s.srv.h.cfg.Insecure = true
 	s.srv.h.cfg.RemoteChanges = true
 	if code, body := s.post("/v1/members/remove", `{"node":"n2"}`, "10.0.0.9:999"); code != 200 {
 		t.Errorf("allowed from anywhere: %d %s", code, body)

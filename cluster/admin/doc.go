@@ -39,6 +39,8 @@
 //
 // # Invariants
 //
+//   - A route refuses an anonymous caller on another machine unless it is marked open or public, or
+//     Config.Insecure is set. Both ends of a relayed read check that.
 //   - A read changes nothing, never waits for Raft and holds no lock that the state machine needs.
 //     It scans a copy-on-write snapshot of the lock table.
 //   - Until the node has replayed its log, its table is incomplete, and no route or page lists what is in it

@@ -2,17 +2,19 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"mime"
 	"net"
 	"net/http"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
 // Access control without authentication. If the port authenticates clients (auth.go), the identity
-// decides. Otherwise the only protection is the listen address, and by default changes are accepted
-// only from this machine. A browser on the operator's machine could bypass that in two ways, DNS
-// rebinding and cross-site request forgery; web.ExpectedHost and authorize block them.
+// decides. Otherwise the sender's origin does: by default, locks are shown and changes are accepted
+// only on this machine and to members. A browser on the operator's machine could bypass that in two ways,
+// DNS rebinding and cross-site request forgery; web.ExpectedHost and authorize block them.
 
 // operator is the sender of a change.
 type operator struct {
@@ -47,7 +49,7 @@ func (h *handler) authorize(w http.ResponseWriter, r *http.Request, content stri
 		writeError(w, http.StatusForbidden, "changes are not accepted from web pages: use the holdfast command")
 	case kind != content:
 		writeError(w, http.StatusUnsupportedMediaType, "unsupported content type: send the header Content-Type: %s", content)
-	case localOnly && !isLocal(r):
+	case localOnly && !h.countsAsLocal(r):
 		writeError(w, http.StatusForbidden, "changes are accepted from this machine only: run the command on node %s, or start the nodes with --admin-changes any", h.cfg.Node.Status().NodeID)
 	default:
 		return who, true
@@ -58,11 +60,65 @@ func (h *handler) authorize(w http.ResponseWriter, r *http.Request, content stri
 // maxOperatorName limits the length of a self-reported operator name, in bytes.
 const maxOperatorName = 200
 
+// countsAsLocal reports whether a request comes from this machine or with a member's peer certificate. For a relayed
+// read, the relaying member has decided that.
+func (h *handler) countsAsLocal(r *http.Request) bool {
+	if read, ok := r.Context().Value(relayedKey{}).(relayedRead); ok {
+		return read.Local
+	}
+	if isLocal(r) {
+		return true
+	}
+	if r.TLS == nil {
+		return false
+	}
+
+	var hosts []string
+	for _, m := range h.cfg.Node.Status().Members {
+		host, _, _ := net.SplitHostPort(m.PeerAddr)
+		hosts = append(hosts, host)
+	}
+	return h.cfg.Issuers.IsMember(r.TLS, hosts)
+}
+
+// isStranger reports whether the sender needs an identity to read more than the public routes.
+func (h *handler) isStranger(r *http.Request) bool { return !h.cfg.Insecure && !h.countsAsLocal(r) }
+
+// refuseStranger tells a stranger how to get in, on a port that knows no identities.
+func (h *handler) refuseStranger(w http.ResponseWriter, path string) {
+	ways := "run the command on a node, or forward a port to one"
+	if h.cfg.Issuers.Peer != nil {
+		ways += "; or use TLS with a member's peer certificate (--tls-ca, --tls-cert and --tls-key)"
+	}
+	writeError(w, http.StatusForbidden, "%s is not open to other machines: %s; or give the nodes --access-file or --admin-tls-ca, "+
+		"and send credentials", path, ways)
+}
+
+// connKey is the context key of a request's connection.
+type connKey struct{}
+
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// withTLS sets the TLS state of a request that has reached a plain port with TLS.
+func withTLS(r *http.Request) *http.Request {
+	conn, _ := r.Context().Value(connKey{}).(net.Conn)
+	state := secure.StateOf(conn)
+	if state == nil {
+		return r
+	}
+	secured := *r
+	secured.TLS = state
+	return &secured
+}
+
 // isLocal reports whether a request comes from this machine: over loopback, or with the same IP address
 // at both ends, as when a command runs on a node whose --admin-addr is not loopback.
 func isLocal(r *http.Request) bool {
 	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"} {
-		if r.Header.Get(name) != "" {
+		// An empty header counts too: a caller can send one ahead of the line that the proxy adds.
+		if len(r.Header.Values(name)) > 0 {
 			return false // a local proxy forwarded it, so the client may be anywhere
 		}
 	}

@@ -12,7 +12,7 @@ func TestRequestsForAnotherClusterAreRefused(t *testing.T) {
 	s := newSite(t)
 	for _, e := range s.srv.h.endpoints() {
 		for _, header := range [][2]string{{ClusterHeader, "staging"}, {ClusterIDHeader, "0022"}} {
-			req := httptest.NewRequest(http.MethodGet, e.path, strings.NewReader(`{"node":"n2","key":"k","token":"7"}`))
+			req := localRequest(http.MethodGet, e.path, strings.NewReader(`{"node":"n2","key":"k","token":"7"}`))
 			if e.mutates {
 				req.Method = http.MethodPost
 			}

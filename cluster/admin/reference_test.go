@@ -45,6 +45,8 @@ func TestRoutesAreDocumented(t *testing.T) {
 			access = "admin read"
 		case e.needsQuery:
 			access = "query"
+		case e.public:
+			access = "public"
 		case e.open:
 			access = "open"
 		}

@@ -29,10 +29,11 @@ const (
 type relayedRead struct {
 	URL      string `json:"read"`
 	Identity string `json:"identity"` // as authenticated by the relaying node; empty if none
+	Local    bool   `json:"local"`    // the caller counts as local at the relaying node
 }
 
-// relayedIdentity is the context key of a relayed read's Identity.
-type relayedIdentity struct{}
+// relayedKey is the context key of a request's relayedRead.
+type relayedKey struct{}
 
 // relayedResponse records the response to a relayed read.
 type relayedResponse struct {
@@ -92,7 +93,7 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 	}
 
 	target := url.URL{Path: route, RawQuery: r.URL.RawQuery}
-	request, _ := json.Marshal(relayedRead{target.RequestURI(), who}) // it has only strings
+	request, _ := json.Marshal(relayedRead{target.RequestURI(), who, h.countsAsLocal(r)}) // it has only strings and a bool
 	answer, err := h.has.relay.RelayTo(ctx, member, request)
 
 	var res relayedResponse
@@ -115,7 +116,7 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 // endpoint checks the client's permissions as usual.
 func (h *handler) serveRelayed(ctx context.Context, from string, read relayedRead) *relayedResponse {
 	res := &relayedResponse{Headers: make(http.Header)}
-	ctx = context.WithValue(ctx, relayedIdentity{}, read.Identity)
+	ctx = context.WithValue(ctx, relayedKey{}, read)
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, read.URL, http.NoBody)
 	if err != nil {
 		writeError(res, http.StatusBadRequest, "decode relayed read: %v", err)
@@ -133,4 +134,4 @@ func (h *handler) serveRelayed(ctx context.Context, from string, read relayedRea
 }
 
 // isRelayed reports whether another member has relayed the request.
-func isRelayed(r *http.Request) bool { return r.Context().Value(relayedIdentity{}) != nil }
+func isRelayed(r *http.Request) bool { return r.Context().Value(relayedKey{}) != nil }

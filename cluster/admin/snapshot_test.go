@@ -15,7 +15,7 @@ import (
 func (s *site) saved() string {
 	s.t.Helper()
 	rec := httptest.NewRecorder()
-	s.srv.Handler.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, "/v1/snapshot", nil))
+	s.srv.Handler.ServeHTTP(rec, localRequest(http.MethodGet, "/v1/snapshot", nil))
 	if rec.Code != http.StatusOK {
 		s.t.Fatalf("%d %s", rec.Code, rec.Body)
 	}
@@ -65,7 +65,7 @@ func TestNothingToSave(t *testing.T) {
 	s := newSite(t)
 	s.node.status.ClusterID = ""
 	rec := httptest.NewRecorder()
-	s.srv.Handler.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, "/v1/snapshot", nil))
+	s.srv.Handler.ServeHTTP(rec, localRequest(http.MethodGet, "/v1/snapshot", nil))
 	if rec.Code != http.StatusServiceUnavailable {
 		t.Errorf("%d %s", rec.Code, rec.Body)
 	}

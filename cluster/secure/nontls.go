@@ -12,6 +12,9 @@ import (
 	"syscall"
 )
 
+// tlsHandshakeRecord is the first byte that a TLS client sends.
+const tlsHandshakeRecord = 0x16
+
 // hangups are the errors with which I/O fails after the peer has closed or reset the connection.
 var hangups = []error{io.EOF, syscall.ECONNRESET, syscall.ECONNABORTED, syscall.EPIPE}
 
@@ -36,10 +39,7 @@ type httpsConn struct {
 }
 
 func (c *httpsConn) Read(b []byte) (int, error) {
-	const (
-		tlsHandshakeRecord = 0x16
-		recordHeaderLen    = 5
-	)
+	const recordHeaderLen = 5
 
 	n, err := c.Conn.Read(b)
 	if n > 0 && !c.checked {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/httpapi"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/advisory"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/holds"
@@ -27,8 +28,8 @@ import (
 type Config struct {
 	Cluster  cluster.Config
 	FrontEnd frontend.Config // also the limits, TLS settings and access rules of the HTTP API
-	// Admin may be zero. Open sets its Node, Clients, Locks and Registry, and takes its Version, Addr, Access
-	// and PlainSecrets from the other parts. The node runs the reloader in Files, if there is one.
+	// Admin may be zero. Open sets its Node, Clients, Locks and Registry, and takes its Version, Addr, Access,
+	// Issuers and PlainSecrets from the other parts. The node runs the reloader in Files, if there is one.
 	Admin admin.Config
 	// Prefixes are the key prefixes that have metrics of their own.
 	Prefixes []holds.Prefix
@@ -93,6 +94,7 @@ func Open(cfg Config) (*Node, error) {
 	web.Version = cfg.Cluster.Version
 	web.Addr = cfg.Cluster.AdvertiseAdminAddr
 	web.Access = cfg.FrontEnd.Access
+	web.Issuers = secure.Issuers{Peer: cfg.Cluster.PeerTLS, Client: cfg.FrontEnd.TLS}
 	web.PlainSecrets = cfg.FrontEnd.PlainSecrets
 	web.Registry.MustRegister(&holds.Collector{
 		Prefixes: cfg.Prefixes, Ages: n.ages, FrontEnd: n.FrontEnd, Ready: member.Ready,

@@ -69,7 +69,9 @@ func (n *Node) configure(dir string, peers []cluster.Peer) {
 	member.AdvertiseClientAddr, member.AdvertiseAdminAddr, member.AdvertiseHTTPAddr = n.Client, n.Admin, n.HTTP
 	member.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&n.log, n.c.log), nil)) // the node adds its own ID
 	n.Config.FrontEnd.Logger = member.Logger.With("node", n.ID)
-	n.Config.Admin.Logger, n.Config.Admin.RemoteChanges = n.Config.FrontEnd.Logger, true
+	n.Config.Admin.Logger = n.Config.FrontEnd.Logger
+	n.Config.Admin.Insecure = true
+	n.Config.Admin.RemoteChanges = true
 	if n.c.pki != nil {
 		n.c.pki.secure(n)
 	}

@@ -18,6 +18,13 @@ func (s *securityConfig) authenticatesClients() bool { return s.client.CA != "" 
 // authenticatesPeers reports whether the peer port requires mutual TLS.
 func (s *securityConfig) authenticatesPeers() bool { return s.peer.CA != "" }
 
+// opensAdminPort reports whether the admin port serves anonymous callers on other machines. It does not on a node that
+// authenticates clients and peers, so that a leftover --insecure cannot undo TLS.
+func (s *securityConfig) opensAdminPort() bool {
+	isSecured := s.authenticatesClients() && s.authenticatesPeers()
+	return s.insecure && !isSecured
+}
+
 // checkExposure refuses a client, HTTP or peer port that other machines could use without credentials, unless
 // --insecure is set. It reads no file.
 func (c *serveConfig) checkExposure(ctx context.Context, lookup lookupFunc) error {

@@ -38,7 +38,7 @@ func securitySettings(t *settings.Table, c *serveConfig) {
 	}{
 		{"client", "CA for verifying client certificates (PEM); if unset, clients need no certificate", &s.client},
 		{"peer", "CA for verifying peer certificates (PEM); each must be valid for the node's host in --peers", &s.peer},
-		{"admin", "CA for verifying client certificates on the admin port (PEM), except for /livez, /readyz and /v1/leader; if unset, no certificate is needed", &s.admin},
+		{"admin", "CA for verifying client certificates on the admin port (PEM), except for /livez, /readyz and /v1/leader; if unset, other machines need credentials only for locks, backups and changes", &s.admin},
 	} {
 		t.String(&p.files.Cert, p.name+"-tls-cert", "file", fmt.Sprintf("Certificate for the %s port (PEM); enables TLS. Certificates, keys and CAs are reloaded when they change", p.name))
 		t.String(&p.files.Key, p.name+"-tls-key", "file", "Private key for --"+p.name+"-tls-cert (PEM)")

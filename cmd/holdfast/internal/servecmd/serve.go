@@ -195,7 +195,8 @@ func openNode(cfg *serveConfig, log *slog.Logger, signals chan os.Signal) (*node
 func (c *serveConfig) nodeConfig(log *slog.Logger) node.Config {
 	return node.Config{Cluster: c.node, FrontEnd: c.frontend, Prefixes: c.prefixes, Admin: admin.Config{
 		Logger: log, TLS: c.security.adminPort, Files: &c.security.reloader, Profiles: c.security.profiles,
-		RemoteChanges: c.adminChanges == changesAny, ReadyDelay: c.readyDelay, BackupMaxAge: c.backupMaxAge,
+		Insecure: c.security.opensAdminPort(), RemoteChanges: c.adminChanges == changesAny,
+		ReadyDelay: c.readyDelay, BackupMaxAge: c.backupMaxAge,
 	}}
 }
 

@@ -93,7 +93,7 @@ func nodeSettings(t *settings.Table, c *serveConfig) {
 	t.String(&c.node.PeerNamespace, "peer-namespace", "name", "Exchange no Raft traffic with, and never give way to, a peer that states another namespace, such as a copy of this cluster elsewhere in Kubernetes. A peer that states none is accepted. It is not stored, so it can change when all nodes restart together")
 	t.String(&c.adminAddr, "admin-addr", "host:port", "Listen address for the admin API (HTTP): health, status and metrics")
 	t.String(&c.httpAddr, "http-addr", "host:port", "Listen address for the HTTP API for locks, usually port 7423; off unless set. It has the client port's TLS settings, access rules and limits")
-	t.Choice(&c.adminChanges, "admin-changes", "Hosts that may change members, leadership and locks through the admin API without authenticating: this machine (local) or any host that reaches --admin-addr (any)", changesLocal, changesAny)
+	t.Choice(&c.adminChanges, "admin-changes", "Hosts that may change members, leadership and locks through the admin API without authenticating: this machine (local) or, where --insecure has effect, any host that reaches --admin-addr (any)", changesLocal, changesAny)
 	t.String(&c.node.AdvertiseClientAddr, "advertise-client-addr", "host:port", "Address that clients are redirected to; defaults to --client-addr, and is required if that is a wildcard address")
 	t.String(&c.node.AdvertisePeerAddr, "advertise-peer-addr", "host:port", "Address that the other nodes dial; defaults to this node's entry in --peers")
 	t.String(&c.node.AdvertiseAdminAddr, "advertise-admin-addr", "host:port", "Admin address that other nodes report for this node; defaults to --admin-addr")
