@@ -19,8 +19,8 @@ const (
 
 var (
 	errNoAuth    = refusal("NOAUTH Authentication required: send a holdfast secret as the password")
-	errUnchecked = refusef("the cluster checks no secrets, so any password would get the gateway's identity: " +
-		"give the nodes an --access-file, or start the gateway with --share-identity")
+	errUnchecked = refusef("the cluster checks no secrets, so any password would get in: give the nodes an --access-file, " +
+		"or start the gateway with --share-identity, and beyond loopback also with --listen-tls-ca or --insecure")
 )
 
 // A caller is the connections with the same secret and label. The cluster takes both from the session, so each caller
@@ -113,8 +113,9 @@ func (cs *callers) open(ctx context.Context, name callerName) (*client.Client, e
 		return cl, translate(err)
 	}
 
-	// A cluster that checks no secrets would give any password the gateway's identity. A made-up secret detects that.
-	if cs.cfg.Private && name.secret != "" && !cs.checksSecrets.Load() {
+	// A cluster that checks no secrets would let any password in. A made-up secret detects that. The health check,
+	// which has no secret, fails too, so that a gateway that can serve no one never becomes ready.
+	if cs.cfg.Private && !cs.checksSecrets.Load() {
 		cl, err := dial(secure.NewSecret())
 		if err == nil {
 			cl.Close()

@@ -35,7 +35,8 @@ const (
 type Config struct {
 	// Open connects to the cluster with the gateway's own options, followed by the given ones.
 	Open func(context.Context, ...client.Option) (*client.Client, error)
-	// Private means that Open presents credentials that callers must not borrow, so each needs a secret.
+	// Private means that each caller needs a secret that the cluster checks. Callers must not borrow the credentials
+	// that Open presents, nor reach a cluster without authentication.
 	Private        bool
 	PlainSecrets   bool          // accept passwords from other machines without TLS
 	TLS            *secure.Port  // nil means plain TCP

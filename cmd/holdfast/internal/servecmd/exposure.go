@@ -58,6 +58,26 @@ func (c *serveConfig) checkExposure(ctx context.Context, lookup lookupFunc) erro
 		strings.Join(exposed, " and "), strings.Join(slices.Compact(remedies), ", and "))
 }
 
+// needsSecrets reports whether each caller of a gateway must send a secret that the cluster checks. It refuses a
+// gateway beyond loopback whose settings leave other machines no way to authenticate, unless --insecure is set.
+func (c *gatewayConfig) needsSecrets(hasIdentity bool) (bool, error) {
+	guardsIdentity := hasIdentity && !c.shareIdentity
+	if guardsIdentity {
+		return true, nil
+	}
+	if c.insecure || c.files.CA != "" || listensOnLoopback(context.Background(), net.DefaultResolver.LookupIP, c.listen) {
+		return false, nil
+	}
+
+	acceptsSecrets := c.files.Given() || c.plainSecrets
+	if acceptsSecrets && !c.shareIdentity {
+		return true, nil
+	}
+	return false, exit.Configf("--listen is beyond loopback without authentication, so any host could take or release any lock: " +
+		"require certificates with --listen-tls-ca, or secrets with --listen-tls-cert and no --share-identity; " +
+		"if you trust every host that can connect, set --insecure (HOLDFAST_INSECURE=true)")
+}
+
 // listensOnLoopback reports whether only this machine can reach a listener on addr. A host name counts if it resolves,
 // and only to loopback addresses.
 func listensOnLoopback(ctx context.Context, lookup lookupFunc, addr string) bool {

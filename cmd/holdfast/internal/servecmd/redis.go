@@ -37,6 +37,7 @@ type gatewayConfig struct {
 	minVersion                                string
 	plainSecrets                              bool
 	shareIdentity                             bool
+	insecure                                  bool
 	maxConnections                            int
 	defaultTTL, commandTimeout, shutdownDelay time.Duration
 }
@@ -51,7 +52,8 @@ gateway serves nothing but locks. It has no state, so run as many as you like.
 
 A caller's password is its holdfast secret. If the gateway has a certificate or
 secret of its own, callers without a password are refused, unless
---share-identity is set.`,
+--share-identity is set. Beyond loopback, every caller needs a secret that the
+cluster checks or a certificate of --listen-tls-ca, unless --insecure is set.`,
 		Example: `  holdfast redis-gateway --listen 127.0.0.1:7424 \
     --endpoints 10.0.0.1:7420,10.0.0.2:7420,10.0.0.3:7420`,
 		Args: cli.ExactArgs(),
@@ -71,6 +73,7 @@ secret of its own, callers without a password are refused, unless
 	t.Choice(&cfg.minVersion, "listen-tls-min-version", "Minimum TLS version of Redis clients", "1.3", "1.2")
 	t.Bool(&cfg.plainSecrets, "plain-secrets", "Accept passwords that remote clients send without TLS")
 	t.Bool(&cfg.shareIdentity, "share-identity", "Let callers without a password act under the gateway's own --tls-cert or --secret-file")
+	t.Bool(&cfg.insecure, "insecure", "Let --listen serve other machines without a secret or a certificate, under --share-identity or for a cluster without authentication")
 	t.Int(&cfg.maxConnections, "max-connections", "Maximum number of Redis connections")
 	t.Duration(&cfg.defaultTTL, "default-ttl", "TTL for locks that have none, which must exceed the longest job; 0 refuses such locks")
 	t.Duration(&cfg.commandTimeout, "command-timeout", "Time to answer a plain DEL; keep it below the read timeout of drivers that resend. An acquire waits four times as long")
@@ -142,7 +145,14 @@ type Gateway struct {
 }
 
 func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *slog.Logger) (*Gateway, error) {
+	if err := checkListenAddr(cmp.Or(cfg.listenFlag, "--listen"), cfg.listen); err != nil {
+		return nil, err
+	}
 	own, err := dialer.Options()
+	if err != nil {
+		return nil, err
+	}
+	private, err := cfg.needsSecrets(dialer.HasIdentity())
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +160,7 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 		Open: func(ctx context.Context, opts ...client.Option) (*client.Client, error) {
 			return client.Open(ctx, dialer.Endpoints, slices.Concat(own, opts)...)
 		},
-		Private: dialer.HasIdentity() && !cfg.shareIdentity, PlainSecrets: cfg.plainSecrets,
+		Private: private, PlainSecrets: cfg.plainSecrets,
 		MaxConnections: cfg.maxConnections, CommandTimeout: cfg.commandTimeout, DefaultTTL: cfg.defaultTTL,
 		Version: env.Version, Logger: log,
 	}
@@ -170,9 +180,6 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 	ln, err := listenAt(cmp.Or(cfg.listenFlag, "--listen"), cfg.listen)
 	if err != nil {
 		return nil, err
-	}
-	if !isLoopback(cfg.listen) && !server.Private && cfg.files.CA == "" {
-		log.Warn("any host that reaches this port can acquire locks without a password, unless the cluster requires a secret", "addr", cfg.listen)
 	}
 	g := &Gateway{Server: redisgateway.New(server), URL: scheme + ln.Addr().String()}
 	admin := &http.Server{Handler: g.Handler(), ReadHeaderTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute}
@@ -198,10 +205,17 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 	return g, nil
 }
 
-func listenAt(flag, addr string) (net.Listener, error) {
+func checkListenAddr(flag, addr string) error {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		err = fmt.Errorf("%q: use host:port, such as 127.0.0.1:7424", addr)
-		return nil, exit.Configf("%s %v", flag, redact.AddressError(err, redact.NoPassword, addr))
+		return exit.Configf("%s %v", flag, redact.AddressError(err, redact.NoPassword, addr))
+	}
+	return nil
+}
+
+func listenAt(flag, addr string) (net.Listener, error) {
+	if err := checkListenAddr(flag, addr); err != nil {
+		return nil, err
 	}
 	ln, err := net.Listen("tcp", addr)
 	switch {
