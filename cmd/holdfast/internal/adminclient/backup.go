@@ -51,13 +51,20 @@ func (c *Client) fromBestNode(ctx context.Context, fetch func(NodeStatus) (backu
 		return cmp.Or(rank(a)-rank(b), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(b.LastIndex, a.LastIndex))
 	})
 	var unavailable, forbidden error // of the best node, which says most about what to do
+	var newest uint64                // the highest applied index of the nodes that forbid the sender
 	for _, s := range statuses {
+		// The caller has listed several nodes to get the best one's state, so a refusal must not yield a stale backup.
+		if !s.HasLeader() && s.AppliedIndex < newest {
+			continue
+		}
+
 		m, err = fetch(s)
 		switch {
 		case err == nil:
 			return m, s.HasLeader(), nil
 		case errors.Is(err, ErrForbidden): // the node on this machine may still serve it
 			forbidden = cmp.Or(forbidden, err)
+			newest = max(newest, s.AppliedIndex)
 		case errors.Is(err, ErrUnavailable):
 			unavailable = cmp.Or(unavailable, err)
 		default:
