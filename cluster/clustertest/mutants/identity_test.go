@@ -113,4 +113,20 @@ var identityMutants = []mutant{
 	{"the log of a moved directory is compacted", "cluster/internal/storage/snapshots.go",
 		"if err := p.checkDirectory(); err != nil {", "if err := p.checkDirectory(); err != nil && false {",
 		"./cluster/systemtest", "TestMovedDirectoryStaysComplete"},
+	// Any host lists the tokens of a cluster with mutual TLS.
+	{"strangers read every route", "cluster/admin/auth.go",
+		" || (!e.public && h.isStranger(r))", "",
+		"./cluster/admin", "TestStrangersGetOnlyPublicRoutes"},
+	// A node with --insecure lets any host read another member's locks.
+	{"a relayed read counts as local", "cluster/admin/origin.go",
+		"return read.Local", "return read.Local || true",
+		"./cluster/admin", "TestRelayKeepsTheCallersOrigin"},
+	// A removed node, or any server of the same CA, saves backups and breaks locks.
+	{"any node certificate counts as a member's", "cluster/secure/optional.go",
+		" && ValidFor(chain[0], hosts) == nil", "",
+		"./cluster/admin", "TestCertificatesOnAPortWithoutCA"},
+	// A leftover --insecure undoes TLS.
+	{"insecure opens the admin port of a secured node", "cmd/holdfast/internal/servecmd/exposure.go",
+		"s.insecure && !isSecured", "s.insecure && (!isSecured || true)",
+		"./cmd/holdfast/internal/servecmd", "TestInsecureOpensNothingOnASecuredNode"},
 }

@@ -258,8 +258,11 @@ func TestScriptMayDeclareMoreKeysThanItUses(t *testing.T) {
 
 func TestUncheckedPasswordDoesNotBorrowTheGatewaysIdentity(t *testing.T) {
 	virtual.Run(t, virtual.Config{Nodes: 1, TLS: true}, func(t *testing.T, c *virtual.Cluster) {
-		p := startGateway(t, c, "gateway", Config{Private: true, PlainSecrets: true}).dial()
-		p.play("AUTH anything -> -HOLDFAST the cluster checks no secrets…\nSET k a NX EX 5 -> -HOLDFAST the cluster checks no secrets…")
+		g := startGateway(t, c, "gateway", Config{Private: true, PlainSecrets: true})
+		if err := g.Ready(t.Context()); err != errUnchecked {
+			t.Errorf("a gateway that can serve no one reports %v", err)
+		}
+		g.dial().play("AUTH anything -> -HOLDFAST the cluster checks no secrets…\nSET k a NX EX 5 -> -HOLDFAST the cluster checks no secrets…")
 	})
 }
 
