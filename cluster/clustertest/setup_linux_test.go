@@ -73,8 +73,7 @@ func (p procedure) example(t *testing.T) string {
 // setupProcedures are in an order in which each builds on the ones before it.
 var setupProcedures = []procedure{
 	{"setup.md", "Write the files", "cp -r prod/clients/ops outdated"},
-	{"setup.md", "Start the nodes", ""},
-	{"setup.md", "Prevent a second cluster", `
+	{"setup.md", "Start the nodes", `
 grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml
 console 10.0.0.1 'sed -i "s/^# http-addr/http-addr/" /etc/holdfast/holdfast.yaml
 	echo "max-sessions: 999" >>/etc/holdfast/holdfast.yaml'`},

@@ -7,6 +7,40 @@ import "testing"
 // impatient precedes a call of cluster.sh that should not pause between its attempts.
 const impatient = `mkdir -p impatient; ln -sf /bin/true impatient/sleep; PATH=$PWD/impatient:$PATH `
 
+// TestBootWithoutVolumes hides the data of all nodes. They must wait, whichever copy of the directory is pushed, until the operator
+// forms a new cluster as the manual says.
+func TestBootWithoutVolumes(t *testing.T) {
+	t.Parallel()
+	if !inNetworkNamespace(t) {
+		return
+	}
+	h := startHosts(t, 1, 2, 3)
+	h.expect(0, "", shellBlocks(t, "setup.md", "Write the files")[0]+"cp -r prod older")
+	h.expect(0, "has formed", "for node in n3 n1 n2; do prod/cluster.sh start $node; done")
+
+	loseVolumes := func() {
+		for _, host := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"} {
+			h.on(host, 0, "", crash+newDisk)
+		}
+	}
+	allWait := func() {
+		h.eventually(69, `(?s)n1 is not ready: [^\n]*--join-only.*n2 is not ready: [^\n]*--join-only.*n3 is not ready: [^\n]*--join-only`,
+			"holdfast status")
+	}
+	loseVolumes()
+	h.expect(0, "no node is ready", impatient+"older/cluster.sh start")
+	allWait()
+
+	const page, heading = "setup.md", "Prevent a second cluster"
+	loseVolumes()
+	h.expect(0, "", "echo 'settings: {join-only: false}' >>prod/cluster.yaml; "+inlineCommand(t, page, heading, "start"))
+	h.expect(0, "", asOps+"holdfast status --wait 1m; sed -i /join-only/d prod/cluster.yaml; "+inlineCommand(t, page, heading, "push"))
+
+	loseVolumes()
+	h.expect(0, "", "prod/cluster.sh start")
+	allWait()
+}
+
 // TestScriptAfterMishaps runs the parts of cluster.sh that depend on the answers of real nodes.
 func TestScriptAfterMishaps(t *testing.T) {
 	t.Parallel()

@@ -38,12 +38,12 @@ func keepOldMajority(r *recoveryRun) {
 // All nodes have formed an empty cluster, and two still run it when the recovered node starts.
 func keepRecoveryBesideEmptyCluster(r *recoveryRun) {
 	r.follow(1, 2, 4)
-	r.expect(0, "", asOps+"sed -i /join-only/d prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
+	r.expect(0, "", asOps+"sed -i 's/join-only: true/join-only: false/' prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
 	r.on("10.0.0.1", 0, "", "systemctl stop holdfast; mv /var/lib/holdfast/recovered /var/lib/holdfast/aside.empty")
 	r.expect(69, "", asOps+"holdfast status --wait 1m\n"+r.steps[3]+"\n"+statusWait.ReplaceAllString(r.steps[5], "--wait 1s"))
 	r.eventually(69, `n1 +superseded`, "holdfast status")
 
-	r.expect(0, "", "echo '  join-only: true' >>prod/cluster.yaml")
+	r.expect(0, "", "sed -i /join-only/d prod/cluster.yaml")
 	r.keepSurvivor()
 	r.moveAside("10.0.0.2", "10.0.0.1")
 	r.moveAside("10.0.0.3", "10.0.0.1")

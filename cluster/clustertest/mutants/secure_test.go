@@ -30,4 +30,12 @@ var secureMutants = []mutant{
 	{"a damaged bundle replaces an intact one", "cluster/secure/port.go",
 		"case old.casIntact && !next.casIntact:", "case false:",
 		"./cluster/secure", "TestDamagedBundleKeepsTheIntactOne"},
+	// A leaked certificate works again after a push from an older copy of the setup directory.
+	{"a push brings a replaced CA back", "cmd/holdfast/internal/setupcmd/outdated.go",
+		"s.revivedCA(installed), ", "",
+		"./cmd/holdfast/internal/setupcmd", "TestOlderCopyCannotBringACABack"},
+	// After such a push, nodes without their volumes form a second cluster.
+	{"a push takes join-only away", "cmd/holdfast/internal/setupcmd/install.go",
+		"keepJoinOnly(b.assignments(configFile), config)", "config",
+		"./cmd/holdfast/internal/setupcmd", "TestOlderCopyKeepsJoinOnly"},
 }

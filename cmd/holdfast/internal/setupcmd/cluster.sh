@@ -12,6 +12,11 @@ sources='@SOURCES@'
 
 connect_seconds=10 # for ssh to reach a host
 warning_seconds=10 # for the operator to press Ctrl-C
+forming_seconds=60 # for a node to become ready, if all nodes run
+quorum_seconds=10  # the same if only a majority runs, which is enough unless the cluster is new
+
+config=/etc/holdfast/holdfast.yaml
+join_only='join-only: "true"'
 
 # Sets $program on a host. sudo's secure_path may lack /usr/local/bin. Any other copy in the user's PATH need not be the
 # one that root uses.
@@ -36,10 +41,15 @@ Manage the hosts of cluster $cluster over ssh.
 Without names, a command applies to all. It stops at the first failure, and is
 safe to repeat.
 
+Once push, start or restart has seen a ready node, the hosts get join-only, so
+that nodes without their data form no second cluster. To form a new one on
+purpose, set join-only to false in cluster.yaml until it has formed.
+
 Flags of push:
   --host [USER@]HOST  Push one client to this host, and add it to client-hosts
   --user NAME         Give the files to this user; a client keeps its owner later
-  --allow-revoked     Install the directories even if that undoes a revocation
+  --allow-revoked     Install the directories even if that undoes a revocation,
+                      or brings a replaced CA back
 
 Flags of recover:
   --lost NODE,...         Nodes whose data is gone for good
@@ -81,6 +91,9 @@ contains() {
 	done
 	return 1
 }
+
+# count WORD...
+count() { say $#; }
 
 # quote TEXT prints the text as one word for a shell.
 quote() { say "'$(say "$1" | sed "s/'/'\\\\''/g")'"; }
@@ -154,9 +167,70 @@ send() {
 	tar -chf - -C "$2" . | remote "$3" "$locate $receive $unpack$install_flags" || step_failed $? "push $1 to $3"
 }
 
+# settings reads a holdfast.yaml, and prints each setting once, without comments, quotes and spaces.
+settings() { sed 's/[[:space:]]#.*//' | grep '^["'\''[:alpha:]]' | tr -d "\"' \t\r" | LC_ALL=C sort -u; }
+
+names_join_only() { settings | grep -iq '^join[-_]*only:'; }
+
+# needs_join_only ID succeeds if the cluster has formed, and cluster.yaml leaves the node's join-only to this script.
+needs_join_only() { [ -n "$formed" ] && ! names_join_only <"$dir/nodes/$1/holdfast.yaml"; }
+
+# read_installed ID sets $installed to the holdfast.yaml on a node's host, or to nothing if that is another cluster's.
+read_installed() {
+	find_node "$1"
+	installed=$(remote "$node_host" "cat $config 2>/dev/null || \$sudo cat $config" </dev/null) || return
+	say "$installed" | settings | grep -Fqx "cluster-name:$cluster" || installed=''
+}
+
+# set_join_only ID adds one line on the host. A push would also install changes that the operator has not asked for.
+set_join_only() {
+	needs_join_only "$1" || return 0
+	read_installed "$1" || return
+	if [ -z "$installed" ] || say "$installed" | names_join_only; then
+		return 0
+	fi
+	printf '\n%s\n' "$join_only" | remote "$node_host" "\$sudo tee -a $config >/dev/null" || return
+	say "$1 has join-only now"
+}
+
+# try_join_only NODE... only warns, because these hosts may be down, or their sudo may permit only systemctl.
+try_join_only() {
+	for protected; do
+		set_join_only "$protected" || warn "warning: cannot set join-only on $protected; once its host is up, run: $0 push $protected"
+	done
+}
+
+# record_formation READY-NODE... notes that the cluster has formed, unless these hosts run another cluster.
+record_formation() {
+	for witness; do
+		[ -z "$formed" ] || return 0
+		read_installed "$witness" || continue
+		[ -n "$installed" ] || continue
+
+		formed=yes
+		say "cluster $cluster has formed"
+		say 'While this file exists, cluster.sh gives join-only to each node for which cluster.yaml does not set it.' \
+			>"$dir/formed" || warn "warning: cannot record that in $dir/formed"
+		# shellcheck disable=SC2086 # a list of words
+		try_join_only $node_ids
+	done
+}
+
+# becomes_ready ID SECONDS
+becomes_ready() {
+	find_node "$1"
+	try='holdfast healthcheck --ready >/dev/null 2>&1'
+	remote "$node_host" "i=0; until $try; do [ \$((i += 1)) -le $2 ] || exit 1; sleep 1; done" </dev/null
+}
+
 push_node() {
 	find_node "$1"
 	send "$1" "$dir/nodes/$1" "$node_host"
+	if [ -n "$formed" ]; then
+		set_join_only "$1" || step_failed $? "set join-only on $1"
+	elif becomes_ready "$1" 0; then
+		record_formation "$1"
+	fi
 }
 
 push_client() {
@@ -235,9 +309,41 @@ push() {
 
 start_node() {
 	push_node "$1"
+	find_node "$1"
 	# shellcheck disable=SC2016 # the host expands it
 	remote "$node_host" '$sudo systemctl enable --now holdfast' </dev/null || step_failed $? "start $1"
 	say "$1 is running"
+}
+
+# await_formation ID follows the start of a node. It does not fail, because the other nodes may be started later.
+await_formation() {
+	probe_nodes 2>/dev/null
+	# shellcheck disable=SC2086 # a list of words
+	record_formation $ready
+	[ -z "$formed" ] || return 0
+
+	# shellcheck disable=SC2086 # lists of words
+	total=$(count $node_ids) up=$(count $running)
+	if [ "$up" -gt $((total / 2)) ]; then
+		seconds=$quorum_seconds
+		[ "$up" != "$total" ] || seconds=$forming_seconds
+		say "waiting up to $seconds seconds for $1 to become ready"
+		if becomes_ready "$1" "$seconds"; then record_formation "$1"; fi
+	fi
+
+	[ -z "$formed" ] || return 0
+	if [ "$up" = "$total" ]; then
+		warn "warning: no node is ready, so none has got join-only; see \"holdfast status\", and then repeat the command"
+	else
+		say "no node is ready yet: $up of $total are running"
+	fi
+}
+
+start() {
+	for id; do
+		start_node "$id"
+	done
+	[ -n "$formed" ] || await_formation "$id"
 }
 
 restart_service() {
@@ -254,12 +360,13 @@ await_ready() {
 	await="for attempt in \$(seq 300); do $try; sleep 1; done"
 	remote "$node_host" "$await; holdfast healthcheck --ready" </dev/null || step_failed $? "restart $1"
 	say "$1 is ready"
+	record_formation "$1"
 }
 
-# probe_nodes NODE... lists the cluster's nodes that are $ready, and those that are $stopped. Only systemd's exit code 3
-# proves the latter: a node may vote although its health check fails. ssh need not reach the nodes that are not named.
+# probe_nodes NODE... lists the cluster's nodes that are $ready, $running or $stopped. Only systemd's exit code 3
+# proves the last: a node may vote although its health check fails. ssh need not reach the nodes that are not named.
 probe_nodes() {
-	ready='' stopped=''
+	ready='' running='' stopped=''
 	# shellcheck disable=SC2016 # the host expands it
 	probe='holdfast healthcheck --ready >/dev/null 2>&1 && exit; $sudo systemctl is-active --quiet holdfast && exit 1'
 	for probed in $node_ids; do
@@ -267,7 +374,8 @@ probe_nodes() {
 		code=0
 		remote "$node_host" "$probe" </dev/null || code=$?
 		case $code in
-		0) ready="$ready $probed" ;;
+		0) ready="$ready $probed" running="$running $probed" ;;
+		1) running="$running $probed" ;;
 		3) stopped="$stopped $probed" ;;
 		255) if contains "$probed" "$*"; then step_failed "$code" "restart $probed"; fi ;;
 		esac
@@ -302,6 +410,10 @@ warn_of_outage() {
 # for a quorum. Next come those that are not ready: to stop a working node before them could cost the quorum.
 restart() {
 	probe_nodes "$@"
+	try_join_only "$@"
+	# shellcheck disable=SC2086 # a list of words
+	record_formation $ready
+
 	started=''
 	for id; do
 		contains "$id" "$stopped" || continue
@@ -377,17 +489,19 @@ check_new_ca() (
 	fi
 )
 
-# settings reads a holdfast.yaml, and prints each setting once, without comments, quotes and spaces.
-settings() { sed 's/[[:space:]]#.*//' | grep '^[[:alpha:]]' | tr -d "\"' \t\r" | LC_ALL=C sort -u; }
-
 # compare_settings ID only warns, because a host's file may have edits, and "check" must also work without ssh.
 compare_settings() {
 	find_node "$1"
-	if ! installed=$(remote "$node_host" 'cat /etc/holdfast/holdfast.yaml' -oBatchMode=yes </dev/null); then
+	if ! installed=$(remote "$node_host" "cat $config" -oBatchMode=yes </dev/null); then
 		warn "warning: cannot read the settings of $1 over ssh, so they were not compared"
 		return
 	fi
-	both=$(say "$installed" | settings && settings <"$dir/nodes/$1/holdfast.yaml")
+	wanted=$(cat "$dir/nodes/$1/holdfast.yaml")
+	# A host that has join-only has seen the cluster formed, even if this copy of the directory has not.
+	if needs_join_only "$1" || { say "$installed" | names_join_only && ! say "$wanted" | names_join_only; }; then
+		wanted=$(say "$wanted" && say "$join_only")
+	fi
+	both=$(say "$installed" | settings && say "$wanted" | settings)
 	differing=$(say "$both" | LC_ALL=C sort | uniq -u | awk -F: '!seen[$1]++ { printf " %s", $1 }')
 	[ -n "$differing" ] || return 0
 	warn "warning: settings of $1 were not pushed, or were edited on its host:$differing; push and restart to apply new ones"
@@ -399,6 +513,12 @@ check_node() {
 	# Without an old CA, the current one has issued the certificate that the node has just accepted.
 	[ ! -e "$dir/certs/old-ca.pem" ] || check_new_ca "$1"
 	compare_settings "$1"
+}
+
+check() {
+	for id; do
+		check_node "$id"
+	done
 }
 
 # refuses NODE DIRECTORY
@@ -536,7 +656,8 @@ self=$0
 dir=$(dirname -- "$self")
 setup="\"holdfast setup $dir\""
 node_ids=$(say "$nodes" | awk 'NF { printf "%s ", $1 }')
-names='' new_host='' owner='' install_flags=''
+names='' new_host='' owner='' install_flags='' formed=''
+[ ! -e "$dir/formed" ] || formed=yes
 
 for word; do
 	[ "$1" != on ] || break # the flags belong to the host's command
@@ -561,14 +682,8 @@ start | restart | check)
 	for word; do
 		add_name "$word" "$node_ids"
 	done
-	if [ "$action" = restart ]; then
-		# shellcheck disable=SC2086 # a list of words
-		restart ${names:-$node_ids}
-	else
-		for id in ${names:-$node_ids}; do
-			"${action}_node" "$id"
-		done
-	fi
+	# shellcheck disable=SC2086 # a list of words
+	"$action" ${names:-$node_ids}
 	;;
 refused | drill)
 	check_sources

@@ -38,8 +38,9 @@ Edits that were made on this host are kept, and merged with the new settings. If
 that is not possible, the new version is saved as FILE.setup-new, and the exit
 code is 78 until you have resolved the conflict.
 
-A directory that would undo a revocation or "cluster.sh recover", as one from an
-older copy of the setup directory does, is refused with exit code 78.`,
+A directory that would undo a revocation, the replacement of a CA or "cluster.sh
+recover", as one from an older copy of the setup directory does, is refused with
+exit code 78. A node keeps join-only unless the directory sets it to false.`,
 		Example: `  holdfast install n1
   holdfast install billing --user app`,
 		Args: cli.PathArgs("DIR"),
@@ -49,7 +50,7 @@ older copy of the setup directory does, is refused with exit code 78.`,
 	t := env.Flags(cmd)
 	t.String(&to, "to", "dir", "Destination; defaults to /etc/holdfast for a node and /etc/holdfast/clients/NAME for a client")
 	t.String(&owner, "user", "name", "Name or ID of the user that reads the files; defaults to holdfast for a node, and to the present owner or you for a client")
-	t.Bool(&allowRevoked, "allow-revoked", "Install the directory even if that undoes a revocation")
+	t.Bool(&allowRevoked, "allow-revoked", "Install the directory even if that undoes a revocation, or brings a replaced CA back")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := install(cmd.Context(), env, args[0], to, owner, allowRevoked)
 		if errors.Is(err, fs.ErrPermission) {
@@ -118,7 +119,8 @@ func (s source) checkReplaces(old source) error {
 		return fmt.Errorf("holds %s of cluster %s, not %s of %s", old.identity, old.cluster, s.identity, s.cluster)
 	}
 	if unknownIssuer(s.cert, old.files[caFile]) {
-		return errors.New("holds a CA that did not issue this certificate (if you are replacing the CA, first copy ca.pem to every host)")
+		return errors.New("holds a CA that did not issue this certificate (if the CA has been replaced, use the current " +
+			"copy of the setup directory; if you are replacing it, first copy ca.pem to every host)")
 	}
 	return nil
 }
@@ -153,7 +155,8 @@ func install(ctx context.Context, env *cli.Env, from, to, owner string, allowRev
 		return err
 	}
 	if s.isNode {
-		s.files[configFile] = []byte(relocateConfig(string(s.files[configFile]), to))
+		config := relocateConfig(string(s.files[configFile]), to)
+		s.files[configFile] = []byte(keepJoinOnly(b.assignments(configFile), config))
 	}
 	if err := s.checkOutdated(env, b, allowRevoked); err != nil {
 		return err

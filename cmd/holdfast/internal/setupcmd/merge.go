@@ -103,7 +103,7 @@ func merge(base, edited, next string) (string, error) {
 		wanted := now.get(name)
 		switch {
 		case own.value() == wanted.value():
-		case own.text == old.text, own.text == "":
+		case own.text == old.text, own.text == "", own.text == joinOnlyLine:
 			result.set(wanted)
 		case old.text != "" && own.value() == old.value(): // keep the operator's comment on it
 			wanted.text = "# " + strings.ReplaceAll(strings.TrimSpace(own.text), "\n", "\n# ") + "\n" + wanted.text

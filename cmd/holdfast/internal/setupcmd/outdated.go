@@ -12,18 +12,21 @@ import (
 	"strings"
 	"time"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // An outdated copy of the directory of setup is recognized by comparing its credentials with the installed ones. A
 // serial number would not do: each copy would count up its own, and earlier releases wrote none.
 
-// checkOutdated refuses a directory that would undo a recovery or a revocation. It warns of other steps back, which may
-// be meant.
+// checkOutdated refuses a directory that would undo a recovery, a revocation or the replacement of a CA. It warns of other
+// steps back, which may be meant.
 func (s source) checkOutdated(env *cli.Env, to bundle, allowRevoked bool) error {
 	installed := map[string][]byte{}
 	for name := range s.files {
@@ -32,16 +35,15 @@ func (s source) checkOutdated(env *cli.Env, to bundle, allowRevoked bool) error 
 	if err := checkKeepsRecovery(installed[configFile], s.files[configFile]); err != nil {
 		return err
 	}
-	file, problem, remedy := s.undoneRevocation(installed)
-	if problem != "" {
+	for _, r := range s.revivals(installed) {
 		// An edited file is not replaced. The operator needs the warning to resolve the conflict.
-		isEdited := checksum(installed[file]) != to.loadOffers(s.files).sums[file]
+		isEdited := checksum(installed[r.file]) != to.loadOffers(s.files).sums[r.file]
 		if !isEdited && !allowRevoked {
 			return exit.Configf("nothing was installed: %s. It probably comes from an older copy of the setup "+
 				"directory, so repeat your change in the current copy. If that is lost, %s. To undo the revocation "+
-				"on purpose, add --allow-revoked", problem, remedy)
+				"on purpose, add --allow-revoked", r.problem, r.remedy)
 		}
-		env.Warnf("warning: %s", problem)
+		env.Warnf("warning: %s", r.problem)
 	}
 	for _, step := range slices.Concat(s.stepsBack(installed), s.otherSecrets(installed)) {
 		env.Warnf("warning: this directory %s; check that it comes from the current copy of the setup directory", step)
@@ -57,10 +59,9 @@ func (s source) compare(installed map[string][]byte) recovery.Comparison {
 	replaced := maps.Clone(installed)
 	maps.DeleteFunc(replaced, func(name string, text []byte) bool { return checksum(text) != sums[name] }) // a push keeps edited files
 
-	_, revocation, _ := s.undoneRevocation(replaced)
 	old, next, ok := s.bothRules(installed)
 	return recovery.Comparison{
-		UndoesRevocation: revocation != "",
+		UndoesRevocation: len(s.revivals(replaced)) > 0,
 		StepsBack:        s.stepsBack(replaced),
 		OtherSecrets:     s.otherSecrets(replaced),
 		OtherRules:       ok && old.Digest() != next.Digest(),
@@ -81,19 +82,67 @@ func checkKeepsRecovery(installed, next []byte) error {
 		"To go back on purpose, first change data-dir in this host's %s", dir, configFile)
 }
 
-// undoneRevocation returns the file that would bring revoked credentials back, or empty strings.
-func (s source) undoneRevocation(installed map[string][]byte) (file, problem, remedy string) {
-	if !s.isNode {
-		// A renewal keeps the secret. Only a revocation replaces it along with the certificate.
-		if !s.replaces(installed, secretFile) || !predates(s.cert, installed[certFile]) {
-			return "", "", ""
-		}
-		problem = fmt.Sprintf("this directory has a certificate and a secret of %s that have been replaced", s.identity)
-		return certFile, problem, `run "holdfast setup" with --revoke ` + s.identity
+// joinOnlyLine is what cluster.sh appends to a host's holdfast.yaml once the cluster has formed. It is no edit.
+const joinOnlyLine = "join-only: \"true\"\n"
+
+// keepJoinOnly returns the next holdfast.yaml, with the host's join-only unless it has its own. An older copy of the setup
+// directory does not know that the cluster has formed. A refusal would keep that copy's revocations from the node.
+func keepJoinOnly(installed assignments, next string) string {
+	const name = "join-only"
+	var isOn bool
+	var mapping yaml.Node
+	_ = mapping.Encode(map[string]string{name: installed.get(name).value()})
+	table := settings.New()
+	table.Bool(&isOn, name, "")
+	_ = table.LoadMapping(configFile, &mapping) // a value that a node would refuse is not worth keeping
+
+	if !isOn || parseAssignments(next).index(name) >= 0 {
+		return next
 	}
+	return next + "\n" + joinOnlyLine
+}
+
+// A revival is a file that would make credentials work again which the host no longer accepts or uses.
+type revival struct {
+	file, problem string
+	remedy        string // for when the current copy of the setup directory is lost
+}
+
+func (s source) revivals(installed map[string][]byte) []revival {
+	return slices.Concat(s.revivedCA(installed), s.revivedClients(installed), s.revivedOwnCredentials(installed))
+}
+
+func (s source) revivedCA(installed map[string][]byte) []revival {
+	if !trustsReplacedCA(s.files[caFile], installed[caFile]) {
+		return nil
+	}
+	return []revival{{
+		file:    caFile,
+		problem: "this directory trusts a CA that has been replaced on this host, so all certificates of that CA would work again",
+		remedy:  fmt.Sprintf(`delete certs/%s, and run "holdfast setup" with --reissue all`, oldCAFile),
+	}}
+}
+
+// trustsReplacedCA reports whether next has a CA that the host has stopped trusting. Setup lists the CAs from the newest to
+// the oldest, and a host gets a new one along with those before it. So the host has dropped any that it lacks after one that
+// it has. The dates decide only if it has none, because the CAs may come from machines whose clocks differ.
+func trustsReplacedCA(next, installed []byte) bool {
+	trusted := certificates(installed)
+	isTrusted := func(ca *x509.Certificate) bool { return slices.ContainsFunc(trusted, ca.Equal) }
+	offered := certificates(next)
+
+	newestShared := slices.IndexFunc(offered, isTrusted)
+	if newestShared < 0 {
+		return slices.ContainsFunc(offered, func(ca *x509.Certificate) bool { return predates(ca, installed) })
+	}
+	return slices.ContainsFunc(offered[newestShared:], func(ca *x509.Certificate) bool { return !isTrusted(ca) })
+}
+
+// revivedClients compares the revocations in a node's access rules.
+func (s source) revivedClients(installed map[string][]byte) []revival {
 	old, next, ok := s.bothRules(installed)
-	if !ok {
-		return "", "", ""
+	if !s.isNode || !ok {
+		return nil
 	}
 	var entries []string
 	for _, name := range old.Revoked() {
@@ -103,14 +152,29 @@ func (s source) undoneRevocation(installed map[string][]byte) (file, problem, re
 		}
 	}
 	if len(entries) == 0 {
-		return "", "", ""
+		return nil
 	}
-	problem = fmt.Sprintf("this directory would make revoked credentials work again, because its %s lacks %s under %s",
-		accessFile, strings.Join(entries, ", "), revokedSection)
-	// The entry alone would keep a leaked secret if this copy has renewed the client's certificate since.
-	remedy = fmt.Sprintf(`add that to the %s next to %s, and run "holdfast setup" with --revoke `+
-		"for each of those clients that it still has", accessFile, planFile)
-	return accessFile, problem, remedy
+	return []revival{{
+		file: accessFile,
+		problem: fmt.Sprintf("this directory would make revoked credentials work again, because its %s lacks %s under %s",
+			accessFile, strings.Join(entries, ", "), revokedSection),
+		// The entry alone would keep a leaked secret if this copy has renewed the client's certificate since.
+		remedy: fmt.Sprintf(`add that to the %s next to %s, and run "holdfast setup" with --revoke `+
+			"for each of those clients that it still has", accessFile, planFile),
+	}}
+}
+
+// revivedOwnCredentials compares the files of a client. A renewal keeps the secret. Only a revocation replaces it along
+// with the certificate.
+func (s source) revivedOwnCredentials(installed map[string][]byte) []revival {
+	if s.isNode || !s.replaces(installed, secretFile) || !predates(s.cert, installed[certFile]) {
+		return nil
+	}
+	return []revival{{
+		file:    certFile,
+		problem: fmt.Sprintf("this directory has a certificate and a secret of %s that have been replaced", s.identity),
+		remedy:  `run "holdfast setup" with --revoke ` + s.identity,
+	}}
 }
 
 // replaces reports whether the host has another version of a file.
@@ -123,10 +187,6 @@ func (s source) replaces(installed map[string][]byte, name string) bool {
 func (s source) stepsBack(installed map[string][]byte) (steps []string) {
 	if predates(s.cert, installed[certFile]) {
 		steps = append(steps, "has an older certificate than this host")
-	}
-	isFormer := func(ca *x509.Certificate) bool { return predates(ca, installed[caFile]) }
-	if slices.ContainsFunc(certificates(s.files[caFile]), isFormer) {
-		steps = append(steps, "trusts an older CA than this host, and thus all certificates of that CA")
 	}
 	if lacksNewestCA(s.files[caFile], installed[caFile]) {
 		steps = append(steps, "lacks the newest CA of this host")

@@ -65,12 +65,104 @@ func TestOtherStepsBackGetAWarning(t *testing.T) {
 			s.install(0, "prod/nodes/n1 --to node", "^wrote")
 		}
 		change("")
-		change("--reissue ca")
-		change("--reissue all")
 		s.copyDir("prod/nodes/n1", "older")
-		s.check(os.Remove("prod/certs/old-ca.pem"))
+		change("--reissue ca")
 		change("--reissue n1 --clients new")
-		s.install(0, "older --to node", `older certificate.*\n.*older CA.*\n.*all access from "new"`)
+		s.install(0, "older --to node", `older certificate.*\n.*newest CA.*\n.*all access from "new"`)
+	})
+}
+
+// The clock stands still, so the dates cannot tell the CAs apart.
+func TestOlderCopyCannotBringACABack(t *testing.T) {
+	onEachSite(t, func(s site) {
+		installBoth := func(code int, dir, flags, pattern string) {
+			s.Helper()
+			s.install(code, dir+"/nodes/n1 --to node"+flags, pattern)
+			s.install(code, dir+"/clients/ops --to client"+flags, pattern)
+		}
+		step := func(flags, copyName string) {
+			s.setup(0, flags, "")
+			installBoth(0, "prod", "", "^wrote")
+			installBoth(0, "prod", "", "^installed")
+			s.copyDir("prod", copyName)
+		}
+		step("", "before")
+		s.setup(0, "--reissue ca", "") // a repeated step, whose CA no host has seen
+		step("--reissue ca", "begun")
+		step("--reissue all", "reissued")
+		s.check(os.Remove("prod/certs/old-ca.pem"))
+		step("", "done")
+
+		files := s.contents("node/*", "client/*")
+		installBoth(78, "before", "", "use the current copy")
+		installBoth(78, "begun", "", "use the current copy")
+		installBoth(78, "reissued", "", "CA that has been replaced.*current copy")
+		s.copyDir("reissued", "forked")
+		s.run(0, "setup forked --reissue ca", "")
+		installBoth(78, "forked", "", "CA that has been replaced")
+		if !maps.Equal(files, s.contents("node/*", "client/*")) {
+			s.Error("a refused directory has changed the host")
+		}
+
+		// An edited file is kept, but that excuses no other.
+		s.edit("node/access.yaml", `\z`, "# mine\n")
+		s.install(78, "reissued/nodes/n1 --to node", "nothing was installed")
+
+		installBoth(0, "reissued", " --allow-revoked", "(?s)warning: .*has been replaced.*installed")
+		installBoth(0, "prod", "", "wrote.* ca.pem")
+
+		// The remedy for a lost copy.
+		s.check(os.Remove("reissued/certs/old-ca.pem"))
+		s.run(0, "setup reissued --reissue all", "")
+		installBoth(0, "reissued", "", "installed")
+	})
+}
+
+// An expired certificate has no issuer to check.
+func TestExpiredCopyCannotBringACABack(t *testing.T) {
+	onEachSite(t, func(s site) {
+		s.setup(0, "--reissue ops --life 1d", "")
+		s.copyDir(ops, "older")
+		time.Sleep(48 * time.Hour)
+		s.setup(0, "--reissue ca", "")
+		s.check(os.Remove("prod/certs/old-ca.pem"))
+		s.setup(0, "--reissue all", "")
+		s.install(0, ops+" --to client", "")
+		s.install(78, "older --to client", "CA that has been replaced")
+	})
+}
+
+func TestOlderCopyKeepsJoinOnly(t *testing.T) {
+	onEachSite(t, func(s site) {
+		const config = "node/" + configFile
+		s.setup(0, "", "")
+		for dir, value := range map[string]string{"on": "yes", "off": "false"} {
+			s.copyDir("prod/nodes/n1", dir)
+			s.edit(dir+"/"+configFile, `\z`, "join_only: "+value+"\n")
+		}
+		expect := func(dir, want string) {
+			s.Helper()
+			s.install(0, dir+" --to node", "^(wrote|installed)") // without a remark on edits
+			if got := parseAssignments(s.read(config)).get("join-only").value(); got != want {
+				s.Fatalf("after %s: join-only is %q, want %q", dir, got, want)
+			}
+		}
+		const unset = "prod/nodes/n1"
+		expect(unset, "")
+		expect("on", "yes")
+		expect(unset, "true")
+		expect("off", "false")
+		expect(unset, "")
+
+		// The line of cluster.sh, with and without a push before the override.
+		for _, pushes := range []int{0, 2} {
+			s.edit(config, `\z`, "\n"+joinOnlyLine)
+			for range pushes {
+				expect(unset, "true")
+			}
+			expect("off", "false")
+			expect(unset, "")
+		}
 	})
 }
 
@@ -140,6 +232,14 @@ func TestComparisonBeforeARecovery(t *testing.T) {
 			compare(current, harmless)
 			compare("older", c.older)
 		}
+
+		s.setup(0, "--reissue all", "")
+		s.copyDir(current, "bothCAs")
+		s.check(os.Remove("prod/certs/old-ca.pem"))
+		s.setup(0, "", "")
+		compare(current, harmless)
+		s.install(0, current+" --to node", "")
+		compare("bothCAs", "^{true")
 
 		s.check(os.Remove(keyStore("prod/certs").secretPath("ops")))
 		s.setup(0, "", "ops has a new secret")

@@ -117,6 +117,7 @@ func TestScriptRestartKeepsTheQuorum(t *testing.T) {
 	for name, text := range quorumTools {
 		s.check(os.WriteFile("bin/"+name, []byte(toolHeader+text+"\n"), 0o755))
 	}
+	s.check(os.WriteFile("installed.yaml", nil, 0o600))
 	prepare := map[string]string{"up": ": >up/%s", "stopped": ": %s", "unready": "echo >up/%s", "dead": ": >dead/%s"}
 	for _, c := range []struct {
 		states, env, names string

@@ -27,6 +27,7 @@ log() {
 // with OpenSSH and real nodes.
 var scriptTools = map[string]string{
 	"ssh": `if [ "$1" = -G ]; then echo "${SSH_CONFIG-connecttimeout none}"; exit; fi
+case $* in *'sudo cat'*) exit ;; esac # it looks for join-only, which has its own test
 while [ "$1" != -- ]; do [ -z "${SSH_CONFIG-}" ] || log "$1"; shift; done
 shift; log ssh "$1"; export HOST="$1"; shift
 [ "$(printf %s "$*" | wc -l)" -eq 0 ] # as with csh for a login shell
@@ -61,6 +62,7 @@ esac`,
 }
 
 // newScriptSite has nodes with an IPv4 address, an IPv6 address and another port, and hosts for the client billing.
+// The cluster has formed.
 func newScriptSite(t *testing.T) site {
 	dir := bubble.TempDir(t)
 	t.Chdir(dir)
@@ -73,6 +75,7 @@ func newScriptSite(t *testing.T) site {
 		s.check(os.WriteFile("bin/"+name, []byte(toolHeader+text+"\n"), 0o755))
 	}
 	s.setup(0, "--cluster-name prod --peers n1=10.0.0.1,n2=[fd00::2],n3=c.test:8421 --clients billing,reports", script+" start")
+	s.check(os.WriteFile("prod/formed", nil, 0o600))
 	s.check(os.WriteFile("prod/client-hosts", []byte("# ours\r\nbilling  app@web1 # first\r\n\r\nbilling web2"), 0o600))
 	return s
 }
@@ -115,7 +118,7 @@ func TestScriptComparesSettings(t *testing.T) {
 	const calls = "status prod 10.0.0.1:7422 prod/nodes/n1, ssh 10.0.0.1"
 	s.shell(0, "FAIL='ssh*' CODE=255 "+script+" check n1", "not compared", calls)
 
-	current := s.read("prod/nodes/n1/holdfast.yaml")
+	current := s.read("prod/nodes/n1/holdfast.yaml") + joinOnlyLine
 	for installed, want := range map[string]string{
 		strings.NewReplacer(`"`, "'", "\n", " # mine\r\n").Replace(current): "and rules\n$",
 		strings.Replace(current, "/var/lib", "/srv", 1):                     "not pushed.*: data-dir;",
