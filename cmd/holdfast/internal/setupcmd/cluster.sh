@@ -410,10 +410,6 @@ warn_of_outage() {
 # for a quorum. Next come those that are not ready: to stop a working node before them could cost the quorum.
 restart() {
 	probe_nodes "$@"
-	try_join_only "$@"
-	# shellcheck disable=SC2086 # a list of words
-	record_formation $ready
-
 	started=''
 	for id; do
 		contains "$id" "$stopped" || continue
@@ -441,6 +437,7 @@ restart() {
 		await_ready "$id"
 		previous=$id
 	done
+	try_join_only "$@" # last, because jobs may be waiting for a restart
 }
 
 need_holdfast() {

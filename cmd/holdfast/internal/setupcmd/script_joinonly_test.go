@@ -73,7 +73,7 @@ func TestScriptSetsJoinOnly(t *testing.T) {
 		{stopped + "cluster.sh restart", "", "", all, true},
 		{stopped + "touch dead/n3; cluster.sh start n1 n2", "cannot set join-only on n3", "n1, n2", "n1 n2", true},
 		{serving + "touch dead/n3; cluster.sh push n1; rm dead/n3; cluster.sh restart n3", "", "n1", all, true},
-		{serving + "READ_ONLY=1 cluster.sh restart n1", "(?s)cannot set join-only.*n1 is ready", "", "", true},
+		{serving + "READ_ONLY=1 cluster.sh restart n1", "(?s)n1 is ready.*cannot set join-only", "", "", true},
 		{serving + `printf 'log-level: debug' >>etc/n1; cluster.sh push n2`, "", "n2", all, true},
 
 		// New hosts form no cluster, and none starts without the setting.
