@@ -201,7 +201,7 @@ func (j *joiner) whyJoinOnly() string {
 	if n.cfg.JoinOnly {
 		return fmt.Sprintf(`an existing cluster, because --join-only keeps %s from forming a new one: `+
 			`if the nodes should have data, mount it and restart them; if it is lost, see "Lost quorum" in the manual; `+
-			`for the first start of a cluster, unset --join-only`, n.cfg.NodeID)
+			`for the first start of a cluster, set --join-only to false`, n.cfg.NodeID)
 	}
 	return ""
 }
