@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
@@ -13,14 +14,14 @@ import (
 )
 
 func init() {
-	seam.Rebuild = func(config, manifest, table any) error {
-		return rebuild(config.(Config), manifest.(backup.Manifest), table.(*fsm.Table))
+	seam.Rebuild = func(config, manifest, table any, pause time.Duration) error {
+		return rebuild(config.(Config), manifest.(backup.Manifest), table.(*fsm.Table), pause)
 	}
 }
 
 // rebuild is documented at seam.Rebuild.
-func rebuild(cfg Config, m backup.Manifest, saved *fsm.Table) error {
-	table, err := restoreOffline(m, saved)
+func rebuild(cfg Config, m backup.Manifest, saved *fsm.Table, pause time.Duration) error {
+	table, err := restoreOffline(m, saved, pause)
 	if err != nil {
 		return err
 	}
@@ -37,7 +38,7 @@ func rebuild(cfg Config, m backup.Manifest, saved *fsm.Table) error {
 // restoreOffline applies the entries of [Node.Restore] to an empty table. The result has no cluster ID, which its first
 // leader chooses. fsm.Table.Refound would not do: its fixed gap can put the token counter ahead of the clock, where two
 // rebuilds from one backup would begin with the same token.
-func restoreOffline(m backup.Manifest, saved *fsm.Table) (*fsm.Table, error) {
+func restoreOffline(m backup.Manifest, saved *fsm.Table, pause time.Duration) (*fsm.Table, error) {
 	grants, err := grantsByToken(saved)
 	if err != nil {
 		return nil, err
@@ -70,6 +71,9 @@ func restoreOffline(m backup.Manifest, saved *fsm.Table) (*fsm.Table, error) {
 	}
 	req.applyTo(takeover)
 	applyOp(fsm.Op{Kind: fsm.KindTakeover, Takeover: takeover})
+	if pause > 0 {
+		applyOp(fsm.Op{Kind: fsm.KindPause, Delay: pause})
+	}
 
 	if failures == nil && uint64(table.Len()) != req.staged {
 		return nil, fmt.Errorf("restore the backup: only %d of its %d locks can be held together", table.Len(), req.staged)

@@ -40,5 +40,5 @@ var WorkloadHTTPDial func(workload any, dial func(ctx context.Context, addr stri
 var RawSession func(t any, conn net.Conn, version2 bool) any
 
 // Rebuild writes a backup.Manifest and its *fsm.Table as the new data directory of a single-node cluster. It uses DataDir,
-// NodeID, AdvertisePeerAddr and LogStore of a cluster.Config.
-var Rebuild func(config, manifest, table any) error
+// NodeID, AdvertisePeerAddr and LogStore of a cluster.Config. The cluster starts with the pause, unless that is 0.
+var Rebuild func(config, manifest, table any, pause time.Duration) error

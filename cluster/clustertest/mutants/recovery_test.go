@@ -19,9 +19,21 @@ var recoveryMutants = []mutant{
 		"s.checkEarlierPlans()", "error(nil)",
 		"./cmd/holdfast/internal/recovery", "TestRepeatWithoutTheSurvivor"},
 	// A node that has joined late grants the key of a lost grant.
-	{"a resumed recovery drops the pause", "cmd/holdfast/internal/recovery/plan.go",
-		"later(s.earlierPause(), s.Until)", "s.Until",
-		"./cmd/holdfast/internal/recovery", "TestRepeatCompletes"},
+	{"a resumed recovery drops the pause", "cmd/holdfast/internal/recovery/hosts_resume.go",
+		"s.storeDroppedPause(starting)", "error(nil)",
+		"./cmd/holdfast/internal/recovery", "TestRecoveryOfRelease017IsFinished"},
+	// The key of a lost grant is granted.
+	{"a repeat starts a directory with too short a pause", "cmd/holdfast/internal/recovery/plan.go",
+		"n.data(l).PauseLeft < pause", "n.data(l).PauseLeft < 0",
+		"./cmd/holdfast/internal/recovery", "TestRepeatWithAnotherPause"},
+	// The key of a grant that the old cluster has made meanwhile is granted.
+	{"a restart ignores the grants of the old cluster", "cmd/holdfast/internal/recovery/run.go",
+		"d.PauseLeft < p.pause", "d.PauseLeft < 0",
+		"./cmd/holdfast/internal/recovery", "TestResumePausesAfterTheOldClusterHasServed"},
+	// The nodes are stopped, and cannot start again.
+	{"a host that cannot store the pause is stopped", "cmd/holdfast/internal/recovery/assess.go",
+		"s.checkReleases()", "error(nil)",
+		"./cmd/holdfast/internal/recovery", "TestRefusalsThatStopNothing"},
 	// The recovered cluster loses its quorum.
 	{"a node that has joined by itself is stopped with its vote", "cmd/holdfast/internal/recovery/hosts_add.go",
 		"site.Remove(id, members, removalTimeout)", "error(nil)",
@@ -64,14 +76,6 @@ var recoveryMutants = []mutant{
 	{"only one placeholder has a node's size", "cmd/holdfast/internal/podrecovery/placeholder.go",
 		"[]podSize{smallSize, nodeSize}", "[]podSize{smallSize}",
 		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsWhereOnlyANodesSizeIsAllowed"},
-	// The kubelet rejects the placeholder, and an empty pod takes the machine of the restarting node.
-	{"a change of the pause keeps a large placeholder", "cmd/holdfast/internal/podrecovery/placeholder.go",
-		"placeholder.size == nodeSize", "placeholder.size > nodeSize",
-		"./cmd/holdfast/internal/podrecovery", "TestAdmissionFailsAtAChangeOfThePause"},
-	// The key of a lost grant is granted.
-	{"a pod without the pause keeps running", "cmd/holdfast/internal/podrecovery/start.go",
-		"s.apply(s.set.stopped(len(s.ids)))", "error(nil)",
-		"./cmd/holdfast/internal/podrecovery", "TestNodeWithoutThePauseIsStopped"},
 	// The nodes start on an empty directory, and no repeat helps.
 	{"the exit code of kubectl exec is trusted", "cmd/holdfast/internal/podrecovery/workers.go",
 		"!d.IsUnstarted()", "d.Diverged",
@@ -88,10 +92,6 @@ var recoveryMutants = []mutant{
 	{"giving up starts the plan", "cmd/holdfast/internal/podrecovery/giveup.go",
 		"WithoutPlans(nodes)", "WithoutPlans(nodes[:0])",
 		"./cmd/holdfast/internal/podrecovery", "TestGivingUpStartsNoPlan"},
-	// A new pause costs the quorum.
-	{"pods restart in another order than the controller's", "cmd/holdfast/internal/podrecovery/resume.go",
-		"slices.Backward(s.ids)", "slices.All(s.ids)",
-		"./cmd/holdfast/internal/podrecovery", "TestNewPauseReachesEveryPod"},
 	// The last volume is erased.
 	{"a pod with a terminating claim is stopped", "cmd/holdfast/internal/podrecovery/refusals.go",
 		"s.checkNoDeletedClaims()", "error(nil)",
@@ -111,6 +111,9 @@ var recoveryMutants = []mutant{
 	{"a repeat rebuilds again while the founder reboots", "cmd/holdfast/internal/recovery/assess.go",
 		"s.checkEarlierRebuild()", "error(nil)",
 		"./cmd/holdfast/internal/recovery", "TestRepeatedRebuildWhileTheFounderReboots"},
+	{"a repeat rebuilds again while a volume is not mounted", "cmd/holdfast/internal/recovery/rebuild.go",
+		"if rebuilt == \"\" {", "if rebuilt == \"\" || len(s.nodes.absent()) == 0 {",
+		"./cmd/holdfast/internal/recovery", "TestRepeatedRebuildOnEmptyDisks"},
 	{"any --lost-dir permits a second rebuild", "cmd/holdfast/internal/recovery/rebuild.go",
 		"n.dir(rebuilt) == path.Clean(s.LostDir)", "path.IsAbs(s.LostDir)",
 		"./cmd/holdfast/internal/recovery", "TestLostDirNamesOneLoss"},

@@ -15,7 +15,7 @@ import (
 )
 
 // newRebuildDir returns the hidden command behind --from-backup. It writes the backup on its standard input as a new data
-// directory. Its caller has compared the backup with the nodes, and sets the pause.
+// directory. Its caller has compared the backup with the nodes. Like "holdfast recover", it stores a pause by default.
 func newRebuildDir(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:    "rebuild-dir NEW-DIR NODE PEER-ADDR",
@@ -23,7 +23,12 @@ func newRebuildDir(env *cli.Env) *cobra.Command {
 		Args:   cli.ExactArgs("NEW-DIR", "NODE", "PEER-ADDR"),
 	}
 	cfg := cluster.DefaultConfig()
-	env.Flags(cmd).Choice(&cfg.LogStore, "log-store", "Log store of the directory", cluster.LogStoreWAL, cluster.LogStoreBolt)
+	var pauseText string
+	var noPause bool
+	flags := env.Flags(cmd)
+	flags.String(&pauseText, "pause", "duration", "Grant no new lock for this long, and not for the backup's longest lease")
+	flags.Bool(&noPause, "no-pause", "Grant at once")
+	flags.Choice(&cfg.LogStore, "log-store", "Log store of the directory", cluster.LogStoreWAL, cluster.LogStoreBolt)
 	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
 		cfg.DataDir = args[0]
 		cfg.NodeID = args[1]
@@ -31,13 +36,17 @@ func newRebuildDir(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return exit.Usagef("PEER-ADDR: %v", err)
 		}
+		pause, err := choosePause(pauseText, flags.FromFlag("pause"), noPause)
+		if err != nil {
+			return err
+		}
 
 		m, table, err := backup.Read(bufio.NewReader(env.In))
 		if err != nil {
 			return err
 		}
 		syscall.Umask(0o077) // same as serve
-		return seam.Rebuild(cfg, m, table)
+		return seam.Rebuild(cfg, m, table, pause.length(cluster.Recovered{LongestLease: m.LongestLease(), PauseLeft: m.PauseLeft()}))
 	}
 	return cmd
 }

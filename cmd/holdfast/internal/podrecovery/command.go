@@ -14,24 +14,24 @@ import (
 
 const help = `Recover a cluster on Kubernetes after a majority of its volumes is lost for good.
 The command calls kubectl. It works with the chart and with the manifests, and
-needs an image of release 0.10 or later. A node's name is that of its pod.
+needs an image later than release 0.17. A node's name is that of its pod.
 
 It examines each volume in a temporary pod, and refuses if the cluster has a leader
 or a quorum still has its data. Without --lost and --reverted, it says what it finds.
 It saves a backup from each running node, below the current directory.
 
 After one question, it scales the StatefulSet to 0. After a second, it creates a
-new data directory from the best survivor's, and starts the pods with data-dir,
-join-only and no-grants-until. Every lock of the survivor keeps its token. New
-grants pause until the lost ones have run out. No claim and no data is deleted.
-Finally it prints the steps that make the recovery permanent.
+new data directory from the best survivor's, and starts the pods with data-dir
+and join-only. Every lock of the survivor keeps its token. New grants pause until
+the lost ones have run out, or until "holdfast pause end". No claim and no data is
+deleted. Finally it prints the steps that make the recovery permanent.
 
 With --from-backup, the backup takes the survivor's place, and one machine is
 enough. If no volume is left, one unbound or new claim gets the backup.
 
 If the command is interrupted, repeat it. On a recovered cluster that has a leader,
-a repeat only verifies, unless it is given another pause: then it restarts the
-running pods one at a time. The exit code is 78 if the command refuses.`
+a repeat only verifies, and sets the pause if it is given one. The exit
+code is 78 if the command refuses.`
 
 // target names the StatefulSet.
 type target struct{ context, namespace, name string }
@@ -42,7 +42,6 @@ type options struct {
 	shared   recoverycli.Flags
 	replicas int
 	givesUp  bool
-	image    string // of the workers; empty for the nodes' own
 }
 
 // Commands returns the commands of this package.
@@ -68,7 +67,6 @@ func newCommand(env *cli.Env, run func(context.Context, options) error) *cobra.C
 	t := env.Flags(cmd)
 	t.String(&o.context, "context", "name", "Context in the kubeconfig; required, because the current one may be another cluster")
 	o.shared.Declare(t)
-	t.String(&o.image, "image", "name", "With --from-backup, the image that writes the backup, if that of the nodes is older than release 0.13")
 	t.Int(&o.replicas, "replicas", "Number of nodes, if something else has scaled the StatefulSet to 0")
 	t.Bool(&o.givesUp, "give-up", "Start the stopped nodes with their old data instead")
 
@@ -76,9 +74,6 @@ func newCommand(env *cli.Env, run func(context.Context, options) error) *cobra.C
 		o.namespace, o.name, _ = strings.Cut(args[0], "/")
 		if o.context == "" {
 			return exit.Usagef(`--context is required, so that no other cluster is stopped: "kubectl config get-contexts" lists the names`)
-		}
-		if o.image != "" && !o.shared.Rebuilds() {
-			return exit.Usagef("--image needs --from-backup, and does not change the image of the nodes: leave it out")
 		}
 		if err := o.shared.Check(); err != nil {
 			return err

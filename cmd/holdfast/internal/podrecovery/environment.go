@@ -18,10 +18,12 @@ import (
 const (
 	dataDirSetting  = "data-dir"
 	joinOnlySetting = "join-only"
-	pauseSetting    = "no-grants-until"
 )
 
-var writtenSettings = []string{dataDirSetting, joinOnlySetting, pauseSetting}
+var writtenSettings = []string{dataDirSetting, joinOnlySetting}
+
+// pauseSetting is only read. Up to release 0.17, a recovery wrote it too.
+const pauseSetting = "no-grants-until"
 
 // imageDataDir is the data directory unless the template names one.
 const imageDataDir = "/var/lib/holdfast"
@@ -68,18 +70,6 @@ func (env environment) with(setting, value string) environment {
 		i++
 	}
 	return slices.Insert(env, i, v)
-}
-
-// withPause returns the container's environment with another end of the pause, which is zero for none. An earlier variable
-// becomes empty, because no value makes "helm upgrade --reuse-values" remove one.
-func (c container) withPause(until time.Time) environment {
-	switch {
-	case !until.IsZero():
-		return c.Env.with(pauseSetting, until.UTC().Format(time.RFC3339Nano))
-	case c.Env.get(pauseSetting).Name != "":
-		return c.Env.with(pauseSetting, "")
-	}
-	return c.Env
 }
 
 // mayImport reports whether envFrom can supply a setting. A variable under env takes precedence.

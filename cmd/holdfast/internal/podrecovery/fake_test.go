@@ -281,6 +281,8 @@ func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string)
 			err = errors.New("no answer")
 		case args[0] == "status":
 			out, err = json.Marshal([]adminclient.NodeStatus{{Status: f.status(p)}})
+		case args[0] == "pause":
+			err = f.pause(p, args[1])
 		case isNode(p):
 			f.Errorf("ran %q in a node's container", args)
 		case p.container().Image == "0.9":
@@ -289,9 +291,9 @@ func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string)
 			out, err = json.Marshal(f.examine(p))
 		case f.breaksStream:
 		case args[0] == "rebuild-dir":
-			err = f.recover(p, imageDataDir, args[1])
+			err = f.recover(p, imageDataDir, args[1], args[len(args)-1])
 		default:
-			err = f.recover(p, args[1], args[2])
+			err = f.recover(p, args[1], args[2], args[len(args)-1])
 		}
 		return err
 	})
@@ -300,9 +302,11 @@ func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string)
 
 func (f *fake) examine(worker pod) recovery.Host {
 	d := cmp.Or(f.disks[claimNameOf(worker)], &disk{})
-	report := recovery.Host{Clock: time.Now(), Data: maps.Clone(d.data), Rebuilds: worker.container().Image == "new"}
+	report := recovery.Host{Clock: time.Now(), Data: maps.Clone(d.data), StoresPause: worker.container().Image == "new"}
 	node := f.pods[worker.Labels["holdfast/worker"]]
 	for l, data := range report.Data {
+		data.PauseLeft = f.pauseLeft(data)
+		report.Data[l] = data
 		if d.isLocked || (f.runs(node) && node.settings().lineage() == l) {
 			report.Data[l] = recovery.Data{Incarnation: data.Incarnation, ClusterID: data.ClusterID, Problem: "it is in use by another process"}
 		}
@@ -310,7 +314,23 @@ func (f *fake) examine(worker pod) recovery.Host {
 	return report
 }
 
-func (f *fake) recover(worker pod, oldDir, newDir string) error {
+func (f *fake) pause(p pod, length string) error {
+	d, _ := time.ParseDuration(length) // 0 for "end"
+	if !f.hasLeader(p) {
+		return errors.New("no leader")
+	}
+	f.pauseEnds[f.dataOf(p).ClusterID] = time.Now().Add(d)
+	if time.Until(p.settings().noGrantsUntil) > d {
+		return errors.New("the leader's --no-grants-until still pauses grants")
+	}
+	return nil
+}
+
+func (f *fake) recover(worker pod, oldDir, newDir, pauseFlag string) error {
+	pause, err := time.ParseDuration(strings.TrimPrefix(pauseFlag, "--pause="))
+	if err != nil && pauseFlag != "--no-pause" {
+		return err
+	}
 	id := worker.Labels["holdfast/worker"]
 	data := f.disks[claimNameOf(worker)].data
 	_, from := recovery.SplitDir(oldDir)
@@ -319,7 +339,7 @@ func (f *fake) recover(worker pod, oldDir, newDir string) error {
 		return errors.New("it exists, or a node may run")
 	}
 	self := id + string(to)
-	data[to] = recovery.Data{Incarnation: self, Voters: map[string]string{id: self}, Index: data[from].Index, LongestLease: lease}
+	data[to] = recovery.Data{Incarnation: self, Voters: map[string]string{id: self}, Index: data[from].Index, LongestLease: lease, PauseLeft: pause}
 	return nil
 }
 

@@ -6,21 +6,18 @@ import (
 	"os"
 	"testing"
 	"time"
-
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
 // Release 0.13 left these StatefulSets of its chart on Kubernetes 1.34, in a recovery with
 // "--lost locks-holdfast-0 --reverted locks-holdfast-2": one at a declined plan, and one at the end.
 func TestReleasedAnnotations(t *testing.T) {
-	nextPause := time.Unix(1800000000, 0)
 	for file, want := range map[string]struct {
 		size            int
 		usesRevertedDir bool
-		nextPauses      string
+		pauseEnd        int64
 	}{
-		"43e5053-stopped.json":   {3, true, "1800000000"},
-		"43e5053-recovered.json": {0, false, "1799042488,1800000000"},
+		"43e5053-stopped.json":   {3, true, time.Time{}.Unix()},
+		"43e5053-recovered.json": {0, false, 1799042488},
 	} {
 		t.Run(file, func(t *testing.T) {
 			text, err := os.ReadFile("testdata/" + file)
@@ -43,10 +40,10 @@ func TestReleasedAnnotations(t *testing.T) {
 				t.Errorf("a pod would use a reverted directory: %t", got)
 			}
 
-			// The chart reads this annotation by its name.
-			next := set.running(3, recovery.Settings{NoGrantsUntil: nextPause})
-			if got := next.annotations["holdfast/pauses"]; got != want.nextPauses {
-				t.Errorf("after another pause, the record is %q, want %q", got, want.nextPauses)
+			// That release's pause is a setting, which another start must keep.
+			set.Spec.Template.Spec.Containers[set.Spec.Template.containerIndex()].Env = set.running(3, "").env
+			if got := set.settings().noGrantsUntil; got.Unix() != want.pauseEnd {
+				t.Errorf("after another start, the pause ends at %v", got)
 			}
 		})
 	}

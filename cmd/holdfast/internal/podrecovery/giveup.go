@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
-// giveUp starts the stopped nodes with the data that last served. Any pause stays, because it may be that of an earlier recovery.
+// giveUp starts the stopped nodes with the data that last served. Any pause in that data or in the settings stays.
 func (s *site) giveUp() error {
 	if !s.set.isStopped() {
 		return recovery.Refuse("%s is not scaled to 0, so there is nothing to give up: without --give-up, the command says what it finds", s.name)

@@ -99,16 +99,10 @@ const (
 	nodeSize                 // passes any rule on sizes that the nodes pass
 )
 
-// createdPod is an idle pod that was admitted.
-type createdPod struct {
-	name string
-	size podSize
-}
-
 // createIdle first tries a pod with the labels that it has inherited from the nodes, because a policy may require them.
 // Another policy may select pods by such a label, and demand what only a node has, such as a readiness probe.
-func (s *site) createIdle(p pod, largest podSize) (createdPod, error) {
-	created, err := s.createInAnySize(p, largest)
+func (s *site) createIdle(p pod, largest podSize) (name string, err error) {
+	name, err = s.createInAnySize(p, largest)
 
 	own := maps.Clone(p.Labels)
 	maps.DeleteFunc(own, func(key, value string) bool {
@@ -118,7 +112,7 @@ func (s *site) createIdle(p pod, largest podSize) (createdPod, error) {
 	if err != nil && len(own) < len(p.Labels) {
 		errInherited := err
 		p.Labels = own
-		created, err = s.createInAnySize(p, largest)
+		name, err = s.createInAnySize(p, largest)
 		if err != nil && err.Error() != errInherited.Error() { // either error may be the one that shows a quota
 			err = fmt.Errorf("%w; without the nodes' labels: %w", errInherited, err)
 		}
@@ -127,20 +121,20 @@ func (s *site) createIdle(p pod, largest podSize) (createdPod, error) {
 	if exceedsQuota(err) {
 		err = recovery.Refuse("%v. Raise the quota by one pod for each node, with twice a node's limits, and repeat the command", err)
 	}
-	return created, err
+	return name, err
 }
 
 // createInAnySize tries ever larger requests, because a small pod fits beside a node, but a limit range or a policy may forbid it.
 // The last attempt is as similar to a node as largest allows. Any error leads to the next attempt, because webhooks word their
 // denials differently. So an attempt that only seemed to fail can leave a second pod.
-func (s *site) createInAnySize(p pod, largest podSize) (createdPod, error) {
+func (s *site) createInAnySize(p pod, largest podSize) (name string, err error) {
 	p.Spec.Containers = slices.Clone(p.Spec.Containers) // the caller may use its pod again
 	c := &p.Spec.Containers[0]
 	for _, requests := range []map[string]string{{"cpu": "0", "memory": "0"}, smallResources()} {
 		c.Resources.Requests = requests
 		created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
 		if err == nil {
-			return createdPod{created.Name, smallSize}, nil
+			return created.Name, nil
 		}
 	}
 
@@ -151,7 +145,7 @@ func (s *site) createInAnySize(p pod, largest podSize) (createdPod, error) {
 	}
 	p.Annotations = s.set.Spec.Template.Annotations
 	created, err := s.k.create(s.ctx, "Pod", p.metadata, p.Spec)
-	return createdPod{created.Name, largest}, err
+	return created.Name, err
 }
 
 func exceedsQuota(err error) bool {

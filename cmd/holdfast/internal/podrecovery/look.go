@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
-	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 const (
@@ -23,8 +22,9 @@ const (
 	// settleTimeout exceeds the time that Kubernetes takes to notice a failed machine.
 	settleTimeout = 90 * time.Second
 
-	errOldImage = recovery.Refusal("the image is older than release 0.10, which the pause needs: " +
-		"set a newer one in the StatefulSet and in your values or manifests, and repeat the command")
+	upgradeImage = "set this release's image in the StatefulSet and in your values or manifests, and repeat the command. " +
+		"If you cannot, run the command with the image's release on this machine"
+	errOldImage = recovery.Refusal("the image cannot store the pause: " + upgradeImage)
 )
 
 // Look waits while a node is neither examined nor absent, as when it is just starting or its machine has just failed.
@@ -78,15 +78,10 @@ func (s *site) examineAll() error {
 	failures := make([]error, len(s.ids))
 	inParallel(s.ids, func(i int, _ string) { failures[i] = s.examine(&s.nodes[i]) })
 
-	var leads []time.Duration
 	for _, n := range s.nodes {
 		if n.Host != nil {
 			s.machineOf[n.ID] = s.worker(n.ID).Spec.NodeName
-			leads = append(leads, time.Until(n.Host.Clock))
 		}
-	}
-	if len(leads) > 0 {
-		s.clockLead = slices.Max(leads)
 	}
 	return cmp.Or(failures...)
 }
@@ -107,14 +102,9 @@ func (s *site) askNodes() error {
 		if s.runs(s.pods[id]) {
 			n.Status, n.StatusError = s.status(id)
 		}
-		if n.Status != nil && isPaused(n.Status) {
-			n.PausedUntil = s.pods[id].settings().noGrantsUntil
-		}
 	})
 	return s.ctx.Err()
 }
-
-func isPaused(st *admin.Status) bool { return problem.Has(st.Problems, problem.GrantsPaused) }
 
 // status asks inside the pod, whose environment has the admin port's address and credentials.
 func (s *site) status(id string) (_ *admin.Status, whyNot string) {
@@ -160,6 +150,7 @@ func (s *site) inferHosts() {
 
 		host := s.installed(*n)
 		host.Clock = time.Now()
+		host.StoresPause = true // beside a leader, this command starts no node, so it has none to refuse
 		host.Data = map[recovery.Lineage]recovery.Data{p.settings().lineage(): {Incarnation: n.Status.Incarnation}}
 		n.Host = &host
 		s.machineOf[n.ID] = p.Spec.NodeName
@@ -195,7 +186,6 @@ func (s *site) examine(n *recovery.Node) error {
 	default:
 		host.Clock = report.Clock
 		host.Data = report.Data
-		host.Rebuilds = report.Rebuilds
 		host.StoresPause = report.StoresPause
 		host.MemoryBudget = report.MemoryBudget
 		n.Host = &host

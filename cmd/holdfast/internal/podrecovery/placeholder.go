@@ -19,7 +19,7 @@ const (
 // ended before its last attempt would lead to such a placeholder. If only a node's size is allowed, two rounds remain.
 func (s *site) reserveUnlessDenied(id string) error {
 	for _, largest := range []podSize{smallSize, nodeSize} {
-		_, err := s.reserveMachine(id, largest)
+		err := s.reserveMachine(id, largest)
 		if err == nil {
 			return nil
 		}
@@ -28,7 +28,7 @@ func (s *site) reserveUnlessDenied(id string) error {
 		}
 	}
 
-	if _, err := s.reserveMachine(id, nodeSize); err != nil {
+	if err := s.reserveMachine(id, nodeSize); err != nil {
 		s.Say(`warning: %v. If another pod takes that machine, %s stays Pending: see "While pods lack machines" in the manual`, err, id)
 	}
 	return nil
@@ -47,23 +47,9 @@ func (s *site) checkAdmission(id string) error {
 	return nil
 }
 
-// reserveBesideNode is reserveMachine for a node that runs, and so has no worker with which to check admission. A placeholder
-// of a node's size may have been admitted only because an outage has just ended, and the kubelet of a full machine rejects
-// it. So a small one is tried again. That attempt may fail, because a policy may allow only the large one.
-func (s *site) reserveBesideNode(id string) error {
-	placeholder, err := s.reserveMachine(id, nodeSize)
-	if err != nil {
-		return err
-	}
-	if placeholder.size == nodeSize {
-		_, _ = s.reserveMachine(id, smallSize)
-	}
-	return nil
-}
-
 // reserveMachine keeps the other nodes' pods off a node's machine while its own pod is gone. Under hard anti-affinity, a pod
 // without a volume would take that machine, and the node could not return to its local volume.
-func (s *site) reserveMachine(id string, largest podSize) (createdPod, error) {
+func (s *site) reserveMachine(id string, largest podSize) error {
 	others := slices.DeleteFunc(slices.Clone(s.ids), func(other string) bool { return other == id })
 	repelled := labelSelector{MatchExpressions: []requirement{{podNameLabel, "In", others}}}
 
@@ -75,16 +61,15 @@ func (s *site) reserveMachine(id string, largest podSize) (createdPod, error) {
 		}
 	}
 	if len(terms) == 0 || len(others) == 0 {
-		return createdPod{}, nil
+		return nil
 	}
 
 	p := s.set.idlePod(placeholderRole, id)
 	p.Spec.NodeName = s.machineOf[id]
 	p.Spec.Affinity.Anti.Required = terms
 	p.Spec.Containers[0].Resources.Limits = smallResources() // a quota may require them
-	created, err := s.createIdle(p, largest)
-	if err != nil {
-		return createdPod{}, fmt.Errorf("reserve the machine of %s: %w", id, err)
+	if _, err := s.createIdle(p, largest); err != nil {
+		return fmt.Errorf("reserve the machine of %s: %w", id, err)
 	}
-	return created, nil
+	return nil
 }

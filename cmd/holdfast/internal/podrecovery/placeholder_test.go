@@ -96,36 +96,6 @@ func TestAdmissionFailsWhereOnlyANodesSizeIsAllowed(t *testing.T) {
 	}
 }
 
-// The node runs on a full machine, so the kubelet rejects a placeholder of a node's size.
-func TestAdmissionFailsAtAChangeOfThePause(t *testing.T) {
-	for length := range 4 {
-		t.Run(fmt.Sprint(length), func(t *testing.T) {
-			withLostMachines(t, func(f *fake) {
-				recoverAlone(f)
-				f.isFull = true
-				endOutage := failAdmission(f, outage{0, length})
-				f.run("--no-pause", "reserve the machine of h-0.*webhook|"+recovered)
-
-				endOutage()
-				f.run("--no-pause", recovered)
-				f.checkNoIdlePods()
-				if !f.hasLeader(f.pods["h-0"]) {
-					f.Error("an empty pod has taken the survivor's machine")
-				}
-			})
-		})
-	}
-}
-
-func TestPauseChangesWhereOnlyANodesSizeIsAllowed(t *testing.T) {
-	withLostMachines(t, func(f *fake) {
-		denying(func(p pod) bool { return !requestsCPU("1")(p) })(f)
-		recoverAlone(f)
-		f.run("--no-pause", "restarting h-0.*"+recovered)
-		f.checkNoIdlePods()
-	})
-}
-
 // placeholderDenied lets an empty pod take the survivor's machine, unless the scheduler has another.
 func placeholderDenied(f *fake) {
 	oneEmptyPod(f)

@@ -284,7 +284,7 @@ func TestHarmlessTaints(t *testing.T) {
 	withLostMachines(t, func(f *fake) {
 		recoverAll(f)
 		f.taint("m0", "NoExecute")
-		f.run("--no-pause", "restarting h-0.*"+recovered)
+		f.run("--no-pause", recovered)
 	})
 }
 

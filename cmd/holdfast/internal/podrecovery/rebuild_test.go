@@ -36,9 +36,9 @@ func TestRebuildRefusals(t *testing.T) {
 		"unknown name":   {fromZero, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
 		"budget":         {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},
 		"memory limit":   {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200" })},
-		"last release":   {fromZero, "release 0.13.*add --image", withImage("0.12")},
-		"no pause":       {fromZero + " --image new", "older than release 0.10", withImage("0.9")},
-		"mistyped image": {fromZero + " --image typo", "typo: ErrImagePull", noVolume(unchanged)},
+		"last release":   {fromZero, "h-0 cannot store the pause", withImage("0.17")},
+		"old image":      {fromZero, "image cannot store the pause", withImage("0.9")},
+		"mistyped image": {fromZero, "typo: ErrImagePull", withImage("typo")},
 		"no machine":     {fromZero, "timed out.*fits no machine", noVolume(func(f *fake) { delete(f.machines, "m0") })},
 		"every claim on a lost machine": {fromBackup, "--replicas=0.*pv-data-h-0.*Retain.*--force=true.*exit 78$", func(f *fake) {
 			f.setMachine("m0", "Unknown")
@@ -50,7 +50,6 @@ func TestRebuildRefusals(t *testing.T) {
 func TestRebuilds(t *testing.T) {
 	runVariants(t, map[string]variant{
 		"new claim":    {fromZero, "creating the claim data-h-0.*" + recovered, noVolume(unchanged)},
-		"last release": {fromZero + " --image new", recovered, withImage("0.12")},
 		"empty volume": {fromBackup, recovered, func(f *fake) { f.setAside("h-0") }},
 		"reverted":     {lost + " --reverted h-0 --from-backup b.tar", recovered, unchanged},
 		"unbound claim": {fromZero, recovered, noVolume(func(f *fake) {
@@ -98,14 +97,16 @@ func TestRepeatedRebuildWhileTheFounderReboots(t *testing.T) {
 	})
 }
 
-// Without a bound claim, a pod has no disk that could hold the last drill's locks.
-func TestDrillsReuseOneBackup(t *testing.T) {
+// A volume that has lost its claim may still hold the last rebuild's locks.
+func TestRepeatedRebuildWithoutClaims(t *testing.T) {
 	withLostMachines(t, func(f *fake) {
 		noVolume(unchanged)(f)
 		f.run(fromZero, recovered)
 		noVolume(unchanged)(f)
 		f.claims["data-h-1"] = claim{metadata: metadata{Name: "data-h-1"}}
-		f.run(fromZero, "not mounted looks the same.*"+recovered)
+		f.run(fromZero, "not mounted.*Add --lost-dir.*exit 78$")
+		checkNothingChanged(f)
+		f.run(fromZero+" --lost-dir "+f.set.settings().dataDir, recovered)
 	})
 }
 

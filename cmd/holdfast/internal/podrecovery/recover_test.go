@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
@@ -96,7 +95,6 @@ func TestUsage(t *testing.T) {
 		f.runLine("ns/h "+lost, "--context is required.*exit 64$")
 		f.runLine("h --context c", "not NAMESPACE/STATEFULSET.*exit 64$")
 		f.runLine("ns/typo --context c", "get statefulsets -A.*exit 78$")
-		f.run("--image new", "needs --from-backup.*exit 64$")
 		f.run("--lost-dir /x", "needs --from-backup.*exit 64$")
 		f.run("--lost h-1 h-2", "with commas.*exit 64$")
 	})
@@ -131,7 +129,8 @@ func TestRefusalsBeforeAnyChange(t *testing.T) {
 		"another program":   {lost, "no container named", func(f *fake) { f.node().Name = "postgres" }},
 		"rights":            {lost, "denies: delete pods\\. .*ask an administrator\n", func(f *fake) { f.denied = "delete pods" }},
 		"no right to Nodes": {lost, "denies: list nodes.*Recover a directory by hand", func(f *fake) { f.denied = "list nodes --all-namespaces" }},
-		"old image":         {lost, "older than release 0.10.*exit 78$", func(f *fake) { f.node().Image = "0.9" }},
+		"old image":         {lost, "image cannot store the pause.*exit 78$", func(f *fake) { f.node().Image = "0.9" }},
+		"release 0.17":      {lost, "h-0 cannot store the pause: set this release's image.*exit 78$", func(f *fake) { f.node().Image = "0.17" }},
 		"missing image":     {lost, "ErrImagePull", func(f *fake) { f.node().Image = "typo" }},
 		"args":              {lost, "args could set join-only", func(f *fake) { f.node().Args = []string{"serve", "--join_only=false"} }},
 		"wrapper":           {lost, "command could set", func(f *fake) { f.node().Command = []string{"sh", "-c", "start"} }},
@@ -195,18 +194,18 @@ func TestRecoveries(t *testing.T) {
 		"harmless args":     {lost, recovered, func(f *fake) { f.node().Args = []string{"serve", "--log-level=$(LEVEL)"} }},
 		"harmless envFrom":  {lost, recovered, func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{"OTEL_"}} }},
 		"cordoned and lost": {lost, recovered, func(f *fake) { f.cordon("m1") }},
-		"helm": {lost, "guardPause: true.*upgrade locks .*join-only=true.*name=locks,status notin.*exit 0$", func(f *fake) {
+		"helm": {lost, "join-only: true\n\n.*upgrade locks .*join-only=true.*name=locks,status notin.*exit 0$", func(f *fake) {
 			f.set.Labels = map[string]string{chartLabel: "holdfast-0.11.0"}
 			f.set.Annotations = map[string]string{releaseAnnotation: "locks"}
 		}},
-		"rendered chart of 0.10": {lost, "Z\"\n\n +Apply or sync", func(f *fake) { f.set.Labels = map[string]string{chartLabel: "holdfast-0.10.0"} }},
+		"rendered chart": {lost, "true\n\n +Apply or sync", func(f *fake) { f.set.Labels = map[string]string{chartLabel: "holdfast-0.10.0"} }},
 	}, checkRecovered)
 }
 
 func checkRecovered(f *fake) {
-	until := f.pods["h-0"].settings().noGrantsUntil
-	if len(f.formed) != 1 || time.Until(until) < lease || f.set.recordedSize() != 0 {
-		f.Errorf("clusters %q, a pause until %v, and annotations %v", f.formed, until, f.set.Annotations)
+	pause := f.pauseLeft(f.dataOf(f.pods["h-0"]))
+	if len(f.formed) != 1 || pause < lease || f.set.recordedSize() != 0 || f.node().Env.get(pauseSetting).Name != "" {
+		f.Errorf("clusters %q, a pause of %v, annotations %v and variables %v", f.formed, pause, f.set.Annotations, f.node().Env)
 	}
 }
 
@@ -261,22 +260,6 @@ func TestEachPatchTestsTheGeneration(t *testing.T) {
 	}
 }
 
-func TestNodeWithoutThePauseIsStopped(t *testing.T) {
-	withLostMachines(t, func(f *fake) {
-		f.ignoresPause = true
-		f.run(lost, "h-0 reports no pause.*The nodes are stopped")
-		f.ignoresPause = false
-		f.run("", "already.*"+recovered)
-
-		f.ignoresPause = true
-		f.run("", "h-0 reports no pause.*exit 78$")
-		checkNothingChanged(f)
-		time.Sleep(time.Hour)
-		f.run("", recovered)
-	})
-	withLostMachines(t, func(f *fake) { f.run(lost+" --no-pause", recovered) })
-}
-
 func TestRevertIsRemembered(t *testing.T) {
 	withLostMachines(t, func(f *fake) {
 		f.declinePlan("--reverted h-1,h-2")
@@ -288,8 +271,8 @@ func TestRevertIsRemembered(t *testing.T) {
 		f.setMachine("m0", "Unknown")
 		f.setMachine("m2", "Unknown")
 		f.declinePlan("--lost h-0,h-2")
-		f.run("--give-up", "recovered-from-h-0.*stay paused.*exit 0$")
-		f.run("--lost h-0,h-2", `from-h-0-\w+/recovered-from-h-1.*resume +2000-01-02.*voters: h-1\n`)
+		f.run("--give-up", "recovered-from-h-0.*exit 0$")
+		f.run("--lost h-0,h-2", `from-h-0-\w+/recovered-from-h-1.*pause +2[34]h\w+ from the start, because an earlier.*voters: h-1\n`)
 	})
 	withLostMachines(t, func(f *fake) {
 		f.declinePlan("--reverted h-1,h-2")
@@ -302,16 +285,6 @@ func TestReconcilerStartsRevertedNodes(t *testing.T) {
 	withLostMachines(t, func(f *fake) {
 		f.at("Recover?", func() { f.scale(3) })
 		f.run("--reverted h-1,h-2", "something else has changed.*can grant held keys.*--replicas=0")
-	})
-}
-
-// The chart's schema rejects null, and "helm upgrade --reuse-values" ignores it.
-func TestValuesWithoutAPause(t *testing.T) {
-	withLostMachines(t, func(f *fake) {
-		f.set.Labels = map[string]string{chartLabel: "holdfast-0.12.0"}
-		f.run(lost+" --no-pause", "join-only: true\nguardPause")
-		f.run("--no-grants-until 2000-01-01T05:00:00Z", recovered)
-		f.run("--no-pause", `no-grants-until: ""`)
 	})
 }
 

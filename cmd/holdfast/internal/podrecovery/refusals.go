@@ -23,7 +23,7 @@ func (s *site) Check(now recovery.Situation) error {
 	for _, n := range now.Survivors() {
 		if inUse := s.pods[n.ID].settings(); n.Status != nil && !isWithin(config, inUse) {
 			return recovery.Refuse(`%s runs from %s, but the StatefulSet has %s, so a new pod would lack its locks: restart nothing, and `+
-				`apply your values or manifests with the data-dir, join-only and no-grants-until of that pod`, n.ID, inUse.dataDir, config.dataDir)
+				`apply your values or manifests with the data-dir and join-only of that pod`, n.ID, inUse.dataDir, config.dataDir)
 		}
 	}
 
@@ -99,7 +99,7 @@ func (s *site) Advice(now recovery.Situation) recovery.Advice {
 		Start:       start,
 		StartStrays: func(recovery.Nodes) string { return "name those in --reverted, because all pods get one data-dir" },
 		AddVoter:    "the StatefulSet has no such pod: scale it up or, if it is scaled to 0, raise --replicas",
-		Upgrade:     "add --image with such an image, which only a temporary pod runs",
+		Upgrade:     upgradeImage,
 		Unmark:      func(string) string { return s.unmarkAdvice() },
 	}
 	if unexamined := now.Unexamined(); len(unexamined) > 0 && !s.hasLeader() { // beside a leader, no volume is examined

@@ -68,7 +68,7 @@ func TestRepeatStartsNoStalePlan(t *testing.T) {
 		f.at("Recover?", func() { f.crashing = nil })
 
 		f.run(lost, recovered)
-		if p := f.pods["h-0"]; f.dataOf(p).Index != 200 || time.Until(p.settings().noGrantsUntil) < lease {
+		if p := f.pods["h-0"]; f.dataOf(p).Index != 200 || f.pauseLeft(f.dataOf(p)) < lease {
 			f.Errorf("started %+v with %+v", f.dataOf(p), p.settings())
 		}
 	})
@@ -108,39 +108,64 @@ func TestRepeatOnlyVerifies(t *testing.T) {
 	withLostMachines(t, func(f *fake) {
 		const flags = lost + " --no-grants-until 2000-01-01T05:00:00Z"
 		f.run(flags, recovered)
-		for _, again := range []string{"", flags} {
-			f.run(again, "already.*"+recovered)
-			checkNothingChanged(f)
-		}
+		f.run("", "already.*"+recovered)
+		checkNothingChanged(f)
 
-		// Neither change reaches the survivor, because another pod is Pending.
-		f.node().Env = f.node().Env.with(pauseSetting, "2000-01-01T06:00:00Z")
-		f.run("", "another pause.*h-0.*--no-grants-until 2000-01-01T06:00:00Z\n")
+		// The change does not reach the survivor, because another pod is Pending.
 		f.node().Env = f.node().Env.with(dataDirSetting, imageDataDir)
 		f.run("--no-pause", "h-0 runs from.*restart nothing")
 		checkNothingChanged(f)
 	})
 }
 
-func TestNewPauseReachesEveryPod(t *testing.T) {
+func TestPauseFlagsRestartNoPod(t *testing.T) {
 	pauses := map[string]time.Time{"--no-pause": {}, "--no-grants-until 2000-01-01T05:00:00Z": time.Date(2000, 1, 1, 5, 0, 0, 0, time.UTC)}
 	for _, prepare := range []func(*fake){recoverAlone, recoverAll} {
 		for flag, want := range pauses {
-			forEachInterruption(t, prepare, flag, func(f *fake) {
+			withLostMachines(t, func(f *fake) {
+				prepare(f)
 				f.run(flag, recovered)
-				f.settle()
-				f.checkNoIdlePods()
-				for _, p := range f.pods {
-					if got := p.settings().noGrantsUntil; !got.Equal(want) {
-						f.Errorf("%s pauses until %v", p.Name, got)
-					}
-				}
-				if f.mostStopping > 1 {
-					f.Errorf("%d nodes were stopped at once", f.mostStopping)
+				excess := f.pauseLeft(f.dataOf(f.pods["h-0"])) - max(time.Until(want), 0)
+				if excess < 0 || excess >= time.Second || fmt.Sprint(f.changes) != "[pause]" {
+					f.Errorf("%s: the pause is off by %v after %q", flag, excess, f.changes)
 				}
 			})
 		}
 	}
+}
+
+// Release 0.17 has stored no pause, and has put no-grants-until in the StatefulSet.
+func TestRecoveryOfRelease017(t *testing.T) {
+	const until = "2000-01-01T05:00:00Z"
+	interrupt := func(f *fake) {
+		f.at("Recover?", func() { f.crashing = []string{"h-0"} })
+		f.run(lost+" --no-pause", "scaling h to 3.*exit 70$")
+		f.node().Env = f.node().Env.with(pauseSetting, until)
+		f.node().Image = "0.17"
+		f.at("", func() {})
+	}
+	withLostMachines(t, func(f *fake) {
+		interrupt(f)
+		f.run(lost, "cannot store the pause")
+		checkNothingChanged(f)
+		f.node().Image = "new"
+		f.at("Recover?", func() { f.crashing = nil })
+		f.run(lost, "pause +4h5.*earlier pause.*NO_GRANTS_UNTIL.*"+until+".*exit 0$")
+		f.run("--no-pause", "JOIN_ONLY.*still pauses grants.*exit 78$")
+
+		// The manual's way to end the setting while pods are Pending.
+		f.node().Env = f.node().Env.with(pauseSetting, "")
+		f.scale(0)
+		f.run(lost+" --no-pause --replicas 3", "already.*"+recovered)
+		if p := f.pods["h-0"]; f.pauseLeft(f.dataOf(p)) > 0 || !p.settings().noGrantsUntil.IsZero() {
+			f.Error("grants are still paused")
+		}
+	})
+	withLostMachines(t, func(f *fake) {
+		interrupt(f)
+		f.scale(0)
+		f.run(lost+" --give-up --replicas 3", "with the data in /var/lib/holdfast\n.*stay paused until "+until)
+	})
 }
 
 func TestRepeatReturnsTheSurvivorsMachine(t *testing.T) {

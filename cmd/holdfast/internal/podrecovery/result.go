@@ -1,9 +1,9 @@
 package podrecovery
 
 import (
+	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +26,17 @@ func (t target) sameVolumeLine(c claim) string {
 	return fmt.Sprintf("%s get pvc %s -o jsonpath='{.spec.volumeName}' | grep -x %s", t.kubectlLine(), c.Name, c.volume())
 }
 
+// finish applies the operator's choice of a pause. It prints the final steps even if that fails.
+func (s *site) finish(now recovery.Situation) error {
+	s.inferHosts()
+	errPause := now.ApplyChosenPause(s.nodes)
+	if err := s.askNodes(); err != nil {
+		return err
+	}
+	s.inferHosts()
+	return cmp.Or(s.showResult(), errPause)
+}
+
 // showResult reports the nodes as they were last asked, and the steps that remain.
 func (s *site) showResult() error {
 	var voters, missing []string
@@ -45,10 +56,7 @@ func (s *site) showResult() error {
 		s.Say("  still missing is %s", line)
 	}
 	inPod := fmt.Sprintf("%s exec %s -c %s -- %s", s.kubectlLine(), voters[0], containerName, program)
-	if slices.ContainsFunc(s.nodes, func(n recovery.Node) bool { return !n.PausedUntil.IsZero() }) {
-		s.Say("New grants resume by themselves at %s.", recovery.FormatTime(s.set.settings().noGrantsUntil))
-		recovery.ShowJobCheck(s, inPod)
-	}
+	recovery.ShowPause(s, s.nodes, inPod)
 
 	s.Say("")
 	s.Say("Take these steps before automation resumes or a lost machine returns. With the old settings, a held key can be granted.")
@@ -81,13 +89,13 @@ const (
 	releaseAnnotation = "meta.helm.sh/release-name" // absent if a reconciler has only rendered the chart
 )
 
-// chartWithoutGuard matches the charts up to release 0.10, which reject guardPause.
-var chartWithoutGuard = regexp.MustCompile(`-0\.(\d|10)\.`)
+// printedSettings includes a pause that an earlier release has written, which the operator's values may still lack.
+var printedSettings = []string{dataDirSetting, joinOnlySetting, pauseSetting}
 
 func (s *site) showValues() {
 	values := []string{"settings:"}
 	var assignments []string
-	for _, setting := range writtenSettings {
+	for _, setting := range printedSettings {
 		v := s.set.container().Env.get(setting)
 		if v.Name == "" {
 			continue
@@ -99,11 +107,6 @@ func (s *site) showValues() {
 		values = append(values, fmt.Sprintf("  %s: %s", setting, text))
 		assignments = append(assignments, fmt.Sprintf("settings.%s=%s", setting, v.Value))
 	}
-	chart := s.set.Labels[chartLabel]
-	if !chartWithoutGuard.MatchString(chart) {
-		values = append(values, "guardPause: true")
-		assignments = append(assignments, "guardPause=true")
-	}
 
 	s.Say("1. Merge this into every copy of your values, and commit it:")
 	s.showBlock(values...)
@@ -113,8 +116,8 @@ func (s *site) showValues() {
 		return
 	}
 	s.Say("   Apply it, and delete Helm's earlier revisions, because a rollback to one would undo the recovery.")
-	s.Say("   Use the path of the installed chart, %s, so that no pod restarts. If Helm 4 reports a conflict,", chart)
-	s.Say("   now or with a later pause, add --force-conflicts.")
+	s.Say("   Use the path of the installed chart, %s, so that no pod restarts. If Helm 4 reports a conflict,", s.set.Labels[chartLabel])
+	s.Say("   add --force-conflicts.")
 	s.showChain(
 		fmt.Sprintf("helm --kube-context %s -n %s upgrade %s deploy/helm/holdfast --reuse-values --set %s",
 			cli.ShellWord(s.context), s.namespace, cli.ShellWord(release), cli.ShellWord(strings.Join(assignments, ","))),
@@ -126,7 +129,7 @@ func (s *site) showVariables() {
 	var lines []string
 	place := "first"
 	for _, v := range env {
-		if slices.ContainsFunc(writtenSettings, func(setting string) bool { return variableName(setting) == v.Name }) {
+		if slices.ContainsFunc(printedSettings, func(setting string) bool { return variableName(setting) == v.Name }) {
 			lines = append(lines, fmt.Sprintf("- {name: %s, value: %q} # %s", v.Name, v.Value, place))
 		}
 		place = "after " + v.Name

@@ -37,7 +37,6 @@ type site struct {
 	machineOf   map[string]string // where each node's volume was last seen mounted
 	unmountable map[string]bool   // nodes whose worker has not started in time, and is not waited for again
 	nodes       recovery.Nodes    // from the last look
-	clockLead   time.Duration     // of the latest machine's clock over this one's
 	hasStopped  bool              // StopAll has succeeded in this run
 	started     recovery.Lineage  // with which this run has tried to start the nodes
 	wasEmpty    map[string]bool   // nodes that had no cluster's data then

@@ -14,11 +14,9 @@ const (
 	startTimeout = 5 * time.Minute
 	// joinTimeout allows for DNS caches, which keep the survivor's old address for 30 s.
 	joinTimeout = 90 * time.Second
-	// pauseSlack keeps a pause that is just ending from counting as a missing one.
-	pauseSlack = 30 * time.Second
 )
 
-func (s *site) StartAll(now recovery.Situation, settings recovery.Settings) error {
+func (s *site) StartAll(now recovery.Situation, l recovery.Lineage) error {
 	survivor := now.Founder().ID
 	s.deleteWorkers(s.ctx) // first, because they count toward a quota
 	if err := s.refresh(); err != nil {
@@ -31,12 +29,12 @@ func (s *site) StartAll(now recovery.Situation, settings recovery.Settings) erro
 		return err
 	}
 
-	s.started = settings.Lineage
+	s.started = l
 	for _, n := range now.Nodes() {
 		s.wasEmpty[n.ID] = n.IsEmpty()
 	}
-	s.Say("scaling %s to %d, with data-dir, join-only and the pause", s.name, len(s.ids))
-	if err := s.apply(s.set.running(len(s.ids), settings)); err != nil {
+	s.Say("scaling %s to %d, with data-dir and join-only", s.name, len(s.ids))
+	if err := s.apply(s.set.running(len(s.ids), l)); err != nil {
 		return err
 	}
 	if err := s.awaitVoters(startTimeout, func(id string) bool { return id == survivor }); err != nil {
@@ -52,17 +50,14 @@ func (s *site) StartAll(now recovery.Situation, settings recovery.Settings) erro
 	if err != nil && !errors.Is(err, errTimeout) { // the result lists the nodes that are missing
 		return err
 	}
-	return s.showResult()
+	return s.finish(now)
 }
 
-// awaitVoters waits until the selected nodes are ready voters. It stops all nodes if any of them lacks the pause.
+// awaitVoters waits until the selected nodes are ready voters.
 func (s *site) awaitVoters(limit time.Duration, selected func(id string) bool) error {
 	return s.await(limit, func() (string, error) {
 		if err := s.askNodes(); err != nil {
 			return "", err
-		}
-		if id := s.firstUnpaused(); id != "" {
-			return "", s.stopUnpaused(id)
 		}
 		for _, n := range s.nodes {
 			if why := s.notReadyVoter(n); why != "" && selected(n.ID) {
@@ -93,27 +88,4 @@ func (s *site) describeStarted(id string) string {
 		advice += "; do not delete the placeholder pod, which reserves the node's machine"
 	}
 	return fmt.Sprintf("%s (%s)", s.describe(p), advice)
-}
-
-// firstUnpaused returns a running node that reports no pause although the StatefulSet's is still on, or "".
-func (s *site) firstUnpaused() string {
-	isOn := time.Until(s.set.settings().noGrantsUntil.Add(-s.clockLead)) > pauseSlack
-	for _, n := range s.nodes {
-		if isOn && n.Status != nil && !isPaused(n.Status) {
-			return n.ID
-		}
-	}
-	return ""
-}
-
-func (s *site) describeUnpaused(id string) string {
-	return fmt.Sprintf("%s reports no pause, so as the leader it grants keys that lost grants may hold: check its image, "+
-		"the clock of its machine %s, and any webhook that changes pods", id, s.pods[id].Spec.NodeName)
-}
-
-func (s *site) stopUnpaused(id string) error {
-	if err := s.apply(s.set.stopped(len(s.ids))); err != nil {
-		return fmt.Errorf("%s. Scale the StatefulSet to 0 now, because this command could not: %w", s.describeUnpaused(id), err)
-	}
-	return recovery.Refusal(s.describeUnpaused(id))
 }

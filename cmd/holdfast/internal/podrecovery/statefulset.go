@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
@@ -20,8 +19,6 @@ const (
 	sizeAnnotation = "holdfast/stopped-replicas"
 	// revertedAnnotation holds a JSON object with the reverted data directory of each pod that has one.
 	revertedAnnotation = "holdfast/reverted"
-	// pausesAnnotation is the chart's list of the pauses' ends, as Unix times. It turns on the guard against older values.
-	pausesAnnotation = "holdfast/pauses"
 )
 
 func (set statefulSet) container() container   { return set.Spec.Template.container() }
@@ -139,16 +136,7 @@ func (set statefulSet) stopped(size int) update {
 }
 
 // running returns the update that runs all nodes with the settings of a recovery.
-func (set statefulSet) running(size int, s recovery.Settings) update {
-	old := set.settings()
-	env := set.container().withPause(s.NoGrantsUntil).with(dataDirSetting, old.dirOf(s.Lineage)).with(joinOnlySetting, "true")
-
-	pauses := strings.FieldsFunc(set.Annotations[pausesAnnotation], func(r rune) bool { return r == ',' })
-	for _, end := range []time.Time{old.noGrantsUntil, s.NoGrantsUntil} {
-		text := strconv.FormatInt(end.Unix(), 10)
-		if end.Unix() > 0 && !slices.Contains(pauses, text) {
-			pauses = append(pauses, text)
-		}
-	}
-	return update{size, env, map[string]string{sizeAnnotation: "", pausesAnnotation: strings.Join(pauses, ",")}}
+func (set statefulSet) running(size int, l recovery.Lineage) update {
+	env := set.container().Env.with(dataDirSetting, set.settings().dirOf(l)).with(joinOnlySetting, "true")
+	return update{size, env, map[string]string{sizeAnnotation: ""}}
 }

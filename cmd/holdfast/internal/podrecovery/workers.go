@@ -137,7 +137,6 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 	p.Spec.Volumes = []volume{data}
 
 	c := &p.Spec.Containers[0]
-	c.Image = cmp.Or(s.image, c.Image)
 	c.VolumeMounts = []mount{s.set.dataMount()}
 	c.limitLike(s.set.container(), s.memoryFactor)
 	return s.createWorker(id, p)
@@ -145,8 +144,8 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 
 // createWorker records even a failure, which may have left a pod for deleteWorkers.
 func (s *site) createWorker(id string, p pod) error {
-	created, err := s.createIdle(p, nodeSize)
-	s.workers[id] = created.name
+	name, err := s.createIdle(p, nodeSize)
+	s.workers[id] = name
 	return err
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
-	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 const (
@@ -31,16 +30,14 @@ type disk struct {
 // begins on machine mN.
 type world struct {
 	inventory
-	disks   map[string]*disk // by claim
-	stopsAt map[string]time.Time
-	formed  []recovery.Lineage // the recovered clusters that have had a leader
+	disks     map[string]*disk // by claim
+	stopsAt   map[string]time.Time
+	formed    []recovery.Lineage   // the recovered clusters that have had a leader
+	pauseEnds map[string]time.Time // by cluster ID; for simplicity, a pause also runs down without a leader
 
-	mostStopping int // running nodes that were terminating at the same time
-
-	crashing     []string // pods
-	uncreatable  string   // a pod that a quota denies to the controller
-	ignoresPause bool
-	isFull       bool // a machine has room for one pod that requests as much as a node
+	crashing    []string // pods
+	isFull      bool     // a machine has room for one pod that requests as much as a node
+	uncreatable string   // a pod that a quota denies to the controller
 
 	// An autoscaler adds this machine once a pod has been unschedulable for autoscalerDelay.
 	nextMachine        string
@@ -78,6 +75,7 @@ func convert[T any](from any) (to T) {
 func newWorld(size int) *world {
 	w := &world{disks: map[string]*disk{}, stopsAt: map[string]time.Time{}, unschedulableSince: map[string]time.Time{}}
 	w.inventory = inventory{convert[statefulSet](json.RawMessage(setJSON)), map[string]pod{}, map[string]claim{}, map[string]machine{}}
+	w.pauseEnds = map[string]time.Time{}
 	w.set.Spec.Replicas = size
 
 	voters := map[string]string{}
@@ -174,18 +172,11 @@ func (w *world) step() {
 	for _, name := range slices.Backward(names) {
 		w.pods[name] = w.start(w.schedule(w.pods[name]))
 	}
-	stopping := 0
 	for _, name := range names {
-		p := w.pods[name]
-		if !isNode(p) || !w.runs(p) {
-			continue
-		}
-		w.serve(p)
-		if p.isTerminating() {
-			stopping++
+		if p := w.pods[name]; isNode(p) && w.runs(p) {
+			w.serve(p)
 		}
 	}
-	w.mostStopping = max(w.mostStopping, stopping)
 }
 
 func (w *world) control() {
@@ -310,6 +301,7 @@ func (w *world) serve(p pod) {
 	if d.ClusterID == "" && len(d.Voters) == 1 {
 		d.ClusterID = string(l)
 		w.formed = append(w.formed, l)
+		w.pauseEnds[d.ClusterID] = time.Now().Add(d.PauseLeft)
 	}
 	for _, other := range w.pods {
 		if d.ClusterID == "" && w.hasLeader(other) {
@@ -347,8 +339,13 @@ func (w *world) status(p pod) *admin.Status {
 		st.Ready = true
 		st.Leader.Node = p.Name
 	}
-	if p.settings().noGrantsUntil.After(time.Now()) && !w.ignoresPause {
-		st.Problems = []problem.Problem{{Kind: problem.GrantsPaused}}
-	}
+	st.PauseLeftMS = w.pauseLeft(d).Milliseconds()
 	return st
+}
+
+func (w *world) pauseLeft(d recovery.Data) time.Duration {
+	if end, hasStarted := w.pauseEnds[d.ClusterID]; hasStarted {
+		return max(time.Until(end), 0)
+	}
+	return d.PauseLeft
 }

@@ -50,13 +50,14 @@ func assess(site Site, nodes Nodes, r Request) (Situation, error) {
 
 	// The order matters: the remedies of later checks may restart a node.
 	err := cmp.Or(s.checkFiles(), s.checkLeaders(), site.Check(s), s.checkOneCluster(), s.checkUnexamined(), s.checkEarlierPlans())
-	if err != nil || s.isCommitted() {
-		return s, err
+	switch {
+	case err != nil || s.isCommitted():
+	case s.FromBackup != nil:
+		err = cmp.Or(s.checkNothingNewer(), s.checkEarlierRebuild(), s.checkNames(), s.checkTarget())
+	default:
+		err = cmp.Or(s.checkQuorum(), s.checkNames())
 	}
-	if s.FromBackup != nil {
-		return s, cmp.Or(s.checkNothingNewer(), s.checkEarlierRebuild(), s.checkNames(), s.checkTarget())
-	}
-	return s, cmp.Or(s.checkQuorum(), s.checkNames())
+	return s, cmp.Or(err, s.checkReleases())
 }
 
 func (s Situation) lookAgain() (Situation, error) {

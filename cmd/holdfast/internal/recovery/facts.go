@@ -49,8 +49,7 @@ type Node struct {
 
 	Status      *admin.Status // nil unless the admin port has reported
 	StatusError string
-	Refuses     bool      // the admin port answers, but with a refusal
-	PausedUntil time.Time // of the running node, which a push does not change; zero unless a pause is on
+	Refuses     bool // the admin port answers, but with a refusal
 }
 
 // Comparison says what a push from this copy of the setup directory would do to a host's credentials and rules.
@@ -73,10 +72,10 @@ type Host struct {
 	MaxLease      time.Duration `json:"max_lease"`
 
 	// These are zero before release 0.13.
-	Rebuilds     bool `json:"rebuilds"`      // its program can write a backup as a data directory
+	Rebuilds     bool `json:"rebuilds"`      // only operators with release 0.17 or earlier read it
 	MemoryBudget int  `json:"memory_budget"` // as installed, or else the default for its memory
 
-	StoresPause bool `json:"stores_pause"` // its "holdfast recover" stores a pause unless it is given --no-pause
+	StoresPause bool `json:"stores_pause"` // its program can write and read a data directory with a pause
 
 	Data map[Lineage]Data `json:"data"` // the base directory, and every data directory inside it
 }

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -19,7 +20,7 @@ type Hosts interface {
 	// AwaitJoin waits until a running node has been added to a cluster, but only for a few seconds.
 	AwaitJoin(id string)
 	// Save writes cluster.yaml and the files that derive from it.
-	Save(Settings) error
+	Save(Lineage) error
 	// Push installs a node's files.
 	Push(id string) error
 	// Start starts a node, and waits until it is a ready voter.
@@ -49,32 +50,39 @@ func (h hostSite) StopAll(s Situation) error {
 	return nil
 }
 
-func (h hostSite) StartAll(s Situation, settings Settings) error {
-	if err := h.Save(settings); err != nil {
+func (h hostSite) StartAll(s Situation, l Lineage) error {
+	if err := h.Save(l); err != nil {
 		return err
 	}
-	if err := startNodes(h.Hosts, s, settings, s.nodes.reached()); err != nil {
+	stopped := s.nodes.where(func(n Node) bool { return l == s.current && s.isStoppedMember(n) })
+	starting := s.nodes.reached().where(func(n Node) bool { return !stopped.has(n.ID) })
+	if err := startNodes(h.Hosts, s, l, starting); err != nil {
 		return err
 	}
-	showResult(h.Hosts, s.nodes.reached(), s.nodes.absent(), settings)
-	return nil
+
+	var errPause error
+	if s.ChoosesPause() {
+		errPause = s.ApplyChosenPause(h.Hosts.Look())
+	}
+	showResult(h.Hosts, s, starting)
+	return cmp.Or(errPause, refuseStoppedMembers(stopped))
 }
 
 // startNodes needs saved settings, and nodes that are stopped or already run from the new directory.
-func startNodes(site Hosts, s Situation, settings Settings, nodes Nodes) error {
+func startNodes(site Hosts, s Situation, l Lineage, nodes Nodes) error {
 	// A node that runs in the new cluster keeps its files: this copy of the setup directory may be outdated.
-	pushed := nodes.where(func(n Node) bool { return !n.runsFrom(settings.Lineage) })
+	pushed := nodes.where(func(n Node) bool { return !n.runsFrom(l) })
 	for _, n := range pushed {
 		if err := site.Push(n.ID); err != nil {
 			return err
 		}
 	}
 	now := Nodes(site.Look())
-	if err := checkInstalled(now, pushed, settings); err != nil {
+	if err := checkInstalled(now, pushed, l); err != nil {
 		return err
 	}
-	if s.isCommitted() {
-		warnOfOldGrants(site, s, now.where(func(n Node) bool { return nodes.has(n.ID) }), settings)
+	if s.isCommitted() && slices.ContainsFunc(now, Node.HasLeader) {
+		warnOfOldGrants(site, s, now, nodes)
 	}
 
 	first := nodes.where(func(n Node) bool { return n.ID == s.Founder().ID })
@@ -88,19 +96,19 @@ func startNodes(site Hosts, s Situation, settings Settings, nodes Nodes) error {
 }
 
 // checkInstalled is the last check before the start. An installation keeps the edits that were made on its host.
-func checkInstalled(now, pushed Nodes, want Settings) error {
-	isUnstarted := now.get(want.Lineage.survivor()).data(want.Lineage).IsUnstarted()
+func checkInstalled(now, pushed Nodes, want Lineage) error {
+	isUnstarted := now.get(want.survivor()).data(want).IsUnstarted()
 	for _, n := range now {
 		isPushed := pushed.has(n.ID)
-		isOldNode := n.isRunning() && !n.runsFrom(want.Lineage)
+		isOldNode := n.isRunning() && !n.runsFrom(want)
 		switch {
 		case isOldNode && (isPushed || isUnstarted):
 			return Refuse("%s has been started with its old data: suspend whatever starts nodes, and repeat the command", n.ID)
 		case !isPushed:
 		case n.Host == nil:
 			return Refuse("%s: %s; repeat the command", n.ID, n.HostError)
-		case n.Host.DataDir != n.dir(want.Lineage) || !n.Host.JoinOnly || n.Host.NoGrantsUntil.Before(want.NoGrantsUntil):
-			return Refuse("an edit of holdfast.yaml overrides data-dir, join-only or no-grants-until on %s: "+
+		case n.Host.DataDir != n.dir(want) || !n.Host.JoinOnly:
+			return Refuse("an edit of holdfast.yaml overrides data-dir or join-only on %s: "+
 				"give them the values in cluster.yaml, and repeat the command", n.ID)
 		}
 	}
@@ -109,31 +117,24 @@ func checkInstalled(now, pushed Nodes, want Settings) error {
 
 // warnOfOldGrants reports a pause that proves too short, because a host that was absent knows a longer lease, or has served
 // on. That host should join all the same, so that it cannot run the old cluster again.
-func warnOfOldGrants(site Hosts, s Situation, added Nodes, settings Settings) {
-	for _, n := range added.reached() {
-		end := n.oldGrantsEnd(s.clusterID())
-		if end.After(later(n.Host.Clock, settings.NoGrantsUntil)) {
-			site.Say(`warning: by the old data of %s, a lost grant can outlast the pause: to protect it, set no-grants-until to %s; `+
-				`see "Pause grants" in the manual`, n.ID, FormatTime(end.Add(margin)))
+func warnOfOldGrants(site Hosts, s Situation, now, added Nodes) {
+	for _, n := range now.reached().where(func(n Node) bool { return added.has(n.ID) }) {
+		left := timeLeft(n.oldGrantsEnd(s.clusterID()), n.Host.Clock)
+		if left > max(now.storedPause(), now.settingPause()) {
+			site.Say(`warning: by the old data of %s, a lost grant can outlast the pause: to protect it, run "holdfast pause %v"`, n.ID, left+margin)
 		}
 	}
 }
 
-func showResult(site Hosts, voters, absent Nodes, settings Settings) {
+func showResult(site Hosts, s Situation, voters Nodes) {
 	site.Say("recovered: these nodes are ready voters: %s", voters)
-	if !settings.NoGrantsUntil.IsZero() {
-		site.Say("Holders can renew their locks now. New grants resume by themselves at %s.", FormatTime(settings.NoGrantsUntil))
-	}
+	absent := s.nodes.absent()
 	for _, n := range absent.where(Node.HasLeader) {
 		site.Say("warning: %s runs as a member, but ssh does not reach it: leave it on, repair ssh, and repeat the command", n.ID)
 	}
 	if missing := absent.where(func(n Node) bool { return !n.HasLeader() }); len(missing) > 0 {
 		site.Say(`Still missing: %s. Boot or replace one host at a time, and add it with "cluster.sh recover" before the next.`, missing)
-		site.Say("Boot it with its service disabled, or else run that command right away: with an empty disk and its old settings,")
-		site.Say("its node joins without the pause, and grants locks if it becomes the leader.")
 	}
 	site.Say("Give the new cluster.yaml to your colleagues and your automation. Then resume the automation and the backups.")
-	if !settings.NoGrantsUntil.IsZero() {
-		ShowJobCheck(site, "holdfast")
-	}
+	ShowPause(site, site.Look(), "holdfast")
 }

@@ -15,23 +15,22 @@ const (
 )
 
 // addNodes adds nodes to a running cluster, one at a time.
-func addNodes(site Hosts, s Situation, nodes Nodes) (Settings, error) {
-	settings := Settings{Lineage: s.current, NoGrantsUntil: s.resumedPause(s.nodes)}
-	if err := site.Save(settings); err != nil {
-		return settings, err
+func addNodes(site Hosts, s Situation, nodes Nodes) error {
+	if err := site.Save(s.current); err != nil {
+		return err
 	}
 
 	// Stopped nodes come first: while one of them has a vote, the quorum may need all that are running.
 	stopped := nodes.where(func(n Node) bool { return !n.isRunning() })
 	for _, n := range slices.Concat(stopped, nodes.where(Node.isRunning)) {
-		if err := addNode(site, s, settings, n.ID); err != nil {
-			return settings, err
+		if err := addNode(site, s, n.ID); err != nil {
+			return err
 		}
 	}
-	return settings, nil
+	return nil
 }
 
-func addNode(site Hosts, s Situation, settings Settings, id string) error {
+func addNode(site Hosts, s Situation, id string) error {
 	if s.nodes.get(id).runsFrom(s.current) {
 		return site.Start(id)
 	}
@@ -53,7 +52,7 @@ func addNode(site Hosts, s Situation, settings Settings, id string) error {
 	if err != nil {
 		return err
 	}
-	return startNodes(site, s, settings, Nodes{n})
+	return startNodes(site, s, s.current, Nodes{n})
 }
 
 // mayBeStray reports whether a node has joined the cluster from another directory than the recovery's, or could at any moment.

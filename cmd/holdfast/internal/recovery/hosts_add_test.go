@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -130,7 +129,7 @@ func (o order) try(t *testing.T) (changes int) {
 		t.Fatalf("error %v, and clusters %v", err, s.formed)
 	}
 	for _, h := range s.hosts {
-		isComplete := s.hasLeader(h) && h.from == s.saved.Lineage && !h.pausedUntil.Before(s.safeFrom)
+		isComplete := s.hasLeader(h) && h.from == s.saved && !s.grantsFrom(h).Before(s.safeFrom)
 		if !h.noSSH && !isComplete {
 			t.Fatalf("%+v is no voter with the recovery's settings", h)
 		}
@@ -188,22 +187,22 @@ func TestRefusedRemovalStopsNothing(t *testing.T) {
 	_ = s.run(Request{}, "voters: n1 n2 n3\n.*OK$")
 }
 
-func TestDisabledNodeIsNotStartedWithoutThePause(t *testing.T) {
+func TestDisabledNodeIsNotStartedWithItsOldSettings(t *testing.T) {
 	s := recoveredAlone(t)
 	s.returnEmpty("n2")
 	s.failAt = 3
 	_ = s.run(Request{}, "left n2 with its old settings")
 	s.wantChanges("save, disable n2, remove n2")
-	_ = s.run(Request{}, "service disabled, or else run that command right away.*OK$")
+	_ = s.run(Request{}, "OK$")
 }
 
 func TestStrayDataIsNoOldCluster(t *testing.T) {
 	s := recoveredAlone(t)
 	s.returnAsStray("n2")
 	s.edit("n2", "", func(d *Data) { d.LastWrite = s.now.Add(time.Hour) })
-	_ = s.run(Request{}, "warning: n2 runs without the pause.*OK$")
-	if out := s.output.String(); strings.Count(out, "warning") != 1 {
-		t.Errorf("want no other warning:\n%s", out)
+	_ = s.run(Request{}, "OK$")
+	if out := s.output.String(); strings.Contains(out, "warning") {
+		t.Errorf("want no warning:\n%s", out)
 	}
 }
 
@@ -211,7 +210,7 @@ func TestStrayWithoutSSH(t *testing.T) {
 	s := recoveredAlone(t)
 	s.returnAsStray("n2")
 	s.host("n2").noSSH = true
-	_ = s.run(Request{}, "n2 runs without the pause.*n2 runs as a member.*leave it on.*Still missing: n3.*OK$")
+	_ = s.run(Request{}, "n2 runs as a member.*leave it on.*Still missing: n3.*OK$")
 }
 
 func TestHostChangesAfterTheFirstLook(t *testing.T) {
@@ -244,7 +243,7 @@ func TestQuorumWithAStray(t *testing.T) {
 	s := recoveredAlone(t)
 	s.returnAsStray("n2")
 	s.host("n2").Running = false
-	s.host("n2").DataDir = s.saved.Lineage.In(base)
+	s.host("n2").DataDir = s.saved.In(base)
 	s.boot("n2")
 	_ = s.run(Request{Lost: []string{"n2", "n3"}}, "push nothing.*set data-dir to /data in .*on n2 systemctl restart")
 	s.wantChanges("")
@@ -252,59 +251,10 @@ func TestQuorumWithAStray(t *testing.T) {
 	_ = s.run(Request{Lost: []string{"n3"}, Reverted: []string{"n2"}}, "survivor +n1.*OK$")
 }
 
-func TestRepeatWithAShorterPause(t *testing.T) {
-	for _, shorter := range []time.Duration{0, time.Minute} {
-		t.Run(fmt.Sprint(shorter), func(t *testing.T) {
-			s := recoveredAlone(t)
-			pause := s.saved.NoGrantsUntil
-			r := Request{NoPause: shorter == 0, Script: "cluster.sh"}
-			if !r.NoPause {
-				r.Until = s.now.Add(shorter)
-			}
-			const refusal = "voters: n1 n2\n.*still pause grants until .*cluster.sh push n1 n2 && cluster.sh restart n1 n2$"
-			s.boot("n2")
-			_ = s.run(r, refusal)
-
-			_ = s.run(Request{}, "OK$")
-			if !s.saved.NoGrantsUntil.Equal(pause) {
-				t.Errorf("cluster.yaml has the pause %v", s.saved.NoGrantsUntil)
-			}
-			_ = s.run(Request{Until: pause}, "OK$")
-
-			_ = s.run(r, refusal)
-			s.safeFrom = r.Until
-			_ = s.Push("n1")
-			_ = s.run(r, refusal)
-			_ = s.Push("n2")
-			_ = s.run(r, refusal) // a push does not end it
-			_ = s.run(Request{}, "themselves at "+FormatTime(pause))
-			_ = s.run(r, refusal)
-			s.turnOff("n1", "n2")
-			s.boot("n1", "n2")
-			_ = s.run(r, "OK$")
-		})
-	}
-}
-
-func TestPauseOfAMemberWithoutSSH(t *testing.T) {
-	s := recoveredAlone(t)
-	s.boot("n2")
-	_ = s.run(Request{}, "OK$")
-	s.host("n2").noSSH = true
-	_ = s.run(Request{NoPause: true}, "choice: n1 n2.* restart n1$")
-
-	_ = s.Push("n1")
-	s.turnOff("n1")
-	s.boot("n1")
-	s.safeFrom = time.Time{}
-	_ = s.run(Request{NoPause: true}, "choice: n2.*Repair ssh")
-}
-
 func TestOlderCopyAddsNoHost(t *testing.T) {
 	s := recoveredAlone(t)
 	s.host("n1").copy.StepsBack = []string{"is older"}
 	_ = s.run(Request{}, "OK$") // there is no host to add
-	_ = s.run(Request{NoPause: true}, "is older")
 	s.boot("n2")
 	_ = s.run(Request{}, "compared with n1, this directory is older")
 	s.wantChanges("")

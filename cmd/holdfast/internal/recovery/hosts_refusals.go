@@ -7,13 +7,16 @@ import (
 	"strings"
 )
 
+const upgradeHosts = "install this release's package on each such host, and repeat the command. " +
+	"If you cannot, and no pause is stored yet, run the command with the hosts' release on this machine"
+
 func (hostSite) Check(s Situation) error { return cmp.Or(s.checkCopy(), s.checkHosts()) }
 
 // checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host that was lost or
 // reverted may itself be the outdated side, so there only a revocation counts.
 func (s Situation) checkCopy() error {
 	allRun := len(s.nodes.reached().where(func(n Node) bool { return !n.runsFrom(s.current) })) == 0
-	if s.isCommitted() && allRun && !s.ChoosesPause() {
+	if s.isCommitted() && allRun {
 		return nil // no push follows
 	}
 
@@ -77,7 +80,7 @@ func (hostSite) Advice(s Situation) Advice {
 		Start:       func(nodes Nodes) string { return fmt.Sprintf(`%srun "cluster.sh start %s"`, s.undoAdvice(), nodes) },
 		StartStrays: s.startAdvice,
 		AddVoter:    "is not in cluster.yaml: use the current copy of the setup directory, or add it to peers",
-		Upgrade:     "install it on one host",
+		Upgrade:     upgradeHosts,
 		Unmark:      func(dir string) string { return "delete the file REVERTED in " + dir },
 	}
 }
@@ -88,7 +91,7 @@ func (s Situation) undoAdvice() string {
 		return ""
 	}
 	return fmt.Sprintf(`cluster.yaml or a host has the settings of a recovery; if that has never served, set data-dir back to %s, `+
-		`remove no-grants-until, run "holdfast setup" and push; then `, s.nodes[0].dir(s.current))
+		`remove any no-grants-until, run "holdfast setup" and push; then `, s.nodes[0].dir(s.current))
 }
 
 // startAdvice says how to start voters with the data that has their votes. "cluster.sh start" would push another data-dir.

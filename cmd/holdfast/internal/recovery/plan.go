@@ -2,32 +2,25 @@ package recovery
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// margin allows for clocks that differ or are corrected. It is within what "serve --check-config" accepts beyond --max-lease.
+// margin allows for clocks that differ or are corrected.
 const margin = time.Minute
-
-// PauseEnd returns when grants may resume, if the old nodes were all off at the given time.
-func PauseEnd(off time.Time, longestLease time.Duration) time.Time {
-	return off.Add(longestLease + margin).UTC().Truncate(time.Second)
-}
-
-// Settings are what a recovery gives every node, along with join-only.
-type Settings struct {
-	Lineage       Lineage
-	NoGrantsUntil time.Time // zero = no pause
-}
 
 // plan is a recovery from the best survivor, or from a backup.
 type plan struct {
-	Settings
+	lineage       Lineage
+	pause         time.Duration
+	safePause     time.Duration // whatever the operator has chosen
+	earlierPause  time.Duration
 	lease         time.Duration // the longest that a lost grant may have
 	recordedLease time.Duration // the longest that the data and the backups show
-	safeEnd       time.Time     // of the pause, whatever the operator has chosen
 	givenUp       []Backup      // newer than the plan's source; the newest is first
 }
 
@@ -52,23 +45,38 @@ func (s Situation) plan(rescued []Backup) (plan, error) {
 	}
 
 	p.givenUp = s.givenUpBackups(rescued)
-	p.Lineage = s.parentLineage().next(s.Founder().ID, best)
-	// A pause that is still on protects the grants that an earlier recovery has lost.
-	p.safeEnd = later(PauseEnd(s.Clock(), p.lease), s.earlierPause())
-	p.safeEnd = later(p.safeEnd, s.Clock().Add(s.storedPause(rescued)).UTC().Truncate(time.Second))
-	p.NoGrantsUntil = p.safeEnd
+	p.earlierPause = s.earlierPause(rescued)
+	p.safePause = fsm.PauseAfterLoss(p.lease, p.earlierPause)
+	p.pause = p.safePause
 	if s.ChoosesPause() {
-		p.NoGrantsUntil = s.Until
+		p.pause = timeLeft(s.Until, s.nodes.clock())
 	}
+	p.lineage = s.newLineage(best, p.pause)
 	return p, cmp.Or(s.checkBackups(rescued), s.checkUntil())
 }
 
-func (s Situation) checkUntil() error {
-	if s.Until.IsZero() || s.Until.After(s.Clock()) {
-		return nil
+// describePause says how long the pause is, and why.
+func (p plan) describePause(r Request) string {
+	switch {
+	case r.NoPause:
+		return "none, so grants resume at once"
+	case r.ChoosesPause():
+		return fmt.Sprintf("%v, until %s as you have chosen", p.pause, FormatTime(r.Until))
+	case p.pause == p.earlierPause:
+		return fmt.Sprintf("%v from the start, because an earlier pause has that much left", p.pause)
 	}
-	return Refuse("--no-grants-until has passed, because a host's clock shows %s: leave it out, give a later time, or use --no-pause",
-		FormatTime(s.Clock()))
+	return fmt.Sprintf("%v from the start: the longest lease plus a minute, where minimum holds and the markers of --once count as leases", p.pause)
+}
+
+// newLineage returns the directory for a new cluster with that data and at least that pause. An interrupted run may have
+// written the usual one with a shorter pause, or with none. No directory is overwritten, so the new one goes inside it.
+func (s Situation) newLineage(source Data, pause time.Duration) Lineage {
+	n := s.Founder()
+	l := s.parentLineage().next(n.ID, source)
+	for n.data(l).IsUnstarted() && n.data(l).PauseLeft < pause {
+		l = l.next(n.ID, n.data(l))
+	}
+	return l
 }
 
 // comparedBackups returns the operator's backups, and the related ones among the rescued.
@@ -152,18 +160,6 @@ func (s Situation) longestLease() (lease time.Duration) {
 	return lease
 }
 
-// storedPause returns the most that is left of a pause in the nodes' data and the backups.
-func (s Situation) storedPause(rescued []Backup) time.Duration {
-	left := s.source().PauseLeft
-	for _, n := range s.nodes.reached() {
-		left = max(left, s.data(n).PauseLeft)
-	}
-	for _, b := range s.comparedBackups(rescued) {
-		left = max(left, b.PauseLeft())
-	}
-	return left
-}
-
 // maxLease returns the highest --max-lease of the nodes.
 func (s Situation) maxLease() (lease time.Duration) {
 	for _, n := range s.nodes.reached() {
@@ -176,47 +172,6 @@ func (s Situation) hasDiverged() bool {
 	return slices.ContainsFunc(s.nodes, func(n Node) bool { return s.data(n).Diverged })
 }
 
-// Clock returns the latest of the hosts' clocks, because any host may lead when the pause ends.
-func (s Situation) Clock() (now time.Time) {
-	for _, n := range s.nodes.reached() {
-		now = later(now, n.Host.Clock)
-	}
-	return now
-}
-
-// earlierPause returns the end of the longest pause that is still on, in cluster.yaml or at a survivor, or the zero time.
-func (s Situation) earlierPause() (until time.Time) {
-	for _, n := range s.nodes {
-		if n.NoGrantsUntil.After(s.Clock()) {
-			until = later(until, n.NoGrantsUntil)
-		}
-	}
-	for _, n := range s.survivors {
-		until = later(until, n.PausedUntil)
-		if n.Host.NoGrantsUntil.After(n.Host.Clock) {
-			until = later(until, n.Host.NoGrantsUntil)
-		}
-	}
-	return until
-}
-
-// resumedPause returns the pause for the nodes that a committed recovery has yet to start.
-func (s Situation) resumedPause(now Nodes) time.Time {
-	until := later(s.earlierPause(), s.Until)
-	if s.ChoosesPause() || slices.ContainsFunc(now, Node.HasLeader) {
-		return until
-	}
-
-	// While the new cluster was down, the old one may have served.
-	for _, n := range now.reached() {
-		end := PauseEnd(n.oldGrantsEnd(s.clusterID()), 0)
-		if end.After(n.Host.Clock) {
-			until = later(until, end)
-		}
-	}
-	return until
-}
-
 func later(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
@@ -224,5 +179,5 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// FormatTime returns a time as no-grants-until takes it.
+// FormatTime returns a time as --no-grants-until takes it.
 func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

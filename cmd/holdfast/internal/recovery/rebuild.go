@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -60,13 +61,13 @@ func (s Situation) checkNothingNewer() error {
 	return nil
 }
 
-// checkEarlierRebuild refuses if an unexamined disk may have the newer locks of a cluster that was rebuilt from this backup.
+// checkEarlierRebuild refuses if a cluster was rebuilt from this backup. No look proves that its newer locks are gone:
+// a volume that is not mounted, or has lost its claim, looks like an empty disk.
 // --lost and --reverted do not count, because the command line of that rebuild may have both. It cannot have named the
 // directory that it was about to create, so that name is the operator's word for a new loss.
 func (s Situation) checkEarlierRebuild() error {
 	rebuilt := s.earlierRebuild()
-	unexamined := s.nodes.where(Node.isUnexamined)
-	if rebuilt == "" || len(unexamined) == 0 {
+	if rebuilt == "" {
 		return nil
 	}
 
@@ -81,9 +82,13 @@ func (s Situation) checkEarlierRebuild() error {
 	if s.LostDir != "" {
 		override = "Your --lost-dir names another directory. Replace it with " + flag
 	}
-	return Refuse("the cluster has been rebuilt from %s before, and its newer locks may be on the disks of %s, which could not be examined: "+
-		"bring those back, and repeat the command. %s only if they are gone for good, or have never had that cluster's data",
-		s.FromBackup.File, unexamined, override)
+	place := "a volume that is not mounted"
+	if unexamined := s.nodes.where(Node.isUnexamined); len(unexamined) > 0 {
+		place = fmt.Sprintf("the disks of %s, which could not be examined, or on %s", unexamined, place)
+	}
+	return Refuse("the cluster has been rebuilt from %s before, and its newer locks may be on %s: bring that data back, and repeat the command. "+
+		"%s only if it is gone for good. The backup lacks all later grants and their leases, so you may then need a longer pause",
+		s.FromBackup.File, place, override)
 }
 
 // earlierRebuild returns the latest lineage that descends from a rebuild from this backup and may have served, or "".
@@ -102,19 +107,15 @@ func (s Situation) earlierRebuild() Lineage {
 
 // rebuildTarget returns the node that gets the backup, or the zero Node. It avoids a disk that has corrupted its data.
 func (s Situation) rebuildTarget() Node {
-	able := s.nodes.reached().where(func(n Node) bool { return n.Host.Rebuilds })
+	able := s.nodes.reached()
 	sound := able.where(func(n Node) bool { return s.data(n).isUsable() || !s.data(n).hasServed() })
 	return slices.Concat(sound, able, Nodes{{}})[0]
 }
 
-// checkTarget refuses unless the nodes can take the backup. It need not check for protocol version 2: only release 0.10 and
-// later can be examined, and a leader whose table needs that version admits no node without it.
+// checkTarget refuses unless the nodes can take the backup.
 func (s Situation) checkTarget() error {
-	switch {
-	case len(s.nodes.reached()) == 0:
+	if len(s.nodes.reached()) == 0 {
 		return ErrNoDisk
-	case s.rebuildTarget().ID == "":
-		return Refuse("writing a backup as a data directory needs release 0.13 or later: %s", s.advice().Upgrade)
 	}
 
 	b := s.FromBackup

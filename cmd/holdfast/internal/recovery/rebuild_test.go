@@ -43,33 +43,29 @@ func TestRebuildRefusals(t *testing.T) {
 			loseAll(s, r)
 			s.turnOff(r.Lost...)
 		})},
-		"old release": {"release 0.13", rebuilding(func(s *fakeSite, _ *Request) {
-			for _, h := range s.hosts {
-				h.Rebuilds = false
-			}
-		})},
+		"old release": {"release of n4 cannot store", rebuilding(func(s *fakeSite, _ *Request) { s.host("n4").StoresPause = false })},
 	}, checkNothingStopped)
 }
 
 func TestRebuildPlans(t *testing.T) {
 	runVariants(t, map[string]variant{
-		"no disk left": {"backup +b.tar.*written to n1.*01T01:01:00Z.*has no locks", rebuilding(loseAll)},
+		"no disk left": {"backup +b.tar.*written to n1.*pause +1h1m0s.*has no locks.*in 1h1m0s", rebuilding(loseAll)},
 		"older quorum": {"voters: n1 n2 n3 n4 n5", rebuilding(func(s *fakeSite, r *Request) {
 			s.host("n5").noSSH = false
 			r.Lost = r.Lost[:2]
 		})},
 		"ancestor's disk": {"OK$", rebuilding(onN2(func(d *Data) { *d = Data{ClusterID: "older", Index: 999, Superseded: true} }))},
-		"a disk's lease":  {"01T02:01:00Z", rebuilding(onN2(func(d *Data) { d.LongestLease = 2 * time.Hour }))},
-		"no pause":        {"at once.warning: until", rebuilding(func(_ *fakeSite, r *Request) { r.NoPause = true })},
+		"a disk's lease":  {"in 2h1m0s", rebuilding(onN2(func(d *Data) { d.LongestLease = 2 * time.Hour }))},
+		"no pause":        {"at once.warning: for 1h1m0s", rebuilding(func(_ *fakeSite, r *Request) { r.NoPause = true })},
 		"full table":      {"OK$", rebuilding(func(s *fakeSite, _ *Request) { s.host("n4").MemoryBudget = 1000 })},
-		"reverted": {"02T00:01:00Z", rebuilding(func(s *fakeSite, r *Request) {
+		"reverted": {"in 24h1m0s", rebuilding(func(s *fakeSite, r *Request) {
 			s.edit("n2", "", func(d *Data) { d.ClusterID = "empty" })
 			r.Reverted = []string{"n2"}
 		})},
-		"old release and corrupt disk": {"written to n3", rebuilding(func(s *fakeSite, r *Request) {
-			s.host("n1").Rebuilds = false
-			s.edit("n2", "", func(d *Data) { d.Problem = "corrupt" })
-			r.Lost = append(r.Lost, "n2")
+		"corrupt disk": {"written to n2", rebuilding(func(s *fakeSite, r *Request) {
+			s.host("n1").Running = false
+			s.edit("n1", "", func(d *Data) { d.Problem = "corrupt" })
+			r.Lost = append(r.Lost, "n1")
 		})},
 	}, checkOneFormed)
 }
@@ -113,9 +109,9 @@ func TestSecondRebuild(t *testing.T) {
 	rebuilding(loseAll)(s, &r)
 	_ = s.run(r, "OK$")
 	loseAll(s, &r)
-	r.LostDir = s.saved.Lineage.In(base)
+	r.LostDir = s.saved.In(base)
 	s.failAt = 11 // the first start
-	_ = s.run(r, `from-n1-\w+/recovered-from-n1-.*from this backup before.*interrupted$`)
+	_ = s.run(r, `from-n1-\w+/recovered-from-n1-.*interrupted$`)
 
 	// The unstarted plan does not hide that the first rebuild has served.
 	s.host("n5").noSSH = false
@@ -171,7 +167,7 @@ func TestLostDirNamesOneLoss(t *testing.T) {
 
 	s.now = s.now.Add(2 * time.Hour)
 	r.LostDir = "/" + dir + "/"
-	_ = s.run(r, "written to n2.*01T03:01:00Z.*from this backup before.*voters: n2 n3\n.*OK$")
+	_ = s.run(r, "written to n2.*pause +1h1m0s.*voters: n2 n3\n.*OK$")
 
 	s.turnOff("n2", "n3")
 	s.host("n1").noSSH = false
@@ -181,14 +177,14 @@ func TestLostDirNamesOneLoss(t *testing.T) {
 
 func TestRepeatedRebuildAfterALaterRecovery(t *testing.T) {
 	s, r := rebuiltOnN1(t, Request{Lost: allThree})
-	r.LostDir = s.saved.Lineage.In(base)
+	r.LostDir = s.saved.In(base)
 	_ = s.run(Request{}, "voters: n1 n2 n3\n")
 	s.wipe("n2", "n3")
 	_ = s.run(Request{Lost: allThree[1:]}, "OK$")
 
 	s.wipe("n2", "n3")
 	s.turnOff("n1")
-	checkNothingStopped(s, s.run(r, mayBeOnN1+".*--lost-dir "+s.saved.Lineage.In(base)+" only"))
+	checkNothingStopped(s, s.run(r, mayBeOnN1+".*--lost-dir "+s.saved.In(base)+" only"))
 }
 
 // Only the hosts' settings name the rebuild, and cluster.yaml names a plan that a colleague has abandoned.
@@ -198,7 +194,7 @@ func TestRepeatedRebuildFromAnotherCopy(t *testing.T) {
 		_ = s.run(r, "voters: n1 n2 n3\n")
 		s.wipe("n2", "n3")
 		s.turnOff("n1")
-		s.saved = Settings{Lineage: saved}
+		s.saved = saved
 		checkNothingStopped(s, s.run(r, mayBeOnN1))
 	}
 }
@@ -211,18 +207,21 @@ func TestSecondLossWithAFreshBackup(t *testing.T) {
 	_ = s.run(r, "voters: n2 n3\n.*OK$")
 }
 
-func TestDrillsReuseOneBackup(t *testing.T) {
+// An unmounted volume looks like the new disk of a drill that uses one backup again. Only the operator can tell them apart.
+func TestRepeatedRebuildOnEmptyDisks(t *testing.T) {
 	s, r := rebuiltOnN1(t, Request{Lost: allThree})
 	for range 3 {
 		s.wipe(allThree...)
-		_ = s.run(r, "from this backup before.*not mounted looks the same.*voters: n1 n2 n3\n.*OK$")
+		checkNothingStopped(s, s.run(r, "may be on a volume that is not mounted.*--lost-dir "+s.saved.In(base)+" only"))
+		r.LostDir = s.saved.In(base)
+		_ = s.run(r, "voters: n1 n2 n3\n.*OK$")
 	}
 }
 
 // n2 is reverted, and an earlier run has saved a backup from it that is newer than all other data.
 func TestRescuedBackupOfARevertedNode(t *testing.T) {
 	const (
-		noWarning = `grants resume[^\n]*\n(warning: (without|the backup has no)[^\n]*\n)*recovered:.*OK$`
+		noWarning = `  pause [^\n]*\n(warning: (without|the backup has no)[^\n]*\n)*recovered:.*OK$`
 		namesIt   = `Plan:.*count as reverted.*\n  'my rescue.tar', taken from n2 .*\n  b.tar, taken from n2 .*answer no.*OK$`
 	)
 	for name, c := range map[string]struct {
@@ -268,7 +267,7 @@ func TestPrintedLostDirIsOneWord(t *testing.T) {
 	s.turnOff("n1")
 	nodes := s.Look()
 	for i := range nodes {
-		nodes[i].DataDir = s.saved.Lineage.In("/my data")
+		nodes[i].DataDir = s.saved.In("/my data")
 	}
 	for _, r.LostDir = range []string{"", "/other"} {
 		now, _ := assess(OnHosts(s), nodes, r)

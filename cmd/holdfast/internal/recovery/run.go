@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 )
@@ -21,7 +20,6 @@ func Run(site Site, r Request) error {
 	}
 	s, verdict := assess(site, nodes, r)
 	showNodes(site, s)
-	warnOfUnpausedMembers(site, s)
 
 	// Even before a refusal: its remedy may restart a node, which then serves no backup.
 	rescued, err := site.Rescue(s.nodes.where(Node.servesBackups).ids())
@@ -56,24 +54,18 @@ func Run(site Site, r Request) error {
 	if err != nil {
 		return s.leftStopped(err)
 	}
-	if err := createDirectory(site, s, p.Lineage); err != nil {
+	if err := createDirectory(site, s, p); err != nil {
 		return err
 	}
-	return site.StartAll(s, p.Settings)
+	return site.StartAll(s, p.lineage)
 }
 
-func createDirectory(site Site, s Situation, l Lineage) error {
+func createDirectory(site Site, s Situation, p plan) error {
 	n := s.Founder()
-	if s.FromBackup != nil {
-		return site.Rebuild(n.ID, s.FromBackup.Archive, n.dir(l))
+	if s.rebuilds() {
+		return site.Rebuild(n.ID, s.FromBackup.Archive, n.dir(p.lineage), pauseFlag(p.pause))
 	}
-
-	// The plan's pause is a setting, which outlasts any stored one. A second pause would not follow the operator's choice.
-	var flags []string
-	if n.Host.StoresPause {
-		flags = []string{"--no-pause"}
-	}
-	return site.Recover(n.ID, n.dir(s.current), n.dir(l), flags...)
+	return site.Recover(n.ID, n.dir(s.current), n.dir(p.lineage), pauseFlag(p.pause))
 }
 
 // complete goes on with a committed recovery.
@@ -99,7 +91,18 @@ func Restart(s Situation) error {
 	if err != nil {
 		return err
 	}
-	return s.site.StartAll(now, Settings{Lineage: s.current, NoGrantsUntil: s.resumedPause(now.nodes)})
+
+	// A pause that is set after the start would come too late for a waiting client. Only a new directory can have it
+	// earlier. That loses no grant, because the survivor is the only voter.
+	p := plan{lineage: now.current, pause: now.restartPause()}
+	if d := now.data(now.best); d.PauseLeft < p.pause {
+		s.site.Say("recovering once more, because the cluster must start with a pause of %v", p.pause)
+		p.lineage = now.newLineage(d, p.pause)
+		if err := createDirectory(s.site, now, p); err != nil {
+			return err
+		}
+	}
+	return s.site.StartAll(now, p.lineage)
 }
 
 func (s Situation) leftStopped(err error) error {
@@ -112,13 +115,6 @@ func showNodes(site Site, s Situation) {
 	}
 	for _, line := range s.advice().Unexamined {
 		site.Say("%s", line)
-	}
-}
-
-func warnOfUnpausedMembers(site Site, s Situation) {
-	until := s.earlierPause()
-	for _, n := range s.nodes.where(func(n Node) bool { return n.HasLeader() && n.PausedUntil.Before(until) }) {
-		site.Say(`warning: %s runs without the pause until %s, so as the leader it grants keys that lost grants may hold`, n.ID, FormatTime(until))
 	}
 }
 
@@ -188,7 +184,7 @@ func agreeOnPlan(site Site, s Situation, rescued []Backup) (plan, error) {
 		return p, err
 	}
 	again, err := now.plan(rescued)
-	if now.isCommitted() || (err == nil && again.Lineage != p.Lineage) {
+	if now.isCommitted() || (err == nil && again.lineage != p.lineage) {
 		return p, Refuse("someone has started nodes since the plan was made: repeat the command")
 	}
 	return p, err
@@ -204,21 +200,16 @@ func showPlan(site Site, s Situation, p plan) {
 		site.Say("  survivor       %s, last written %s", n.ID, FormatTime(d.LastWrite))
 	}
 	site.Say("  locks          %d", d.Locks)
-	site.Say("  data-dir       %s", n.dir(p.Lineage))
+	site.Say("  data-dir       %s", n.dir(p.lineage))
 	site.Say("  longest lease  %v; choose a longer pause if clients have just begun to use a longer one", p.lease)
-	if p.recordedLease < p.lease && !s.hasDiverged() && s.earlierPause().IsZero() {
+	if p.recordedLease < p.lease && !s.hasDiverged() && p.earlierPause == 0 {
 		site.Say("                 That is --max-lease, because a revert can erase the record of a longer lease. If no node's data")
 		site.Say("                 was really reverted or damaged, a pause for the recorded longest lease of %v suffices.", p.recordedLease)
 	}
-	if p.NoGrantsUntil.IsZero() {
-		site.Say("  grants resume  at once")
-	} else {
-		site.Say("  grants resume  %s, in %v by the clock of %s",
-			FormatTime(p.NoGrantsUntil), p.NoGrantsUntil.Sub(n.Host.Clock).Round(time.Second), n.ID)
-	}
+	site.Say("  pause          %s", p.describePause(s.Request))
 
-	if p.NoGrantsUntil.Before(p.safeEnd) {
-		site.Say("warning: until %s, a key may be granted while a job still holds it under a lost grant", FormatTime(p.safeEnd))
+	if p.pause < p.safePause {
+		site.Say("warning: for %v after the start, a key may be granted while a job still holds it under a lost grant", p.safePause)
 	}
 	warnOfGivenUpBackups(site, s, p.givenUp)
 	for _, b := range s.Backups {
@@ -226,10 +217,6 @@ func showPlan(site Site, s Situation, p plan) {
 			site.Say("warning: %s has cluster ID %s, but the survivor has %s. Unless the backup predates an earlier recovery, "+
 				"the survivor may belong to a cluster that was formed empty: %s", b.File, b.ClusterID, d.ClusterID, seeTwoClusters)
 		}
-	}
-	if s.FromBackup != nil && s.earlierRebuild() != "" {
-		site.Say("warning: the cluster has been rebuilt from this backup before, so the backup lacks all grants since then, and their leases. " +
-			"No examined disk has that data, but a volume that is not mounted looks the same")
 	}
 	if s.FromBackup != nil && d.Locks == 0 {
 		site.Say("warning: the backup has no locks: make sure that it is not from a cluster that was formed empty after the loss")
@@ -261,12 +248,4 @@ func markReverted(site Site, s Situation) error {
 		}
 	}
 	return nil
-}
-
-// ShowJobCheck says what to do before the pause ends. program is the command with which the operator runs holdfast.
-func ShowJobCheck(o Operator, program string) {
-	o.Say("Before grants resume, check on the clients' machines that the jobs which have lost their locks have ended.")
-	o.Say(`A job from before the recovery may run on only if "%s locks --prefix KEY" lists its key`, program)
-	o.Say("with its token, and repeated listings show that it renews.")
-	o.Say(`If you cannot check in time, choose a longer pause: see "Pause grants" in the manual.`)
 }

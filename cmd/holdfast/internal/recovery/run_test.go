@@ -80,6 +80,8 @@ func TestRefusalsThatStopNothing(t *testing.T) {
 		"revocation":    {"revocation that n3 has", func(s *fakeSite, _ *Request) { s.host("n3").copy.UndoesRevocation = true }},
 		"no survivor":   {"Rebuild", func(_ *fakeSite, r *Request) { r.Reverted = []string{"n1", "n2"} }},
 		"past time":     {"has passed", func(s *fakeSite, r *Request) { r.Until = s.now }},
+		"distant time":  {"more than 30 days", func(s *fakeSite, r *Request) { r.Until = s.now.AddDate(0, 0, 31) }},
+		"release 0.17":  {"release of n3 cannot store the pause: install", func(s *fakeSite, _ *Request) { s.host("n3").StoresPause = false }},
 		"unknown voter": {"n5 is a voter", func(s *fakeSite, _ *Request) { s.hosts = s.hosts[:4] }},
 		"corrupt":       {"no usable data for n2", onN2(func(d *Data) { d.Problem = "corrupt" })},
 		"other cluster": {"Two clusters", onN2(func(d *Data) { d.ClusterID = "other" })},
@@ -128,33 +130,33 @@ func TestRefusalsThatStartNothing(t *testing.T) {
 
 func TestPlans(t *testing.T) {
 	runVariants(t, map[string]variant{
-		"usual":             {"survivor +n1.*longer one\n +grants resume +2030-01-01T00:06:00Z.*missing: n5", func(*fakeSite, *Request) {}},
-		"check of the jobs": {"recovered: .*Before grants resume, check.*its token.*renews.*longer pause", func(*fakeSite, *Request) {}},
+		"usual":             {"survivor +n1.*longer one\n +pause +6m0s .*lease plus a minute.*--once.*missing: n5.*in 6m0s", func(*fakeSite, *Request) {}},
+		"check of the jobs": {"recovered: .*Before grants resume, check.*its token.*renews.*pause end.*longer pause", func(*fakeSite, *Request) {}},
 		"term before index": {"survivor +n2", onN2(func(d *Data) { d.Term++ })},
-		"another's lease":   {"01T02:01:00Z", onN2(func(d *Data) { d.LongestLease = 2 * time.Hour })},
-		"diverged":          {"longer one\n +grants resume +2030-01-02T00:01:00Z", onN2(func(d *Data) { d.Diverged = true })},
+		"another's lease":   {"in 2h1m0s", onN2(func(d *Data) { d.LongestLease = 2 * time.Hour })},
+		"diverged":          {"longer one\n +pause +24h1m0s", onN2(func(d *Data) { d.Diverged = true })},
 		"other rules": {"warning: access.yaml differs .* n2,", func(s *fakeSite, _ *Request) {
 			s.host("n2").copy = Comparison{OtherRules: true, OtherSecrets: []string{"has another secret"}}
 		}},
-		"latest clock":      {"01T01:06:00Z", func(s *fakeSite, _ *Request) { s.host("n4").skew = time.Hour }},
-		"earlier pause":     {"01T03:00:00Z", func(s *fakeSite, _ *Request) { s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour) }},
-		"backup's lease":    {"01T01:01:00Z", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 100, s.now) }},
+		"wrong clock":       {"in 6m0s", func(s *fakeSite, _ *Request) { s.host("n4").skew = time.Hour }},
+		"earlier pause":     {"earlier pause has that much left.*in 3h0m0s", func(s *fakeSite, _ *Request) { s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour) }},
+		"backup's lease":    {"in 1h1m0s", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 100, s.now) }},
 		"ancestor's backup": {"warning: b.tar has cluster ID older", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "older", 999, s.now.Add(-time.Hour)) }},
-		"own time":          {"warning: until.*themselves at .*00:02:00Z", func(s *fakeSite, r *Request) { r.Until = s.now.Add(2 * time.Minute) }},
-		"stored pause":      {"01T03:00:00Z", onN2(func(d *Data) { d.PauseLeft = 3 * time.Hour })},
-		"no pause":          {"at once.warning: until", func(_ *fakeSite, r *Request) { r.NoPause = true }},
-		"reverted and diverged": {"longer one\n +grants resume +2030-01-02T00:01:00Z", func(s *fakeSite, r *Request) {
+		"own time":          {"warning: for 6m0s.*themselves in 2m0s", func(s *fakeSite, r *Request) { r.Until = s.now.Add(2 * time.Minute) }},
+		"stored pause":      {"earlier pause has that much left.*in 3h0m0s", onN2(func(d *Data) { d.PauseLeft = 3 * time.Hour })},
+		"no pause":          {"at once.warning: for 6m0s", func(_ *fakeSite, r *Request) { r.NoPause = true }},
+		"reverted and diverged": {"longer one\n +pause +24h1m0s", func(s *fakeSite, r *Request) {
 			r.Reverted = []string{"n1"}
 			s.edit("n2", "", func(d *Data) { d.Diverged = true })
 		}},
-		"reverted": {"survivor +n2.*lease +24h.*recorded longest lease of 5m0s.*02T00:01:00Z", func(_ *fakeSite, r *Request) {
+		"reverted": {"survivor +n2.*lease +24h.*recorded longest lease of 5m0s.*in 24h1m0s", func(_ *fakeSite, r *Request) {
 			r.Reverted = []string{"n1"}
 		}},
 		"reverted with a rescued backup": {"survivor +n2.*lease +24h.*recorded longest lease of 1h0m0s", func(s *fakeSite, r *Request) {
 			r.Reverted = []string{"n1"}
 			s.rescued = backups("n1", "old", 100, s.now)
 		}},
-		"reverted in a pause": {"longer one\n +grants resume +2030-01-02T00:01:00Z", func(s *fakeSite, r *Request) {
+		"reverted in a pause": {"longer one\n +pause +24h1m0s", func(s *fakeSite, r *Request) {
 			r.Reverted = []string{"n1"}
 			s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour)
 		}},
@@ -193,7 +195,7 @@ func forEachInterruptionOf(t *testing.T, prepare func(*fakeSite, *Request), test
 				s.failAt = i + 1
 				_ = s.run(r, "interrupted$")
 				if dir == "copy" {
-					s.saved = Settings{}
+					s.saved = ""
 				}
 				test(s, r)
 				if len(s.formed) > 1 {
@@ -240,7 +242,7 @@ func TestRepeatWithoutTheSurvivor(t *testing.T) {
 			return // it has joined, so this is a second loss
 		}
 		want := "survivor +n2.*OK$"
-		if s.saved.Lineage != "" || s.host("n2").DataDir != base {
+		if s.saved != "" || s.host("n2").DataDir != base {
 			want = "recovered from n1 before"
 		}
 		s.turnOff("n1")
@@ -254,7 +256,7 @@ func TestRepeatRemembersARevert(t *testing.T) {
 	r := Request{Reverted: []string{"n1", "n2"}}
 	during(2, decline)(s, &r)
 	_ = s.run(r, `declined.*cluster.sh start n3"$`)
-	_ = s.run(Request{}, "delete the file REVERTED.*survivor +n3.*02T00:01:00Z.*OK$")
+	_ = s.run(Request{}, "delete the file REVERTED.*survivor +n3.*in 24h1m0s.*OK$")
 
 	// The nodes may have been reverted again, and have elected a leader.
 	_ = s.run(r, "stop all nodes yourself, and repeat the command$")
@@ -268,14 +270,10 @@ func TestRepeatKeepsALongerPause(t *testing.T) {
 	s.failAt = 7 // the first push
 	_ = s.run(longer, "interrupted$")
 	_ = s.run(r, "OK$")
-
-	s.saved.NoGrantsUntil = s.now.Add(10 * time.Hour)
-	s.boot("n5")
-	_ = s.run(r, "grant before .*T10:00:00Z: n1 n2 n3 n4. .*restart n1 n2 n3 n4$")
 }
 
 func TestResumePausesAfterTheOldClusterHasServed(t *testing.T) {
-	for diverged, end := range map[bool]string{false: "01T01:06:00Z", true: "02T01:01:00Z"} {
+	for diverged, end := range map[bool]string{false: "6m0s", true: "24h1m0s"} {
 		s := newSite(t, 3)
 		s.turnOff("n2", "n3")
 		_ = s.run(Request{Lost: []string{"n2", "n3"}}, "OK$")
@@ -290,7 +288,7 @@ func TestResumePausesAfterTheOldClusterHasServed(t *testing.T) {
 		s.host("n2").noSSH = false
 		s.boot("n3")
 		s.safeFrom = s.now.Add(lease)
-		_ = s.run(Request{}, "themselves at .*"+end+".*OK$")
+		_ = s.run(Request{}, "once more.*themselves in "+end+".*OK$")
 	}
 }
 
@@ -301,12 +299,13 @@ func TestAfterARecovery(t *testing.T) {
 	_ = s.run(r, "OK$")
 	s.host("n1").Running = false
 	_ = s.run(r, "already.*OK$")
+	checkOneFormed(s, nil)
 
 	s.boot("n2", "n3")
 	_ = s.run(r, "Two clusters")
 	s.host("n3").Running = false
 	s.edit("n3", "", func(d *Data) { d.LastWrite = s.now.Add(time.Hour) })
-	_ = s.run(r, "already.*old data of n3.*01:06:00Z.*voters: n1 n2 n3\n")
+	_ = s.run(r, "already.*old data of n3.*holdfast pause 1h6m0s.*voters: n1 n2 n3\n")
 
 	s.now = s.now.Add(2 * time.Hour)
 	s.host("n3").Running = false
@@ -316,5 +315,5 @@ func TestAfterARecovery(t *testing.T) {
 
 	s.now = s.now.Add(48 * time.Hour)
 	s.wipe("n2", "n3")
-	_ = s.run(r, `from-n1-\w+/recovered-from-n1-.*03T02:06:00Z.*OK$`)
+	_ = s.run(r, `from-n1-\w+/recovered-from-n1-.*in 6m0s.*OK$`)
 }

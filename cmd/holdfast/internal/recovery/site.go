@@ -1,6 +1,9 @@
 package recovery
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
 
 // Operator is the person who runs a recovery.
 type Operator interface {
@@ -18,7 +21,9 @@ type Storage interface {
 	// Recover creates newDir, unless it exists. It passes the flags to "holdfast recover".
 	Recover(id, oldDir, newDir string, flags ...string) error
 	// Rebuild is Recover for an uncompressed backup.
-	Rebuild(id string, archive []byte, newDir string) error
+	Rebuild(id string, archive []byte, newDir string, flags ...string) error
+	// Pause does what "holdfast pause" does, through any of these members. 0 ends the pause.
+	Pause(members []string, d time.Duration) error
 }
 
 // ErrNotRescued marks a failure of Rescue that the operator may accept.
@@ -39,8 +44,8 @@ type Site interface {
 	CheckRestart(Situation) error
 	// StopAll stops the nodes, and keeps them from starting.
 	StopAll(Situation) error
-	// StartAll gives the stopped nodes the settings, starts them, and reports the result.
-	StartAll(Situation, Settings) error
+	// StartAll gives the stopped nodes a lineage and join-only, starts them, and reports the result.
+	StartAll(Situation, Lineage) error
 	// Resume completes a committed recovery.
 	Resume(Situation) error
 }
@@ -60,6 +65,6 @@ type Advice struct {
 	Start       func(Nodes) string      // how to start nodes with their old data
 	StartStrays func(Nodes) string      // the same, if some have their votes in another directory
 	AddVoter    string                  // where a voter is missing, and the remedy
-	Upgrade     string                  // how to get a program that can write a backup
+	Upgrade     string                  // how to go on if a release cannot store the pause
 	Unmark      func(dir string) string // how to undo MarkReverted
 }

@@ -33,11 +33,10 @@ const (
 
 type fakeHost struct {
 	Host
-	id          string
-	from        Lineage   // of the running node
-	pausedUntil time.Time // likewise
-	skew        time.Duration
-	copy        Comparison
+	id   string
+	from Lineage // of the running node
+	skew time.Duration
+	copy Comparison
 
 	noSSH, noAdmin, oldRelease, filesMissing, ignoresPush, slowToJoin bool
 }
@@ -47,7 +46,8 @@ type fakeSite struct {
 	*testing.T
 	hosts   []*fakeHost
 	now     time.Time
-	saved   Settings // cluster.yaml
+	saved   Lineage   // in cluster.yaml
+	setting time.Time // no-grants-until in cluster.yaml
 	rescued []Backup
 
 	output       strings.Builder
@@ -58,19 +58,20 @@ type fakeSite struct {
 	questions    int
 	onAsk        func() error
 	onSave       func()
-	formed       map[string]Lineage // recovered clusters by ID
-	safeFrom     time.Time          // no node may start with a pause that ends earlier
+	formed       map[string]Lineage   // recovered clusters by ID
+	pauseEnds    map[string]time.Time // by cluster ID; for simplicity, a pause also runs down without a leader
+	safeFrom     time.Time            // no node may start with a pause that ends earlier
 }
 
 // newSite returns a stopped cluster, in which n1 has the newest log.
 func newSite(t *testing.T, size int) *fakeSite {
-	s := &fakeSite{T: t, now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), formed: map[string]Lineage{}}
+	s := &fakeSite{T: t, now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), formed: map[string]Lineage{}, pauseEnds: map[string]time.Time{}}
 	voters := map[string]string{}
 	for i := range size {
 		id := fmt.Sprint("n", i+1)
 		voters[id] = id
 		d := Data{Incarnation: id, ClusterID: "old", Voters: voters, Term: 2, Index: uint64(100 - i), LastWrite: s.now, LongestLease: lease}
-		s.hosts = append(s.hosts, &fakeHost{id: id, Host: Host{DataDir: base, MaxLease: 24 * time.Hour, Rebuilds: true, Data: map[Lineage]Data{"": d}}})
+		s.hosts = append(s.hosts, &fakeHost{id: id, Host: Host{DataDir: base, MaxLease: 24 * time.Hour, StoresPause: true, Data: map[Lineage]Data{"": d}}})
 	}
 	return s
 }
@@ -104,7 +105,6 @@ func (s *fakeSite) boot(ids ...string) {
 		h.noSSH = false
 		if !h.Running {
 			_, h.from = SplitDir(h.DataDir)
-			h.pausedUntil = h.NoGrantsUntil
 		}
 		h.Running = true
 		s.edit(id, h.from, func(d *Data) {
@@ -112,6 +112,7 @@ func (s *fakeSite) boot(ids ...string) {
 			if d.IsUnstarted() {
 				d.ClusterID = d.Incarnation
 				s.formed[d.ClusterID] = h.from
+				s.pauseEnds[d.ClusterID] = s.now.Add(d.PauseLeft)
 			}
 			for _, other := range s.hosts {
 				if !d.hasServed() && s.hasLeader(other) {
@@ -189,12 +190,15 @@ func (s *fakeSite) Confirm(string) error {
 
 func (s *fakeSite) Look() (nodes []Node) {
 	for _, h := range s.hosts {
-		n := Node{ID: h.id, DataDir: s.saved.Lineage.In(base), NoGrantsUntil: s.saved.NoGrantsUntil, Absent: h.noSSH, HostError: "no report"}
+		n := Node{ID: h.id, DataDir: s.saved.In(base), NoGrantsUntil: s.setting, Absent: h.noSSH, HostError: "no report"}
 		report := h.Host
 		report.Clock = s.now.Add(h.skew)
 		report.Data = map[Lineage]Data{}
 		for l, d := range h.Data {
 			d.Voters = maps.Clone(d.Voters)
+			if end, isRecovered := s.pauseEnds[d.ClusterID]; isRecovered {
+				d.PauseLeft = timeLeft(end, s.now)
+			}
 			report.Data[l] = d
 		}
 		if d := h.Data[h.from]; h.Running {
@@ -207,9 +211,6 @@ func (s *fakeSite) Look() (nodes []Node) {
 		if h.Running && !h.noAdmin {
 			n.Status = s.status(h)
 		}
-		if n.Status != nil && h.pausedUntil.After(report.Clock) {
-			n.PausedUntil = h.pausedUntil
-		}
 		nodes = append(nodes, n)
 	}
 	return nodes
@@ -218,6 +219,7 @@ func (s *fakeSite) Look() (nodes []Node) {
 func (s *fakeSite) status(h *fakeHost) *admin.Status {
 	d := h.Data[h.from]
 	st := &admin.Status{Incarnation: d.Incarnation, ClusterID: d.ClusterID, Term: d.Term, LastIndex: d.Index}
+	st.PauseLeftMS = timeLeft(s.pauseEnds[d.ClusterID], s.now).Milliseconds()
 	for id, incarnation := range d.Voters {
 		st.Members = append(st.Members, admin.Member{Node: id, Incarnation: incarnation, Voter: true})
 	}
@@ -242,7 +244,11 @@ func (s *fakeSite) MarkReverted(id, dir string) error {
 	return s.change("mark "+id, func() { s.edit(id, l, func(d *Data) { d.Reverted = true }) })
 }
 
-func (s *fakeSite) Recover(id, oldDir, newDir string, _ ...string) error {
+func (s *fakeSite) Recover(id, oldDir, newDir string, flags ...string) error {
+	pause, err := time.ParseDuration(strings.TrimPrefix(flags[0], "--pause="))
+	if err != nil && flags[0] != "--no-pause" {
+		return err
+	}
 	_, from := SplitDir(oldDir)
 	_, to := SplitDir(newDir)
 	data := s.host(id).Data
@@ -251,29 +257,44 @@ func (s *fakeSite) Recover(id, oldDir, newDir string, _ ...string) error {
 			return
 		}
 		self := id + string(to)
-		data[to] = Data{Incarnation: self, Voters: map[string]string{id: self}, Index: data[from].Index, LongestLease: lease}
+		data[to] = Data{Incarnation: self, Voters: map[string]string{id: self}, Index: data[from].Index, LongestLease: lease, PauseLeft: pause}
 	})
 }
 
-func (s *fakeSite) Rebuild(id string, _ []byte, newDir string) error {
-	return s.Recover(id, base, newDir)
+func (s *fakeSite) Rebuild(id string, _ []byte, newDir string, flags ...string) error {
+	return s.Recover(id, base, newDir, flags...)
 }
 
-func (s *fakeSite) Save(settings Settings) error {
+func (s *fakeSite) Pause(members []string, d time.Duration) error {
+	h := s.host(members[0])
+	if !s.hasLeader(h) {
+		return errors.New("no leader")
+	}
+	err := s.change("pause", func() { s.pauseEnds[h.Data[h.from].ClusterID] = s.now.Add(d) })
+	if err == nil && timeLeft(h.NoGrantsUntil, s.now) > d {
+		return errors.New("the leader's --no-grants-until still pauses grants")
+	}
+	return err
+}
+
+// grantsFrom returns when the node would grant as the leader.
+func (s *fakeSite) grantsFrom(h *fakeHost) time.Time {
+	return later(s.now, later(h.NoGrantsUntil, s.pauseEnds[h.Data[h.from].ClusterID]))
+}
+
+func (s *fakeSite) Save(l Lineage) error {
 	if s.onSave != nil {
 		s.onSave()
 	}
-	return s.change("save", func() { s.saved = settings })
+	return s.change("save", func() { s.saved = l })
 }
 
 func (s *fakeSite) Push(id string) error {
 	h := s.host(id)
 	return s.change("push "+id, func() {
-		h.DataDir = s.saved.Lineage.In(base)
-		h.JoinOnly = true
-		if !h.ignoresPush {
-			h.NoGrantsUntil = s.saved.NoGrantsUntil
-		}
+		h.DataDir = s.saved.In(base)
+		h.JoinOnly = !h.ignoresPush
+		h.NoGrantsUntil = s.setting
 	})
 }
 
@@ -281,8 +302,8 @@ func (s *fakeSite) Start(id string) error {
 	h := s.host(id)
 	return s.change("start "+id, func() {
 		s.boot(id)
-		grantsEarly := later(h.NoGrantsUntil, s.now).Before(s.safeFrom)
-		if grantsEarly || !h.JoinOnly || h.from != s.saved.Lineage || !s.hasLeader(h) {
+		grantsEarly := s.grantsFrom(h).Before(s.safeFrom)
+		if grantsEarly || !h.JoinOnly || h.from != s.saved || !s.hasLeader(h) {
 			s.Errorf("started %s without a leader, or with unsafe settings: %+v", id, h)
 		}
 	})

@@ -87,19 +87,19 @@ func (s *sshSite) setUp() error {
 	return setUp(cli.New(s.env.Environ, nil, io.Discard, s.env.RawErr), s.dir, request{life: defaultLife})
 }
 
-func (s *sshSite) Save(settings recovery.Settings) error {
+func (s *sshSite) Save(l recovery.Lineage) error {
 	path := filepath.Join(s.dir, planFile)
 	text, err := textfile.Read(path)
 	if err != nil {
 		return err
 	}
-	text, err = withRecovery(text, settings)
+	text, err = withRecovery(text, l)
 	if err != nil {
 		return err
 	}
 	if err := writeFile(path, text, 0o600, -1, -1); err != nil {
 		return err
 	}
-	s.Say("saved data-dir, join-only and the pause in %s", path)
+	s.Say("saved data-dir and join-only in %s", path)
 	return s.setUp()
 }

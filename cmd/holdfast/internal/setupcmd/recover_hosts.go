@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -29,6 +30,7 @@ const (
 	sshFailed = 255      // the exit code of ssh itself
 
 	statusTimeout = 2 * time.Second
+	changeTimeout = 10 * time.Second // allows for an election
 	joinTimeout   = 10 * time.Second
 	startTimeout  = 5 * time.Minute
 )
@@ -101,6 +103,16 @@ func (s *sshSite) Remove(id string, members []string, timeout time.Duration) err
 	return err
 }
 
+func (s *sshSite) Pause(members []string, d time.Duration) error {
+	c := s.adminClient(members...)
+	c.Timeout = changeTimeout
+	done, err := c.Pause(s.ctx, d)
+	if err == nil {
+		s.Say("%s", done.Done)
+	}
+	return err
+}
+
 func (s *sshSite) Rescue(ids []string) (_ []recovery.Backup, failures error) {
 	dir := filepath.Join(s.dir, rescueDir)
 	for _, id := range ids {
@@ -151,25 +163,30 @@ func (s *sshSite) MarkReverted(id, dir string) error {
 
 func (s *sshSite) Recover(id, oldDir, newDir string, flags ...string) error {
 	n, _ := s.plan.node(id)
-	const line = `{ [ -e "$2" ] || holdfast recover "$@"; } && chown -R ` + servecmd.ServiceUser + `: "$2"`
-	args := []string{oldDir, newDir, "--peer-addr", n.addr(connect.PeerPort)}
-	return s.step("recovering", id, line, append(args, flags...)...)
+	args := []string{"recover", oldDir, newDir, "--peer-addr", n.addr(connect.PeerPort)}
+	return s.createDirectory("recovering", id, newDir, nil, append(args, flags...))
 }
 
-func (s *sshSite) Rebuild(id string, archive []byte, newDir string) error {
-	// On a new disk, root also creates the directories from the base down to newDir.
-	const line = `base=$1 dir=$2 owner=` + servecmd.ServiceUser + `:; shift
-		(umask 022 && mkdir -p "$(dirname "$base")") && { [ -e "$dir" ] || holdfast rebuild-dir "$@"; } && chown -R $owner "$dir" &&
-		while [ "$dir" != "$base" ]; do dir=$(dirname "$dir") && chown $owner "$dir" || exit; done`
+func (s *sshSite) Rebuild(id string, archive []byte, newDir string, flags ...string) error {
 	n, _ := s.plan.node(id)
-	base, _ := recovery.SplitDir(newDir)
 	store := cmp.Or(configured(s.configs[id], "log-store"), cluster.LogStoreWAL)
+	args := []string{"rebuild-dir", newDir, id, n.addr(connect.PeerPort), "--log-store", store}
+	return s.createDirectory("writing the backup to", id, newDir, bytes.NewReader(archive), append(args, flags...))
+}
 
-	s.Say("writing the backup to %s", id)
-	cmd := s.commandOn(id, line, base, newDir, id, n.addr(connect.PeerPort), "--log-store", store)
-	cmd.Stdin = bytes.NewReader(archive)
+// createDirectory runs holdfast on a node's host, unless dir exists.
+func (s *sshSite) createDirectory(doing, id, dir string, stdin io.Reader, args []string) error {
+	// Root may also have created the directories from the base down to dir: on a new disk, or in an interrupted run.
+	const line = `base=$1 dir=$2 owner=` + servecmd.ServiceUser + `:; shift 2
+		(umask 022 && mkdir -p "$(dirname "$base")") && { [ -e "$dir" ] || holdfast "$@"; } && chown -R $owner "$dir" &&
+		while [ "$dir" != "$base" ]; do dir=$(dirname "$dir") && chown $owner "$dir" || exit; done`
+	base, _ := recovery.SplitDir(dir)
+
+	s.Say("%s %s", doing, id)
+	cmd := s.commandOn(id, line, append([]string{base, dir}, args...)...)
+	cmd.Stdin = stdin
 	if _, err := recoverycli.Output(cmd); err != nil {
-		return fmt.Errorf("writing the backup to %s: %w", id, err)
+		return fmt.Errorf("%s %s: %w", doing, id, err)
 	}
 	return nil
 }

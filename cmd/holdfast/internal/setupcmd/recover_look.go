@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
@@ -36,14 +35,10 @@ func (s *sshSite) Look() []recovery.Node {
 }
 
 func (s *sshSite) readStatus(n *recovery.Node) {
-	c := s.adminClient(n.ID)
-	statuses := c.Statuses(s.ctx, statusTimeout)
-	c.AddSettings(s.ctx, statuses, statusTimeout)
-
-	n.Status = statuses[0].Status
-	n.StatusError = statuses[0].Error
-	n.Refuses = statuses[0].Refused
-	n.PausedUntil, _ = time.Parse(time.RFC3339, statuses[0].Settings["no-grants-until"]) // "unset" without a pause
+	st := s.status(n.ID)
+	n.Status = st.Status
+	n.StatusError = st.Error
+	n.Refuses = st.Refused
 }
 
 // comparedFiles are read from each host and compared here, because the report of release 0.10 has no comparison.
@@ -64,7 +59,7 @@ func (s *sshSite) examine(n *recovery.Node) {
 	switch code := recoverycli.ExitCode(err); {
 	case err == nil:
 	case code == exit.Usage || code == exit.NotFound:
-		n.HostError = "its host lacks holdfast 0.10 or later, which the pause needs: install the package there, and repeat the command"
+		n.HostError = "its host lacks a holdfast that can store the pause: install this release's package there, and repeat the command"
 	default:
 		n.Absent = code == sshFailed
 		n.HostError = err.Error()

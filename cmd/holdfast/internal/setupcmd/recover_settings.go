@@ -30,7 +30,7 @@ func configuredPause(config string) (until time.Time) {
 }
 
 // withRecovery returns a valid cluster.yaml with the settings of a recovery. It keeps the comments.
-func withRecovery(text []byte, s recovery.Settings) ([]byte, error) {
+func withRecovery(text []byte, l recovery.Lineage) ([]byte, error) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(text, &doc); err != nil {
 		return nil, err
@@ -43,11 +43,7 @@ func withRecovery(text []byte, s recovery.Settings) ([]byte, error) {
 		key.LineComment = cmp.Or(key.LineComment, shared.LineComment)
 		*shared = yaml.Node{Kind: yaml.MappingNode}
 	}
-	required := []string{"data-dir", "join-only"}
-	if !s.NoGrantsUntil.IsZero() {
-		required = append(required, "no-grants-until")
-	}
-	for _, name := range required {
+	for _, name := range []string{"data-dir", "join-only"} {
 		if findSetting(shared, name) == nil {
 			entry(shared, name)
 		}
@@ -56,31 +52,23 @@ func withRecovery(text []byte, s recovery.Settings) ([]byte, error) {
 		setScalar(dir, dataDir)
 	}
 
-	updateSection(shared, s)
+	updateSection(shared, l)
 	if perNode := findSetting(root, "node-settings"); perNode != nil {
 		for pair := range slices.Chunk(resolve(perNode).Content, 2) {
-			updateSection(resolve(pair[1]), s)
+			updateSection(resolve(pair[1]), l)
 		}
 	}
 	return encode(&doc)
 }
 
 // updateSection changes those settings of a recovery that a section has.
-func updateSection(section *yaml.Node, s recovery.Settings) {
+func updateSection(section *yaml.Node, l recovery.Lineage) {
 	if dir := findSetting(section, "data-dir"); dir != nil && !isUnset(dir) {
 		base, _ := recovery.SplitDir(resolve(dir).Value)
-		setScalar(dir, s.Lineage.In(base))
+		setScalar(dir, l.In(base))
 	}
 	if joinOnly := findSetting(section, "join-only"); joinOnly != nil {
 		setScalar(joinOnly, "true")
-	}
-
-	until := "null" // keeps the line for its comments
-	if !s.NoGrantsUntil.IsZero() {
-		until = s.NoGrantsUntil.UTC().Format(time.RFC3339Nano)
-	}
-	if pause := findSetting(section, "no-grants-until"); pause != nil {
-		setScalar(pause, until)
 	}
 }
 

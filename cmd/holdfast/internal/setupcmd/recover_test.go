@@ -6,9 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
@@ -19,27 +17,19 @@ import (
 const lineage = "/recovered-from-n1-0123456789"
 
 // saveRecovery checks that n2 gets the settings, with a directory under base, and that cluster.yaml keeps its comments.
-func (s site) saveRecovery(base string) {
+func (s site) saveRecovery(base string) *sshSite {
 	s.Helper()
 	before := s.read("prod/cluster.yaml")
 	hosts := &sshSite{Operator: recoverycli.NewConsole(s.Context(), cli.New(nil, nil, io.Discard, io.Discard)), env: cli.New(nil, nil, io.Discard, io.Discard), dir: "prod"}
 	const config = "prod/nodes/n2/holdfast.yaml"
-	s.check(hosts.Save(recovery.Settings{Lineage: lineage, NoGrantsUntil: time.Date(2036, 1, 2, 3, 4, 5, 0, time.UTC)}))
-	s.has(config, `no-grants-until: "2036-01-02T03:04:05Z"`)
-	s.check(hosts.load())
-	if until := hosts.nodes[1].NoGrantsUntil; until.Year() != 2036 {
-		s.Errorf("a repeat finds the pause %v", until)
-	}
-
-	s.check(hosts.Save(recovery.Settings{Lineage: lineage + lineage}))
+	s.check(hosts.Save(lineage))
+	s.check(hosts.Save(lineage + lineage))
 	s.has(config, `data.dir: "`+base+lineage+lineage+`"`)
 	s.has(config, `join-only: "true"`)
-	if strings.Contains(s.read(config), "no-grants-until") {
-		s.Error("the pause is left")
-	}
 	for _, comment := range regexp.MustCompile(`#[^\r\n]*`).FindAllString(before, -1) {
 		s.has("prod/cluster.yaml", regexp.QuoteMeta(comment))
 	}
+	return hosts
 }
 
 func TestRecoveryUpdatesReleasedDirectories(t *testing.T) {
@@ -59,6 +49,17 @@ func TestRecoveryEditsAnyClusterFile(t *testing.T) {
 	} {
 		s.check(os.WriteFile("prod/cluster.yaml", []byte(head+tail), 0o600))
 		s.saveRecovery(base)
+	}
+}
+
+// Up to release 0.17, a recovery wrote its pause to cluster.yaml.
+func TestRecoveryKeepsAnEarlierSetting(t *testing.T) {
+	s := newScriptSite(t)
+	s.check(os.WriteFile("prod/cluster.yaml", []byte(s.read("prod/cluster.yaml")+"settings: {no-grants-until: 2036-01-02T03:04:05Z}\n"), 0o600))
+	hosts := s.saveRecovery(dataDir)
+	s.check(hosts.load())
+	if until := hosts.nodes[1].NoGrantsUntil; until.Year() != 2036 {
+		t.Errorf("a repeat finds the pause %v", until)
 	}
 }
 

@@ -1,0 +1,153 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+)
+
+// A recovery's pause is in its new data directory before any node starts. This file has the rules for its length.
+
+// checkReleases refuses before a node is started that could not read a stored pause.
+func (s Situation) checkReleases() error {
+	old := s.nodes.reached().where(func(n Node) bool { return !n.Host.StoresPause })
+	if s.isCommitted() && slices.ContainsFunc(s.nodes, Node.HasLeader) {
+		old = old.where(func(n Node) bool { return !n.runsFrom(s.current) })
+		if s.nodes.storedPause() == 0 && s.nodes.droppedPause() == 0 && s.Until.IsZero() {
+			return nil
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	return Refuse("the release of %s cannot store the pause: %s", old, s.advice().Upgrade)
+}
+
+func (s Situation) checkUntil() error {
+	switch now := s.nodes.clock(); {
+	case s.Until.IsZero():
+	case !s.Until.After(now):
+		return Refuse("--no-grants-until has passed, because a host's clock shows %s: leave it out, give a later time, or use --no-pause", FormatTime(now))
+	case s.Until.Sub(now) > fsm.MaxPause:
+		return Refuse("--no-grants-until is more than 30 days away, and no pause is that long: give an earlier time")
+	}
+	return nil
+}
+
+// earlierPause returns the most that is left of a pause, which may protect the grants that an earlier recovery has lost.
+// An interrupted plan counts too, because the operator may have chosen its pause.
+func (s Situation) earlierPause(rescued []Backup) time.Duration {
+	left := max(s.source().PauseLeft, s.nodes.settingPause())
+	for _, n := range s.nodes.reached() {
+		for l, d := range n.Host.Data {
+			isPlan := d.IsUnstarted() && l.Includes(s.current)
+			if l == s.current || isPlan {
+				left = max(left, d.PauseLeft)
+			}
+		}
+	}
+	for _, b := range s.comparedBackups(rescued) {
+		left = max(left, b.PauseLeft())
+	}
+	return left
+}
+
+// restartPause returns the pause that a committed recovery needs at its next start. While it was down, the old cluster
+// may have served.
+func (s Situation) restartPause() time.Duration {
+	if s.ChoosesPause() {
+		return timeLeft(s.Until, s.nodes.clock())
+	}
+	left := s.nodes.droppedPause()
+	for _, n := range s.nodes.reached() {
+		left = max(left, timeLeft(n.oldGrantsEnd(s.clusterID()).Add(margin), n.Host.Clock))
+	}
+	return left
+}
+
+// ApplyChosenPause gives a running cluster the pause that the operator has chosen, if any.
+func (s Situation) ApplyChosenPause(now Nodes) error {
+	if !s.ChoosesPause() {
+		return nil
+	}
+	return s.setPause(now, timeLeft(s.Until, now.clock()))
+}
+
+func (s Situation) setPause(now Nodes, d time.Duration) error {
+	members := now.where(func(n Node) bool { return n.Status != nil && n.runsFrom(n.installed()) })
+	if led := now.where(Node.HasLeader); len(led) > 0 {
+		members = led
+	}
+	if len(members) == 0 {
+		return Refuse("cannot change the pause, because no member answers: repeat the command")
+	}
+	if err := s.site.Pause(members.ids(), d); err != nil {
+		return Refuse(`change the pause: %v; see "Pause grants" in the manual`, err)
+	}
+	return nil
+}
+
+// storedPause returns what is left of a running cluster's pause.
+func (list Nodes) storedPause() (left time.Duration) {
+	for _, n := range list.where(Node.HasLeader) {
+		left = max(left, n.Status.PauseLeft())
+	}
+	return left
+}
+
+// settingPause returns the most that is left of any no-grants-until. Up to release 0.17, that was a recovery's pause.
+func (list Nodes) settingPause() (left time.Duration) {
+	for _, n := range list.reached() {
+		left = max(left, timeLeft(n.NoGrantsUntil, n.Host.Clock), timeLeft(n.Host.NoGrantsUntil, n.Host.Clock))
+	}
+	return left
+}
+
+// droppedPause is settingPause if some node would be started without that setting, as from an older cluster.yaml.
+func (list Nodes) droppedPause() time.Duration {
+	var installed time.Time
+	for _, n := range list.reached() {
+		installed = later(installed, n.Host.NoGrantsUntil)
+	}
+	if slices.ContainsFunc(list, func(n Node) bool { return n.NoGrantsUntil.Before(installed) }) {
+		return list.settingPause()
+	}
+	return 0
+}
+
+// clock returns the latest of the hosts' clocks.
+func (list Nodes) clock() (now time.Time) {
+	for _, n := range list.reached() {
+		now = later(now, n.Host.Clock)
+	}
+	return now
+}
+
+// timeLeft returns a valid pause that lasts until end, or 0 if that has passed.
+func timeLeft(end, now time.Time) time.Duration {
+	left := min(max(end.Sub(now), 0), fsm.MaxPause)
+	return (left + time.Second - 1).Truncate(time.Second)
+}
+
+// pauseFlag returns the flag of "holdfast recover" and "holdfast rebuild-dir" for a pause.
+func pauseFlag(d time.Duration) string {
+	if d == 0 {
+		return "--no-pause"
+	}
+	return "--pause=" + d.String()
+}
+
+// ShowPause says when grants resume, and what to do until then. program is the command with which the operator runs holdfast.
+func ShowPause(o Operator, now Nodes, program string) {
+	left := max(now.storedPause(), now.settingPause())
+	if left == 0 {
+		return
+	}
+	o.Say("Holders can renew their locks now. New grants resume by themselves in %v.", left.Round(time.Second))
+	o.Say("Before grants resume, check on the clients' machines that the jobs which have lost their locks have ended.")
+	o.Say(`A job from before the recovery may run on only if "%s locks --prefix KEY" lists its key`, program)
+	o.Say("with its token, and repeated listings show that it renews.")
+	o.Say(`After that check, "%s pause end" ends the pause.`, program)
+	o.Say(`If you cannot check in time, "%s pause DURATION" sets a longer pause.`, program)
+}
