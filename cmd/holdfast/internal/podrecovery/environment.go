@@ -97,7 +97,8 @@ func (c container) hiddenSource(setting string) string {
 		return "args"
 	case v.ValueFrom != nil || strings.Contains(v.Value, "$("):
 		return "reference in " + v.Name
-	case v.Name == "" && c.mayImport(setting):
+	// The chart imports join-only. A recovery needs no earlier value of it, and overrides the import under env.
+	case v.Name == "" && setting != joinOnlySetting && c.mayImport(setting):
 		return "envFrom"
 	}
 	return ""

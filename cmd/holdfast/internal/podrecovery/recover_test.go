@@ -193,6 +193,7 @@ func TestRecoveries(t *testing.T) {
 		"quota":             {lost, recovered, func(f *fake) { f.maxPods = 3 }},
 		"harmless args":     {lost, recovered, func(f *fake) { f.node().Args = []string{"serve", "--log-level=$(LEVEL)"} }},
 		"harmless envFrom":  {lost, recovered, func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{"OTEL_"}} }},
+		"chart's envFrom":   {lost, recovered, func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{"HOLDFAST_JOIN_"}} }},
 		"cordoned and lost": {lost, recovered, func(f *fake) { f.cordon("m1") }},
 		"helm": {lost, "join-only: true\n\n.*upgrade locks .*join-only=true.*name=locks,status notin.*exit 0$", func(f *fake) {
 			f.set.Labels = map[string]string{chartLabel: "holdfast-0.11.0"}
