@@ -43,8 +43,12 @@ func TestRebuildFromBackup(t *testing.T) {
 	r.run("touch 10.0.0.1/off; rm 10.0.0.2/off")
 	r.on("10.0.0.1", 0, "", crash)
 	r.fails(strings.TrimSpace(command)+" --reverted n2 --yes", 78, `nothing was stopped: .*disks of n1 n3.*--lost-dir /var/lib/holdfast/recovered-from-n1-\w+ only`)
-	r.on("10.0.0.1", 0, "", "systemctl start holdfast")
 	r.run("rm 10.0.0.1/off; touch 10.0.0.2/off")
+
+	// The same line after n1 has booted without its volume.
+	r.on("10.0.0.1", 0, "", newDisk)
+	r.fails(strings.TrimSpace(command)+" --yes", 78, `nothing was stopped: .*not mounted.*--lost-dir /var/lib/holdfast/recovered-from-n1-\w+ only`)
+	r.on("10.0.0.1", 0, "", "umount /var/lib/holdfast; systemctl start holdfast")
 
 	r.on("10.0.0.2", 0, "", "systemctl start holdfast")
 	r.on("10.0.0.3", 0, "", "systemctl start holdfast")

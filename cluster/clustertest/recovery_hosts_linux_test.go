@@ -21,17 +21,23 @@ func (r *recoveryRun) bootEmpty(host, voters string) {
 	r.run("rm " + host + "/off; holdfast status --wait 1m --admin-endpoints 10.0.0.1 --expect-voters " + voters)
 }
 
-// startJobs needs a leader without the pause.
+// startJobs ends the pause, which the final checks expect to be on again.
 func (r *recoveryRun) startJobs() (stop func()) {
-	return startContestedJobs(r.t, filepath.Join(r.dir, "prod/clients/billing"), 10)
+	r.run("holdfast pause end")
+	stopJobs := startContestedJobs(r.t, filepath.Join(r.dir, "prod/clients/billing"), 10)
+	return func() {
+		stopJobs()
+		r.run("holdfast pause 1h")
+	}
 }
 
 func addHostsThatHaveJoined(r *recoveryRun) {
 	r.run(recoverAlone)
 	r.bootEmpty("10.0.0.2", "2")
 	r.run("holdfast leader transfer n2")
+	r.fails("holdfast acquire free --lease 15s --wait 0", 73, "") // although n2 has its old settings
 	defer r.startJobs()()
-	r.expect(0, "(?s)n2 runs without the pause.*voters: n1 n2\n", addHosts)
+	r.expect(0, "(?s)added .*n2.*voters: n1 n2\n", addHosts)
 
 	r.bootEmpty("10.0.0.3", "3")
 	r.run("holdfast leader transfer n1; ssh 10.0.0.2 systemctl stop holdfast")
@@ -90,18 +96,25 @@ func addHostWithoutScript(r *recoveryRun) {
 	r.expect(0, "removed member", asOps+remove)
 	r.on("10.0.0.2", 0, "", "systemctl disable --now holdfast")
 	r.fails(remove, 77, "unknown member")
-	r.run("rm 10.0.0.3/off; prod/cluster.sh start n2 n3; holdfast status --wait 1m --expect-voters 3")
-	r.run(remove + "; holdfast member add n2 10.0.0.2")
+	r.run("rm 10.0.0.3/off; prod/cluster.sh start n2 n3")
+	r.eventually(0, "member add n2", "holdfast status")
+	r.run(inlineCommand(r.t, "manual-recovery.md", "Add a host without the script", "member add") + "; holdfast status --wait 1m --expect-voters 3")
 }
 
 func endPauseWithAbsentHost(r *recoveryRun) {
 	r.run(recoverAlone + "; rm 10.0.0.2/off")
-	const advice = "prod/cluster.sh push n1 n2 && prod/cluster.sh restart n1 n2\n"
-	r.fails(addHosts+" --no-pause", 78, "(?s)voters: n1 n2\n.*still pause grants .*run: "+advice)
-	r.fails("holdfast acquire free --lease 15s --wait 0", 73, "")
-	r.run(advice + addHosts + " --no-pause; holdfast lock free -- true")
+	r.expect(0, "(?s)ended the pause.*voters: n1 n2\n", addHosts+" --no-pause")
+	r.run("holdfast lock free -- true")
 
 	// The final checks expect a pause.
-	r.fails("rm 10.0.0.3/off; "+addHosts+" --no-grants-until $(cat until)", 78, "grant before .*run: "+advice)
-	r.run(advice)
+	r.expect(0, "(?s)paused grants for [78]h.*voters: n1 n2 n3\n", "rm 10.0.0.3/off; "+addHosts+" --no-grants-until $(cat until)")
+}
+
+// endEarlierSetting has the no-grants-until that a recovery of release 0.17 leaves in cluster.yaml.
+func endEarlierSetting(r *recoveryRun) {
+	r.run(`sed -i '/^settings:/,$d' prod/cluster.yaml; echo "settings: {no-grants-until: $(cat until)}" >>prod/cluster.yaml`)
+	r.expect(0, "pause +7h5.*earlier pause", "touch 10.0.0.3/off; "+recoverLost)
+	r.fails("rm 10.0.0.3/off; "+addHosts+" --no-pause", 78, "(?s)voters: n1 n2 n3\n.*no-grants-until still pauses")
+	r.run(`sed -i 's/no-grants-until: [^,]*, //' prod/cluster.yaml` + "\n" + shellBlocks(r.t, "pause.md", endPause)[0])
+	r.run("holdfast lock free -- true; holdfast pause 1h")
 }

@@ -40,7 +40,6 @@ func (h *hosts) finish() {
 	h.expect(0, `\nlocks +[1-9]`, asOps+"holdfast snapshot save after.tar; holdfast snapshot inspect after.tar")
 	h.expect(73, "", asOps+"holdfast acquire free --lease 15s --wait 0")
 
-	h.expect(0, "", asOps+"sed -i /no-grants-until/d prod/cluster.yaml\n"+shellBlocks(h.t, "pause.md", endPause)[0])
 	h.expect(0, "", asOps+"holdfast pause end")
 	h.expect(75, "", asOps+"holdfast acquire long --lease 15s --wait 0")
 	h.expect(0, "served", asOps+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")

@@ -33,8 +33,7 @@ func startRecoveryRun(t *testing.T) *recoveryRun {
 	r := &recoveryRun{h, map[int]string{
 		1: "for host in 10.0.0.1 10.0.0.2; do ssh $host systemctl disable --now holdfast; done",
 		2: "ssh 10.0.0.1 " + inspect + "; holdfast snapshot inspect locks.tar",
-		3: "code=0; {\n" + blocks[0] + `} >printed || code=$?; cat printed; [ $code = 0 ] || exit $code
-sed -n 's/^no-grants-until: //p' printed | grep . >until`,
+		3: blocks[0],
 		4: recoverySettings(t, page, withoutScript)[0] + "holdfast setup prod && prod/cluster.sh push",
 		5: blocks[1],
 		6: blocks[2],
@@ -42,7 +41,7 @@ sed -n 's/^no-grants-until: //p' printed | grep . >until`,
 
 	h.on("10.0.0.2", 0, "", crash+newDisk)
 	h.on("10.0.0.3", 0, "", crash)
-	h.expect(0, "", "date -u -d '+8 hours' +%FT%TZ >until") // for the slips that skip step 3
+	h.expect(0, "", "date -u -d '+8 hours' +%FT%TZ >until") // for the slips that choose a pause
 	return r
 }
 
@@ -201,6 +200,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"host-joins-before-its-stop": addHostThatJoinsLate,
 	"host-is-added-by-hand":      addHostWithoutScript,
 	"pause-is-ended-early":       endPauseWithAbsentHost,
+	"earlier-setting-is-ended":   endEarlierSetting,
 
 	"old-majority-is-kept":   keepOldMajority,
 	"empty-majority":         keepRecoveryBesideEmptyCluster,

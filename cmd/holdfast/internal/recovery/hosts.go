@@ -23,7 +23,7 @@ type Hosts interface {
 	Save(Lineage) error
 	// Push installs a node's files.
 	Push(id string) error
-	// Start starts a node, and waits until it is a ready voter.
+	// Start starts a node, and waits until it is a ready voter. It adds a node that Remove has removed.
 	Start(id string) error
 	// StartUnchanged undoes Stop, and does not wait.
 	StartUnchanged(id string) error

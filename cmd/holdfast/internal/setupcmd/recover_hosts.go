@@ -214,7 +214,11 @@ func (s *sshSite) Start(id string) error {
 	started := time.Now()
 	reported := started
 	for {
-		why := s.status(id).NotReadyVoter()
+		st := s.status(id)
+		why := st.NotReadyVoter()
+		if err := s.addIfRemoved(id, st); err != nil {
+			why = err.Error()
+		}
 		switch {
 		case why == "":
 			return nil
@@ -226,4 +230,34 @@ func (s *sshSite) Start(id string) error {
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
+}
+
+// addIfRemoved lets in a node that a recovery has removed, and then started with an empty directory. It needs no record of
+// that removal, so it also works after an interruption. A node with other access rules stays out: an operator has removed it.
+func (s *sshSite) addIfRemoved(id string, st adminclient.NodeStatus) error {
+	isWaiting := st.Responded() && st.Role == string(cluster.RoleRemoved) && st.ClusterID == ""
+	if !isWaiting {
+		return nil
+	}
+
+	var members []string
+	for _, n := range s.nodes {
+		if n.ID == id && n.Copy.OtherRules {
+			return fmt.Errorf(`it was removed, and has other access rules: run "cluster.sh push %s", and repeat the command`, id)
+		}
+		if n.HasLeader() {
+			members = append(members, n.ID)
+		}
+	}
+	if len(members) == 0 {
+		return nil // the status says how to add it
+	}
+
+	c := s.adminClient(members...)
+	c.Timeout = changeTimeout
+	done, err := c.AddMember(s.ctx, id, "")
+	if err == nil {
+		s.Say("%s", done.Done)
+	}
+	return err
 }
