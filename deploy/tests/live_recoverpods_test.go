@@ -62,6 +62,8 @@ func paste(r *liveRelease, commands string) string {
 	return strings.ReplaceAll(commands, "-n "+r.prefix, "-n ")
 }
 
+var printedValues = regexp.MustCompile(`(?m)^settings:\n(.+\n)+`)
+
 // applyPrinted takes the first of a recovery's final steps, which must restart no pod.
 func applyPrinted(r *liveRelease, out string) {
 	const generation = "kubectl -n $ns get statefulset/$name -o jsonpath='{.metadata.generation}'"
@@ -71,7 +73,7 @@ func applyPrinted(r *liveRelease, out string) {
 			r.placeEnv(corev1.EnvVar{Name: m[1], Value: m[2]}, m[3])
 		}
 	} else {
-		r.set(regexp.MustCompile(`(?m)^settings:\n(.+\n)+`).FindString(out))
+		r.set(printedValues.FindString(out))
 		r.run(paste(r, printedChains(out, "helm")[0]))
 		r.await("helm -n $ns history $release", `^REVISION.*\n.*deployed.*$`)
 	}
@@ -116,15 +118,15 @@ func recoverFromSurvivor(r *liveRelease) {
 	r.fails(recoverWith(r, ""), "repeat the command with --lost")
 	out := timeRecovery(r, recoverWith(r, "--lost $name-1,$name-2"))
 	if !r.manifests {
-		r.fails("apply", "settings.join-only=true,settings.no-grants-until=")
-		r.fails("apply --set "+regexp.MustCompile(`settings.data-dir=[^,]*`).FindString(out), "lack the current pause")
+		r.fails("apply", "settings.data-dir=")
 	}
 	applyPrinted(r, out)
 
-	// The new pause must reach the survivor while two pods are Pending.
+	// The pause must change while two pods are Pending.
 	until := time.Now().Add(livePause).Truncate(time.Second)
-	out = r.run("yes | " + recoverPods(r, "## Change the pause", "2026-01-31T03:15:00Z", until.Format(time.RFC3339)))
-	applyPrinted(r, out)
+	if changed := r.run(recoverWith(r, "--no-grants-until "+until.Format(time.RFC3339))); !strings.Contains(changed, "in place of a pause") {
+		r.t.Fatal("the repeat has replaced no pause")
+	}
 	setAsidePrinted(r, out, "data-$name-1 data-$name-2", "3")
 	checkGrantsResume(r, until)
 }
@@ -142,12 +144,25 @@ func recoverAgain(r *liveRelease) {
 	setAsidePrinted(r, out, "data-$name-0 data-$name-1", "3")
 }
 
+// replaceOldImage requires that a recovery refuses the last release's image, and follows its advice.
+func replaceOldImage(r *liveRelease, command string) {
+	r.fails(command+" --yes", "cannot store the pause")
+	r.run("kubectl -n $ns set image statefulset/$name holdfast=" + r.image)
+	r.setImage(r.image)
+}
+
+// recoverFiveNodes begins with the last release, so the printed settings are applied along with the upgrade of the chart.
 func recoverFiveNodes(r *liveRelease) {
 	losePods(r, "$name-0 $name-2 $name-4")
-	out := timeRecovery(r, recoverWith(r, "--lost $name-0,$name-2,$name-4"))
+	command := recoverWith(r, "--lost $name-0,$name-2,$name-4")
+	replaceOldImage(r, command)
+	out := timeRecovery(r, command)
 	r.run("holdfast snapshot inspect rescue-*/*-$name-3.tar")
-	applyPrinted(r, out)
 	setAsidePrinted(r, out, "data-$name-0 data-$name-2 data-$name-4", "5")
+
+	r.set(printedValues.FindString(out))
+	r.overwrite("apply")
+	r.run(r.commands(kubernetesPage, "## Check the cluster", "voters 3", "voters 5"))
 }
 
 // fetchNewBackup returns the command that rebuilds from a new backup, and the name of its file.
@@ -179,12 +194,14 @@ func rebuildFromBackup(r *liveRelease) {
 // rebuildForLastRelease begins with every claim of five nodes bound to a lost machine.
 func rebuildForLastRelease(r *liveRelease) {
 	command, _ := fetchNewBackup(r)
-	command += ",$name-3,$name-4 --replicas 5 --image " + r.image
+	command += ",$name-3,$name-4 --replicas 5"
 	losePods(r, "$name-0 $name-1 $name-2 $name-3 $name-4")
 	out, err := r.try(command)
 	if err == nil {
 		r.t.Fatal("the rebuild has succeeded without a volume")
 	}
 	setAside(r, "data-$name-0", func() { r.run(paste(r, printedChains(out, "kubectl")[0])) })
+	r.run("kubectl -n $ns set image statefulset/$name holdfast=" + r.releasedImage)
+	replaceOldImage(r, command)
 	applyPrinted(r, timeRecovery(r, command))
 }

@@ -24,7 +24,7 @@ const livePause = 90 * time.Second
 // recovery takes the steps of "Rebuild by hand", which the other procedures by hand share.
 type recovery struct {
 	*liveRelease
-	until      time.Time // the end of the pause
+	until      time.Time // the end of the pause; if it is set before the start, it becomes no-grants-until
 	losesLocks bool
 }
 
@@ -40,18 +40,25 @@ func (p *recovery) pauseCheck() string {
 	return documented(p.t, recoveryPage, rebuildHeading, "```sh\n( *until [^`]*)")[0]
 }
 
-// checkPause ends the step that starts the nodes. On a slow machine, the pause can be over before a node serves.
+// checkPause ends the step that starts the nodes. It then shortens the stored pause.
 func (p *recovery) checkPause() {
 	// A reader would interrupt the loop if no node served.
 	out := p.run("tries=0\n" + p.edit(p.pauseCheck(), "sleep 2", "sleep 2; [ $((tries += 1)) -lt 100 ] || exit 1"))
-	if time.Now().Before(p.until) && !strings.Contains(out, "grants no new locks") {
+	if !strings.Contains(out, "grants no new locks") {
 		p.t.Fatal("the status does not warn of the pause")
 	}
+	p.until = shortenPause(p.liveRelease)
+}
+
+// shortenPause returns a time before which nothing may be granted.
+func shortenPause(r *liveRelease) time.Time {
+	until := time.Now().Add(livePause)
+	r.await("kubectl -n $ns exec statefulset/$name -- /holdfast pause "+livePause.String(), "paused grants")
+	return until
 }
 
 // start applies the procedure's settings. A dir that is not empty becomes the data directory.
 func (p *recovery) start(dir string) {
-	p.until = time.Now().Add(livePause).Truncate(time.Second)
 	p.set(recoveryValues(p.t, rebuildHeading, p.until))
 	p.setEnv(recoveryEnv(p.t, rebuildHeading, p.until)...)
 	if dir != "" {
@@ -85,7 +92,7 @@ func (p *recovery) check() {
 // checkGrantsResume requires that a free key is granted, but only after the pause.
 func checkGrantsResume(r *liveRelease, until time.Time) {
 	// On a slow machine the pause is over by now, and only the log shows that there was one.
-	r.await("kubectl -n $ns logs -l $nodes --tail=-1", "grants are paused.*"+until.UTC().Format(time.RFC3339))
+	r.await("kubectl -n $ns logs -l $nodes --tail=-1", "grants are paused")
 
 	// To the cluster, the key of a lost grant is free like this one.
 	out := r.run("kubectl -n billing exec deployment/scheduler -- holdfast lock billing/lost --wait 10m -- /app/report")
@@ -235,9 +242,10 @@ func returnToOldCluster(r *liveRelease, old []volume) {
 	p.run("kubectl -n $ns set env statefulset/$name HOLDFAST_DATA_DIR=/var/lib/holdfast") // the rollout ends at pod 2
 	p.await("kubectl -n $ns exec $name-2 -- /holdfast status", "locks-holdfast-2 +superseded")
 
-	p.run(p.commands(recoveryFile, "## Keep one of two clusters", "$name-0", "$name-2"))
+	p.run(p.commands(recoveryFile, keepHeading, "$name-0", "$name-2"))
 	stopAndSetAside(r, "0 1")
 	old[1].bringBack(r)
+	p.until = time.Now().Add(livePause).Truncate(time.Second)
 	p.start("/var/lib/holdfast")
 	p.check()
 }

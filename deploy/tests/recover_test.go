@@ -20,7 +20,7 @@ import (
 
 // TestStatefulSetRecovers follows docs/manual-kubernetes-recovery.md after two of three volumes are lost. The pod in
 // kubernetes/recover.yaml creates a new data directory from the third, and all nodes start at once.
-// They must form one cluster that renews the lock, and grants no other before the time that the pod has printed.
+// They must form one cluster that renews the lock, and grants no other during the pause that the pod has stored.
 func TestStatefulSetRecovers(t *testing.T) {
 	t.Parallel()
 	pod := decode(t, []byte(read(t, "kubernetes/recover.yaml"))).(*corev1.Pod)
@@ -56,15 +56,10 @@ func TestStatefulSetRecovers(t *testing.T) {
 		docker(t, "volume", "rm", s.volume(i))
 	}
 	mount := s.volume(survivor) + ":" + c.VolumeMounts[0].MountPath
-	printed := docker(t, append([]string{"run", "--rm", "--volume", mount, s.image}, c.Args...)...)
-	_, rest, _ := strings.Cut(printed, "\nno-grants-until: ")
-	until, err := time.Parse(time.RFC3339, strings.TrimSpace(strings.SplitN(rest, "\n", 2)[0]))
-	if err != nil {
-		t.Fatalf("the pod prints no time for the next step: %v:\n%s", err, printed)
-	}
+	docker(t, append([]string{"run", "--rm", "--volume", mount, s.image}, c.Args...)...)
 
 	s.env = slices.Clone(relaxedTimeouts)
-	for _, variable := range recoveryEnv(t, survivorHeading, until) {
+	for _, variable := range recoveryEnv(t, survivorHeading, time.Time{}) {
 		s.env = append(s.env, variable.Name+"="+variable.Value)
 	}
 	for i := range s.size {
@@ -114,18 +109,23 @@ const (
 	recoveryPage    = "manual-kubernetes-recovery.md"
 	survivorHeading = "## Recover a directory by hand"
 	rebuildHeading  = "## Rebuild by hand"
+	keepHeading     = "## Keep one of two clusters"
 	stopHeading     = "## Stop the nodes"
 	setAsideHeading = "## Set volumes aside"
 )
 
-// recoveryValues returns the chart's values for a recovery whose pause ends at the given time.
+// recoveryValues returns the chart's values for a recovery. Unless until is zero, they have that no-grants-until.
 func recoveryValues(t *testing.T, heading string, until time.Time) string {
 	return mergeValues(t, recoveryYAML(t, heading, "settings:", until)...)
 }
 
 // recoveryYAML returns the blocks with the given beginning that a recovery applies. Each applies those of a rebuild.
 func recoveryYAML(t *testing.T, heading, beginning string, until time.Time) (blocks []string) {
-	for _, section := range slices.Compact([]string{heading, rebuildHeading}) {
+	sections := slices.Compact([]string{heading, rebuildHeading})
+	if !until.IsZero() {
+		sections = append(sections, keepHeading)
+	}
+	for _, section := range sections {
 		block := documented(t, recoveryPage, section, "```yaml\n( *"+beginning+"[^`]*)")[0]
 		blocks = append(blocks, strings.ReplaceAll(block, "TIME", until.UTC().Format(time.RFC3339)))
 	}
@@ -167,7 +167,7 @@ func mergeValues(t *testing.T, texts ...string) string {
 	return string(merged)
 }
 
-// Each recovery ends with join-only and a pause, and with the same settings for the chart and the manifests.
+// Each recovery ends with join-only, and with the same settings for the chart and the manifests. One of two clusters also gets a pause.
 func TestRecoverySettings(t *testing.T) {
 	t.Parallel()
 	until := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
