@@ -31,6 +31,9 @@ var recoveryMutants = []mutant{
 		"d.PauseLeft < p.pause", "d.PauseLeft < 0",
 		"./cmd/holdfast/internal/recovery", "TestResumePausesAfterTheOldClusterHasServed"},
 	// The nodes are stopped, and cannot start again.
+	{"a node that would refuse its settings is stopped", "cmd/holdfast/internal/recovery/assess.go",
+		"s.checkStartProblems()", "error(nil)",
+		"./cmd/holdfast/internal/recovery", "TestRefusalsThatStopNothing"},
 	{"a host that cannot store the pause is stopped", "cmd/holdfast/internal/recovery/assess.go",
 		"s.checkReleases()", "error(nil)",
 		"./cmd/holdfast/internal/recovery", "TestRefusalsThatStopNothing"},

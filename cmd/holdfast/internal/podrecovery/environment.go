@@ -2,12 +2,14 @@ package podrecovery
 
 import (
 	"cmp"
+	"context"
 	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
@@ -139,6 +141,32 @@ func (c container) settings() (nodeSettings, error) {
 	s.dataDir = path.Join("/", s.dataDir)
 	s.memoryBudget = cmp.Or(s.memoryBudget, c.defaultMemoryBudget())
 	return s, err
+}
+
+// startProblem returns why a node of this release would refuse the container's ports, or "" if that is not certain.
+func (c container) startProblem(ctx context.Context) string {
+	if c.hiddenSource("config") != "" || c.Env.get("config").Value != "" {
+		return ""
+	}
+
+	// The image's addresses, and stand-ins for the required settings that differ by pod.
+	environ := []string{
+		"HOLDFAST_CLIENT_ADDR=:7420", "HOLDFAST_PEER_ADDR=:7421", "HOLDFAST_ADMIN_ADDR=:7422", "HOLDFAST_DATA_DIR=" + imageDataDir,
+		"HOLDFAST_NODE_ID=pod", "HOLDFAST_PEERS=pod=pod",
+		"HOLDFAST_ADVERTISE_CLIENT_ADDR=pod", "HOLDFAST_ADVERTISE_HTTP_ADDR=pod", "HOLDFAST_ADVERTISE_ADMIN_ADDR=pod",
+	}
+	for _, setting := range []string{"insecure", "client-addr", "http-addr", "peer-addr", "admin-addr", "client-tls-ca", "access-file", "peer-tls-ca"} {
+		if c.hiddenSource(setting) != "" {
+			return ""
+		}
+		if v := c.Env.get(setting); v.Name != "" {
+			environ = append(environ, v.Name+"="+v.Value)
+		}
+	}
+	if err := servecmd.CheckExposure(ctx, settings.Sources{Environ: environ}); err != nil {
+		return exit.OneLine(err)
+	}
+	return ""
 }
 
 func (c container) defaultMemoryBudget() int {

@@ -187,13 +187,14 @@ func (s *site) examine(n *recovery.Node) error {
 		host.Clock = report.Clock
 		host.Data = report.Data
 		host.StoresPause = report.StoresPause
+		host.StartProblem = report.StartProblem
 		host.MemoryBudget = report.MemoryBudget
 		n.Host = &host
 	}
 	return nil
 }
 
-// report describes the data directories that a worker sees. The report has no settings, because a pod has no holdfast.yaml.
+// report describes the data directories that a worker sees. A worker has none of the nodes' settings, so they are checked here.
 func (s *site) report(worker, id, dataDir string) (report recovery.Host, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, examineTimeout)
 	defer cancel()
@@ -205,6 +206,7 @@ func (s *site) report(worker, id, dataDir string) (report recovery.Host, err err
 	if err == nil {
 		err = json.Unmarshal(out, &report)
 	}
+	report.StartProblem = s.set.container().startProblem(ctx)
 	return report, err
 }
 

@@ -32,6 +32,7 @@ func TestRebuildRefusals(t *testing.T) {
 		"usable disk":    {fromBackup, "h-0 has cluster ID old", unchanged},
 		"damaged":        {fromBackup, "--from-backup: b.tar.*exit 64$", func(*fake) { _ = os.Truncate("b.tar", 1500) }},
 		"unnamed":        {"--from-backup b.tar --replicas 3", "--lost h-0,h-1,h-2", noVolume(unchanged)},
+		"open ports":     {fromZero, "could not start", noVolume(secured())},
 		"other name":     {fromZero, "is of cluster locks", withSetting("cluster-name", "other")},
 		"unknown name":   {fromZero, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
 		"budget":         {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},

@@ -70,6 +70,16 @@ type variant struct {
 
 func unchanged(*fake) {}
 
+// secured replaces --insecure with these settings.
+func secured(settings ...string) func(*fake) {
+	return func(f *fake) {
+		f.node().Env = f.node().Env.with("insecure", "")
+		for _, setting := range settings {
+			f.node().Env = f.node().Env.with(setting, "/file")
+		}
+	}
+}
+
 func runVariants(t *testing.T, variants map[string]variant, check func(*fake)) {
 	for name, v := range variants {
 		t.Run(name, func(t *testing.T) {
@@ -95,6 +105,7 @@ func TestUsage(t *testing.T) {
 		f.runLine("ns/h "+lost, "--context is required.*exit 64$")
 		f.runLine("h --context c", "not NAMESPACE/STATEFULSET.*exit 64$")
 		f.runLine("ns/typo --context c", "get statefulsets -A.*exit 78$")
+		f.run("--image new", "needs --from-backup.*exit 64$")
 		f.run("--lost-dir /x", "needs --from-backup.*exit 64$")
 		f.run("--lost h-1 h-2", "with commas.*exit 64$")
 	})
@@ -131,6 +142,8 @@ func TestRefusalsBeforeAnyChange(t *testing.T) {
 		"no right to Nodes": {lost, "denies: list nodes.*Recover a directory by hand", func(f *fake) { f.denied = "list nodes --all-namespaces" }},
 		"old image":         {lost, "image cannot store the pause.*exit 78$", func(f *fake) { f.node().Image = "0.9" }},
 		"release 0.17":      {lost, "h-0 cannot store the pause: set this release's image.*exit 78$", func(f *fake) { f.node().Image = "0.17" }},
+		"open ports":        {lost, "h-0 could not start .*client port.*peer port.*HOLDFAST_INSECURE.*exit 78$", secured()},
+		"open peer port":    {lost, ": the peer port", secured("access-file")},
 		"missing image":     {lost, "ErrImagePull", func(f *fake) { f.node().Image = "typo" }},
 		"args":              {lost, "args could set join-only", func(f *fake) { f.node().Args = []string{"serve", "--join_only=false"} }},
 		"wrapper":           {lost, "command could set", func(f *fake) { f.node().Command = []string{"sh", "-c", "start"} }},
@@ -173,7 +186,7 @@ func TestRefusalsBeforeAnyChange(t *testing.T) {
 func TestRecoveries(t *testing.T) {
 	runVariants(t, map[string]variant{
 		"lost machines": {lost, `saved rescue-h-1/.*m1 \(h-1\), m2 \(h-2\). NotReady does not mean off.*suspended.*` +
-			"exec h-0 -c holdfast -- /holdfast locks --prefix.*JOIN_ONLY.*after HOLDFAST_DATA_DIR.*patch pv pv-data-h-1.*patch pv pv-data-h-2.*exit 0$", unchanged},
+			"exec h-0 -c holdfast -- /holdfast locks --prefix.*JOIN_ONLY.*after HOLDFAST_INSECURE.*patch pv pv-data-h-1.*patch pv pv-data-h-2.*exit 0$", unchanged},
 		"deleted machines": {lost, recovered, func(f *fake) { delete(f.machines, "m1") }},
 		"replaced claims":  {lost, recovered, func(f *fake) { f.setAside("h-1", "h-2") }},
 		"empty volumes": {lost, "voters: h-0 h-1 h-2\n", func(f *fake) {
@@ -188,9 +201,14 @@ func TestRecoveries(t *testing.T) {
 			f.setMachine("m1", "True")
 			f.disk("h-1").isBroken = true
 		}},
-		"stopped by hand":   {lost + " --replicas 3", recovered, func(f *fake) { f.scale(0) }},
-		"without a rescue":  {lost, "Go on without a backup.*" + recovered, func(f *fake) { f.cannotForward = true }},
-		"quota":             {lost, recovered, func(f *fake) { f.maxPods = 3 }},
+		"stopped by hand":  {lost + " --replicas 3", recovered, func(f *fake) { f.scale(0) }},
+		"without a rescue": {lost, "Go on without a backup.*" + recovered, func(f *fake) { f.cannotForward = true }},
+		"quota":            {lost, recovered, func(f *fake) { f.maxPods = 3 }},
+		"mutual TLS":       {lost, recovered, secured("client-tls-ca", "peer-tls-ca")},
+		"insecure in args": {lost, recovered, func(f *fake) {
+			secured()(f)
+			f.node().Args = []string{"serve", "--insecure"}
+		}},
 		"harmless args":     {lost, recovered, func(f *fake) { f.node().Args = []string{"serve", "--log-level=$(LEVEL)"} }},
 		"harmless envFrom":  {lost, recovered, func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{"OTEL_"}} }},
 		"chart's envFrom":   {lost, recovered, func(f *fake) { f.node().EnvFrom = []struct{ Prefix string }{{"HOLDFAST_JOIN_"}} }},

@@ -59,6 +59,7 @@ const setJSON = `{
 				"volumeMounts": [{"name": "data", "mountPath": "/var/lib/holdfast"}],
 				"env": [
 					{"name": "HOLDFAST_CLUSTER_NAME", "value": "locks"},
+					{"name": "HOLDFAST_INSECURE", "value": "true"},
 					{"name": "HOLDFAST_KEEP_QUORUM", "value": "true"},
 					{"name": "HOLDFAST_PEERS", "value": "h-0=h-0:7421,h-1=h-1:7421,h-2=h-2:7421"}]}]}}}}`
 

@@ -57,7 +57,7 @@ func assess(site Site, nodes Nodes, r Request) (Situation, error) {
 	default:
 		err = cmp.Or(s.checkQuorum(), s.checkNames())
 	}
-	return s, cmp.Or(err, s.checkReleases())
+	return s, cmp.Or(err, s.checkStartProblems(), s.checkReleases())
 }
 
 func (s Situation) lookAgain() (Situation, error) {
@@ -132,6 +132,26 @@ func (s Situation) isRecovered() bool {
 // isCommitted reports whether a recovered cluster has a leader, or needs only its survivor for one.
 func (s Situation) isCommitted() bool {
 	return s.isRecovered() && (slices.ContainsFunc(s.nodes, Node.HasLeader) || s.isOnlyVoter(s.best))
+}
+
+// isServing reports whether a recovered cluster has a leader.
+func (s Situation) isServing() bool {
+	return s.isRecovered() && slices.ContainsFunc(s.nodes, Node.HasLeader)
+}
+
+// nodesToStart returns the nodes that this run may start.
+func (s Situation) nodesToStart() Nodes {
+	return s.nodes.reached().where(func(n Node) bool { return !s.isServing() || !n.runsFrom(s.current) })
+}
+
+// checkStartProblems refuses if a node that this run stops would stay down.
+func (s Situation) checkStartProblems() error {
+	for _, n := range s.nodesToStart() {
+		if n.Host.StartProblem != "" {
+			return Refuse("%s could not start with this release: %s. Then %s", n.ID, n.Host.StartProblem, s.advice().Reconfigure)
+		}
+	}
+	return nil
 }
 
 func (s Situation) isOnlyVoter(n Node) bool {

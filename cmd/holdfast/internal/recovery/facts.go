@@ -75,7 +75,8 @@ type Host struct {
 	Rebuilds     bool `json:"rebuilds"`      // only operators with release 0.17 or earlier read it
 	MemoryBudget int  `json:"memory_budget"` // as installed, or else the default for its memory
 
-	StoresPause bool `json:"stores_pause"` // its program can write and read a data directory with a pause
+	StoresPause  bool   `json:"stores_pause"`  // its program can write and read a data directory with a pause
+	StartProblem string `json:"start_problem"` // why its node would refuse its settings, as for a port without authentication
 
 	Data map[Lineage]Data `json:"data"` // the base directory, and every data directory inside it
 }

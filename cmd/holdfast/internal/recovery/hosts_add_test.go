@@ -264,3 +264,13 @@ func TestOlderCopyAddsNoHost(t *testing.T) {
 	s.host("n1").copy = Comparison{}
 	_ = s.run(Request{}, "OK$")
 }
+
+func TestOnlyNodesThatStartNeedValidSettings(t *testing.T) {
+	s := recoveredAlone(t)
+	s.returnAsStray("n2")
+	s.host("n1").StartProblem = "open port"
+	s.host("n2").StartProblem = "open port"
+	checkNothingStopped(s, s.run(Request{}, "n2 could not start"))
+	s.host("n2").StartProblem = ""
+	_ = s.run(Request{}, "voters: n1 n2\n.*OK$")
+}

@@ -11,14 +11,9 @@ import (
 
 // checkReleases refuses before a node is started that could not read a stored pause.
 func (s Situation) checkReleases() error {
-	old := s.nodes.reached().where(func(n Node) bool { return !n.Host.StoresPause })
-	if s.isCommitted() && slices.ContainsFunc(s.nodes, Node.HasLeader) {
-		old = old.where(func(n Node) bool { return !n.runsFrom(s.current) })
-		if s.nodes.storedPause() == 0 && s.nodes.droppedPause() == 0 && s.Until.IsZero() {
-			return nil
-		}
-	}
-	if len(old) == 0 {
+	old := s.nodesToStart().where(func(n Node) bool { return !n.Host.StoresPause })
+	hasPause := !s.isServing() || s.nodes.storedPause() > 0 || s.nodes.droppedPause() > 0 || !s.Until.IsZero()
+	if len(old) == 0 || !hasPause {
 		return nil
 	}
 	return Refuse("the release of %s cannot store the pause: %s", old, s.advice().Upgrade)

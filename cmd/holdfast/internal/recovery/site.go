@@ -66,5 +66,6 @@ type Advice struct {
 	StartStrays func(Nodes) string      // the same, if some have their votes in another directory
 	AddVoter    string                  // where a voter is missing, and the remedy
 	Upgrade     string                  // how to go on if a release cannot store the pause
+	Reconfigure string                  // where to correct a node's settings
 	Unmark      func(dir string) string // how to undo MarkReverted
 }

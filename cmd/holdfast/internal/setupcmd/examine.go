@@ -2,6 +2,7 @@ package setupcmd
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"io/fs"
 	"os"
@@ -19,6 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/memlimit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 )
@@ -42,13 +44,29 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			h.Data = examineTree(base)
 			h.Rebuilds = true
 			h.StoresPause = true
-			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment").Output()
+			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment,EnvironmentFiles,ExecStart").Output()
 			machine, _ := memlimit.Of(os.DirFS("/"))
 			h.MemoryBudget = cmp.Or(h.MemoryBudget, serviceMemoryBudget(string(unit), machine))
+			h.StartProblem = startProblem(cmd.Context(), configDir, string(unit))
 			h.Clock = time.Now()
 			return json.NewEncoder(env.Out).Encode(h)
 		},
 	}
+}
+
+// maySetInsecure matches the properties of a unit that may give its node --insecure.
+var maySetInsecure = regexp.MustCompile(`HOLDFAST_INSECURE|--insecure|EnvironmentFiles=\S`)
+
+// startProblem returns why a node would refuse the settings in dir, or "" if that is not certain. A push keeps the edits
+// of an installed holdfast.yaml, and replaces any other.
+func startProblem(ctx context.Context, dir, unit string) string {
+	if _, incomplete := readSource(dir); incomplete != nil || maySetInsecure.MatchString(unit) {
+		return ""
+	}
+	if err := servecmd.CheckExposure(ctx, settings.Sources{File: filepath.Join(dir, configFile)}); err != nil {
+		return exit.OneLine(err)
+	}
+	return ""
 }
 
 // serviceMemoryBudget returns the node's default budget, given the properties of its unit, if any, and the machine's memory.

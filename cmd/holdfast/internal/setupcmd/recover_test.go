@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -109,6 +110,29 @@ func TestReleasedRecoveryIsRecognized(t *testing.T) {
 		}
 		if d := found[l]; d.Reverted || d.Locks != 1 || d.Voters[id] != d.Incarnation || d.ClusterID == found[""].ClusterID {
 			t.Errorf("%s has the recovered data %+v", id, d)
+		}
+	}
+}
+
+func TestHostReportsAnOpenPort(t *testing.T) {
+	s := newScriptSite(t)
+	const dir = "prod/nodes/n1"
+	secure := s.read(dir + "/holdfast.yaml")
+	open := regexp.MustCompile(`(?m)^peer-tls-.*\n`).ReplaceAllString(secure, "")
+	for _, c := range []struct {
+		config, unit string
+		refused      bool
+	}{
+		{secure, "", false},
+		{open, "Environment=\nEnvironmentFiles=\n", true},
+		{open + "insecure: true\n", "", false},
+		{open, "Environment=HOLDFAST_INSECURE=true\n", false},
+		{open, "EnvironmentFiles=/etc/default/holdfast (ignore_errors=no)\n", false},
+	} {
+		s.check(os.WriteFile(dir+"/holdfast.yaml", []byte(c.config), 0o600))
+		got := startProblem(t.Context(), dir, c.unit)
+		if (got != "") != c.refused || (c.refused && !strings.Contains(got, "the peer port")) {
+			t.Errorf("got %q with the unit %q and:\n%s", got, c.unit, c.config)
 		}
 	}
 }
