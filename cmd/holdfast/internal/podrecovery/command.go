@@ -42,6 +42,7 @@ type options struct {
 	shared   recoverycli.Flags
 	replicas int
 	givesUp  bool
+	image    string // of the workers; empty for the nodes' own
 }
 
 // Commands returns the commands of this package.
@@ -67,6 +68,7 @@ func newCommand(env *cli.Env, run func(context.Context, options) error) *cobra.C
 	t := env.Flags(cmd)
 	t.String(&o.context, "context", "name", "Context in the kubeconfig; required, because the current one may be another cluster")
 	o.shared.Declare(t)
+	t.String(&o.image, "image", "name", "With --from-backup, the image that writes the backup, in place of that of the nodes")
 	t.Int(&o.replicas, "replicas", "Number of nodes, if something else has scaled the StatefulSet to 0")
 	t.Bool(&o.givesUp, "give-up", "Start the stopped nodes with their old data instead")
 
@@ -74,6 +76,9 @@ func newCommand(env *cli.Env, run func(context.Context, options) error) *cobra.C
 		o.namespace, o.name, _ = strings.Cut(args[0], "/")
 		if o.context == "" {
 			return exit.Usagef(`--context is required, so that no other cluster is stopped: "kubectl config get-contexts" lists the names`)
+		}
+		if o.image != "" && !o.shared.Rebuilds() {
+			return exit.Usagef("--image needs --from-backup, and does not change the image of the nodes: leave it out")
 		}
 		if err := o.shared.Check(); err != nil {
 			return err

@@ -2,6 +2,7 @@ package podrecovery
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -56,7 +57,7 @@ func (s *site) chooseSpare(id string) error {
 	return err
 }
 
-// checkRebuildable sets s.imageReport. It tries the image without a volume, so that a wrong one does not pass for lost volumes.
+// checkRebuildable sets s.imageReport. It tries the images without a volume, so that a wrong one does not pass for lost volumes.
 func (s *site) checkRebuildable() error {
 	if s.imageReport != nil {
 		return nil
@@ -68,20 +69,27 @@ func (s *site) checkRebuildable() error {
 			"put HOLDFAST_CLUSTER_NAME and HOLDFAST_PEERS under env, as plain values")
 	}
 
-	report, err := s.tryImage()
-	if err != nil {
-		return fmt.Errorf("try the image %s: %w", s.set.container().Image, err)
+	nodeImage := s.set.container().Image
+	for _, image := range slices.Compact([]string{nodeImage, cmp.Or(s.image, nodeImage)}) {
+		report, err := s.tryImage(image)
+		if err == nil && !report.StoresPause {
+			err = errOldImage
+		}
+		if err != nil {
+			return fmt.Errorf("try the image %s: %w", image, err)
+		}
+		s.imageReport = &report
 	}
-	s.imageReport = &report
 	return nil
 }
 
 // tryImage uses a worker that belongs to the StatefulSet, and to no node.
-func (s *site) tryImage() (report recovery.Host, err error) {
+func (s *site) tryImage(image string) (report recovery.Host, err error) {
 	if err := s.deleteIdle(workerRole, s.name); err != nil {
 		return report, err
 	}
 	p := s.set.idlePod(workerRole, s.name)
+	p.Spec.Containers[0].Image = image
 	p.Spec.Containers[0].limitLike(s.set.container(), 1)
 	if err := s.createWorker(s.name, p); err != nil {
 		return report, err

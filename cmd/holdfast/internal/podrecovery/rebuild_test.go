@@ -37,9 +37,9 @@ func TestRebuildRefusals(t *testing.T) {
 		"unknown name":   {fromZero, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
 		"budget":         {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},
 		"memory limit":   {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200" })},
-		"last release":   {fromZero, "h-0 cannot store the pause", withImage("0.17")},
+		"last release":   {fromZero + " --image new", "0.17: the image cannot store the pause", withImage("0.17")},
 		"old image":      {fromZero, "image cannot store the pause", withImage("0.9")},
-		"mistyped image": {fromZero, "typo: ErrImagePull", withImage("typo")},
+		"mistyped image": {fromZero + " --image typo", "typo: ErrImagePull", noVolume(unchanged)},
 		"no machine":     {fromZero, "timed out.*fits no machine", noVolume(func(f *fake) { delete(f.machines, "m0") })},
 		"every claim on a lost machine": {fromBackup, "--replicas=0.*pv-data-h-0.*Retain.*--force=true.*exit 78$", func(f *fake) {
 			f.setMachine("m0", "Unknown")

@@ -137,6 +137,7 @@ func (s *site) replaceWorker(id string, toleratesCordon bool) error {
 	p.Spec.Volumes = []volume{data}
 
 	c := &p.Spec.Containers[0]
+	c.Image = cmp.Or(s.image, c.Image)
 	c.VolumeMounts = []mount{s.set.dataMount()}
 	c.limitLike(s.set.container(), s.memoryFactor)
 	return s.createWorker(id, p)
