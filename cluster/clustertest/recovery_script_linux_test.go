@@ -67,7 +67,7 @@ func recoverAfterRevert(r *recoveryRun) {
 func recoverOnChangedHosts(r *recoveryRun) {
 	r.follow(1)
 	r.on("10.0.0.2", 0, "", "rm -r /etc/holdfast; cp -r /usr/share/holdfast /etc; chmod -R a+rX /etc/holdfast")
-	r.on("10.0.0.1", 0, "", "echo 'join-only: false' >>/etc/holdfast/holdfast.yaml")
+	r.on("10.0.0.1", 0, "", "sed -i 's/^join-only.*/join-only: false/' /etc/holdfast/holdfast.yaml")
 	r.fails("touch 10.0.0.3/off; "+recoverLost, 70, "have changed join-only")
 	r.on("10.0.0.1", 0, "", "sed -i /join-only/d /etc/holdfast/holdfast.yaml")
 	r.run(recoverLost)

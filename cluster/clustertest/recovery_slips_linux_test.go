@@ -119,6 +119,20 @@ func bootOldNodeAfter(last int) func(*recoveryRun) {
 	}
 }
 
+// skipRecovery starts all nodes on an empty directory, after a further slip in the settings.
+func skipRecovery(slip string) func(*recoveryRun) {
+	return func(r *recoveryRun) {
+		r.follow(1, 2, 4)
+		r.run(slip + startAll)
+		r.eventually(69, `n1 is not ready: .*--join-only`, "holdfast status")
+		r.fails("holdfast acquire long --lease 15s --wait 0 --connect-timeout 1s", 69, "")
+		r.run(stopAll)
+		r.fails(r.steps[3], 70, `(?s)holdfast: cluster ID .* 1 lock.*recovered: .*nothing to recover.*choose another NEW-DIR`)
+		r.chooseAnotherName()
+		r.follow(3, 4, 5, 6)
+	}
+}
+
 const startAll = "holdfast setup prod && prod/cluster.sh start\n"
 const stopAll = "for host in 10.0.0.1 10.0.0.2 10.0.0.3; do ssh $host systemctl stop holdfast; done"
 
@@ -155,26 +169,9 @@ var recoverySlips = map[string]func(*recoveryRun){
 		r.fails(r.steps[3], 70, "in use by another process: stop it")
 		r.follow(1, 3, 4, 5, 6)
 	},
-	"skip-2": func(r *recoveryRun) { r.follow(1, 3, 4, 5, 6) },
-	"skip-3": func(r *recoveryRun) {
-		r.follow(1, 2, 4)
-		r.run(startAll)
-		r.eventually(69, `n1 is not ready: .*--join-only`, "holdfast status")
-		r.run(stopAll)
-		r.fails(r.steps[3], 70, `(?s)holdfast: cluster ID .* 1 lock.*recovered: .*nothing to recover.*choose another NEW-DIR`)
-		r.chooseAnotherName()
-		r.follow(3, 4, 5, 6)
-	},
-	"skip-3-without-join-only": func(r *recoveryRun) {
-		r.follow(1, 2, 4)
-		// Two slips form an empty cluster, which has no pause. The page must still lead back to the old locks.
-		r.expect(0, "", asOps+"sed -i /join-only/d prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
-		r.expect(0, "^free at n", secondHolders)
-		r.run(stopAll)
-		r.fails(r.steps[3], 70, `(?s)holdfast: cluster ID .* 1 lock, longest lease 7h.*recovered: cluster ID .* 0 locks.*stop all nodes`)
-		r.chooseAnotherName()
-		r.follow(3, 4, 5, 6)
-	},
+	"skip-2":                   func(r *recoveryRun) { r.follow(1, 3, 4, 5, 6) },
+	"skip-3":                   skipRecovery(""),
+	"skip-3-without-join-only": skipRecovery("sed -i /join-only/d prod/cluster.yaml\n"),
 	"skip-4": func(r *recoveryRun) {
 		r.follow(1, 2, 3)
 		r.fails(r.steps[5], 69, "")

@@ -22,7 +22,7 @@ func (s Situation) checkCopy() error {
 
 	const remedy = `use the current copy of the setup directory. If you have no newer one, see "Recover with an older copy" in the manual`
 	if revoking := s.nodes.where(func(n Node) bool { return n.Copy.UndoesRevocation }); len(revoking) > 0 {
-		return Refuse("this directory lacks a revocation that %s has: %s", revoking[0].ID, remedy)
+		return Refuse("this directory lacks a revocation that %s has, or trusts a CA that it has replaced: %s", revoking[0].ID, remedy)
 	}
 
 	members := s.nodes.where(func(n Node) bool { return s.data(n).hasServed() && !s.isReverted(n) })
