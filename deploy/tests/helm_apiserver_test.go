@@ -48,6 +48,8 @@ var servedKinds = map[string][]string{
 	"scheduling.k8s.io/v1": {"PriorityClass"},
 }
 
+var shortNames = map[string][]string{"PersistentVolumeClaim": {"pvc"}}
+
 var immutableFields = map[string][]string{
 	"StatefulSet": {"selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"},
 	"Job":         {"template"},
@@ -79,7 +81,9 @@ func newAPIServer(t *testing.T) *apiServer {
 		for _, kind := range kinds {
 			plural := strings.NewReplacer("policys", "policies", "classs", "classes").Replace(strings.ToLower(kind) + "s")
 			namespaced := kind != "Namespace" && kind != "PriorityClass"
-			resources = append(resources, document{"name": plural, "kind": kind, "namespaced": namespaced, "verbs": []string{"get", "list", "watch"}})
+			resources = append(resources, document{
+				"name": plural, "shortNames": shortNames[kind], "kind": kind, "namespaced": namespaced, "verbs": []string{"get", "list", "watch"},
+			})
 			// This tells the client to leave validation to the server.
 			operations["/"+plural] = document{"patch": document{
 				"x-kubernetes-group-version-kind": document{"group": group, "version": "v1", "kind": kind},
@@ -252,6 +256,23 @@ func (s *apiServer) runHook(obj *unstructured.Unstructured, namespace string) {
 func (s *apiServer) typed(obj *unstructured.Unstructured) runtime.Object {
 	text, _ := yaml.Marshal(obj)
 	return decode(s.t, text)
+}
+
+// store adds objects of the core group to the namespace "locks", as a controller would.
+func (s *apiServer) store(objects ...runtime.Object) {
+	s.t.Helper()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, typed := range objects {
+		content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(typed)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		obj := &unstructured.Unstructured{Object: content}
+		obj.SetAPIVersion("v1")
+		obj.SetNamespace("locks")
+		s.objects["/api/v1/namespaces/locks/"+strings.ToLower(obj.GetKind())+"s/"+obj.GetName()] = obj
+	}
 }
 
 // live returns the stored objects.

@@ -97,7 +97,7 @@ func TestHookNetworkPolicy(t *testing.T) {
 		if got, want := admittedPorts(t, hook, pod.Labels), admittedPorts(t, release, pod.Labels); got != want {
 			t.Errorf("during the check, the %s may reach %q, want %q", kind, got, want)
 		}
-		if got := selectorMatches(t, &hook.Spec.PodSelector, pod.Labels); got != slices.Contains([]string{"StatefulSet", "check", "voters"}, kind) {
+		if got := selectorMatches(t, &hook.Spec.PodSelector, pod.Labels); got != slices.Contains([]string{"StatefulSet", "check", "leader", "voters"}, kind) {
 			t.Errorf("the hook's policy selects the %s: %v", kind, got)
 		}
 	}
@@ -125,7 +125,7 @@ func TestUpgradeBackupOutlastsRollout(t *testing.T) {
 func TestChartPlacementAndLabels(t *testing.T) {
 	t.Parallel()
 	out := helmRelease{values: chartVariants["placed"]}.render(t)
-	for _, obj := range slices.Concat(out.objects, out.hooks) {
+	for _, obj := range slices.Concat(out.objects, out.hooks, out.after) {
 		if m := obj.(metav1.Object); m.GetLabels()["team"] != "locks" || !strings.HasPrefix(m.GetLabels()["app.kubernetes.io/name"], "holdfast") {
 			t.Errorf("%s %s has the labels %v", kindOf(obj), m.GetName(), m.GetLabels())
 		}

@@ -40,6 +40,7 @@ type helmRelease struct {
 type chartOutput struct {
 	objects []runtime.Object // with the tests' pods
 	hooks   []runtime.Object // those that run before a change
+	after   []runtime.Object // the hooks that follow an install
 	notes   string
 }
 
@@ -80,6 +81,8 @@ func (r helmRelease) render(t testing.TB) (out chartOutput) {
 		for _, text := range regexp.MustCompile(`(?m)^---$`).Split(files[name], -1) {
 			if strings.Contains(text, "helm.sh/hook: pre-") {
 				out.hooks = append(out.hooks, decode(t, []byte(text)))
+			} else if strings.Contains(text, "helm.sh/hook: post-") {
+				out.after = append(out.after, decode(t, []byte(text)))
 			} else if strings.TrimSpace(text) != "" {
 				out.objects = append(out.objects, decode(t, []byte(text)))
 			}
@@ -172,11 +175,14 @@ func nodePods(set *appsv1.StatefulSet, ready int) (pods []runtime.Object) {
 }
 
 // pods returns the template of every pod that the release runs, by the kind of its owner. The exceptions are
-// "check", the first hook, and "voters", the second test.
+// "check", the first hook, "leader", the hook after an install, and "voters", the second test.
 func (o chartOutput) pods() map[string]corev1.PodTemplateSpec {
 	pods := map[string]corev1.PodTemplateSpec{}
 	if jobs := allOf[*batchv1.Job](o.hooks); len(jobs) > 0 {
 		pods["check"] = jobs[0].Spec.Template
+	}
+	for _, job := range allOf[*batchv1.Job](o.after) {
+		pods["leader"] = job.Spec.Template
 	}
 	for _, obj := range o.objects {
 		switch obj := obj.(type) {

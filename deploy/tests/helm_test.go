@@ -167,7 +167,7 @@ func TestChartNames(t *testing.T) {
 				owners[what] = release
 			}
 			out := helmRelease{name: name, namespace: namespace, values: everyObject}.render(t)
-			for _, obj := range slices.Concat(out.objects, out.hooks) {
+			for _, obj := range slices.Concat(out.objects, out.hooks, out.after) {
 				m, kind := obj.(metav1.Object), kindOf(obj)
 				claim(kind + " " + m.GetNamespace() + "/" + m.GetName())
 				if problems := nameProblems(kind, m); len(problems) > 0 || m.GetNamespace() != namespace && kind != "PriorityClass" {
@@ -277,7 +277,7 @@ func TestChartNetworkPolicy(t *testing.T) {
 	own := helmRelease{name: "a", values: values}.render(t)
 	closed := own.policy(t)
 	open := helmRelease{name: "a"}.render(t).policy(t)
-	want := map[string]string{"StatefulSet": "admin client http peer", "Pod": "client http", "CronJob": "admin", "Job": "admin", "check": "admin", "voters": "admin"}
+	want := map[string]string{"StatefulSet": "admin client http peer", "Pod": "client http", "CronJob": "admin", "Job": "admin", "check": "admin", "leader": "admin", "voters": "admin"}
 	for kind, ports := range want {
 		if got := admittedPorts(t, closed, own.pods()[kind].Labels); got != ports {
 			t.Errorf("the %s may reach %q, want %q", kind, got, ports)

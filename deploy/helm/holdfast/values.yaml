@@ -168,7 +168,6 @@ metricsJob: ""
 
 # Flags of "holdfast serve", such as {max-sessions: 50000}. They override the chart's own.
 # For an alert on locks that are held too long, set {metrics-prefixes: "cron/=1h,deploy/=30m"}.
-# Once the cluster has formed, set {join-only: true}, so that pods without their volumes never form another.
 settings: {}
 # Makes later upgrades refuse to drop settings.no-grants-until before that time. See "Checks" in README.md.
 guardPause: false

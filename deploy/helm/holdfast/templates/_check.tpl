@@ -128,3 +128,33 @@ helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
 {{- $default := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "memory" "128Mi") -}}
 {{ (.Values.check | default dict).resources | default $default | toYaml }}
 {{- end }}
+
+{{/* The fields of a pod that runs "holdfast status". Takes (list $ CONTAINER WAIT VOTERS), with 0 voters for any number. */}}
+{{- define "holdfast.statusPod" -}}
+{{- $ := first . -}}
+{{- $credentials := include "holdfast.adminTLS" $ -}}
+{{ include "holdfast.taskPod" (list $ (include "holdfast.serviceAccount" $)) }}
+containers:
+  - name: {{ index . 1 }}
+    {{- include "holdfast.container" $ | nindent 4 }}
+    terminationMessagePolicy: FallbackToLogsOnError
+    args: [status, --wait, {{ index . 2 }}]
+    env:
+      - name: HOLDFAST_EXPECT_VOTERS # not a flag, which an earlier image would reject
+        value: "{{ last . }}"
+      - name: HOLDFAST_CLUSTER_NAME
+        value: {{ include "holdfast.clusterName" $ | quote }}
+      - name: HOLDFAST_ADMIN_ENDPOINTS
+        value: {{ include "holdfast.endpoints" (list $ 7422) }}
+      {{- if $credentials }}
+      {{- include "holdfast.operatorEnv" $ | nindent 6 }}
+      {{- end }}
+    resources:
+      {{- include "holdfast.checkResources" $ | nindent 6 }}
+    {{- if $credentials }}
+    volumeMounts:
+      {{- include "holdfast.operatorMount" $ | nindent 6 }}
+volumes:
+  {{- include "holdfast.operatorVolume" $ | nindent 2 }}
+    {{- end }}
+{{- end }}

@@ -137,7 +137,7 @@ access file are mounted and reloaded, so changing them does not.
 {{/*
 Cancels the variables that a failed upgrade has left in the StatefulSet. Helm 3 removes only what the last
 successful revision had, so it would keep them forever. A node ignores an empty variable, but one that the
-image sets needs the image's value.
+image sets needs the image's value. An empty one would also hide the imported join-only.
 */}}
 {{- define "holdfast.leftoverEnv" -}}
 {{- $ns := .Release.Namespace -}}
@@ -147,11 +147,14 @@ image sets needs the image's value.
 {{- range include "holdfast.env" . | fromYamlArray -}}
 {{- $_ := set $wanted .name true -}}
 {{- end -}}
-{{- $imageEnv := dict "HOLDFAST_CLIENT_ADDR" ":7420" "HOLDFAST_PEER_ADDR" ":7421" "HOLDFAST_ADMIN_ADDR" ":7422" "HOLDFAST_DATA_DIR" "/var/lib/holdfast" -}}
+{{- $defaults := dict "HOLDFAST_CLIENT_ADDR" ":7420" "HOLDFAST_PEER_ADDR" ":7421" "HOLDFAST_ADMIN_ADDR" ":7422" "HOLDFAST_DATA_DIR" "/var/lib/holdfast" -}}
+{{- if or (include "holdfast.isRecorded" .) (include "holdfast.recordingHook" .) -}}
+{{- $_ := set $defaults "HOLDFAST_JOIN_ONLY" "true" -}}
+{{- end -}}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "StatefulSet" $ns (include "holdfast.name" .)) -}}
 {{- range ternary .env list (eq .name "holdfast") -}}
 {{- if and (hasPrefix "HOLDFAST_" .name) (not .valueFrom) (not (hasKey $wanted .name)) }}
-- {name: {{ quote .name }}, value: {{ get $imageEnv .name | quote }}}
+- {name: {{ quote .name }}, value: {{ get $defaults .name | quote }}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

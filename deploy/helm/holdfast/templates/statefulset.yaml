@@ -1,5 +1,6 @@
 {{- include "holdfast.checkValues" . -}}
 {{- include "holdfast.checkUpgrade" . -}}
+{{- include "holdfast.checkFormed" . -}}
 {{- $pod := include "holdfast.nodePod" . -}}
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,0 +1,40 @@
+{{- $hook := include "holdfast.recordingHook" . -}}
+{{- if $hook -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "holdfast.metadata" (list . "-formed") | nindent 2 }}
+  annotations:
+    {{- if eq $hook "PostSync" }}
+    argocd.argoproj.io/hook: PostSync
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/hook: post-install # for --no-hooks, and for other tools that know Helm's hooks
+    {{- else }}
+    helm.sh/hook: {{ $hook }}
+    helm.sh/hook-weight: "1"
+    {{- end }}
+data:
+  ONLY: "true" # with the nodes' prefix, HOLDFAST_JOIN_ONLY
+{{- end }}
+{{- if eq $hook "post-install" }}
+---
+# Ends when the cluster has a leader. Helm's --timeout bounds the wait.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "holdfast.metadata" (list . "-await-leader" (include "holdfast.taskSelector" (list . "check") | fromYaml)) | nindent 2 }}
+  annotations:
+    helm.sh/hook: post-install
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 2
+  activeDeadlineSeconds: 3600
+  ttlSecondsAfterFinished: 3600 # Helm leaves the hook behind if it is interrupted
+  template:
+    metadata:
+      {{- include "holdfast.taskMetadata" (list . "check") | nindent 6 }}
+    spec:
+      restartPolicy: Never
+      {{- include "holdfast.statusPod" (list . "leader" "1h" 0) | nindent 6 }}
+{{- end }}
