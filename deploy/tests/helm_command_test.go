@@ -97,6 +97,9 @@ func (s *apiServer) helmFails(want string, args ...string) {
 
 // upgrade returns the arguments that install or upgrade the release "locks".
 func (s *apiServer) upgrade(chart, values string, flags ...string) []string {
+	if chart == chartDir && needsInsecure(values) {
+		flags = append(flags, "--values", s.file(insecureValues))
+	}
 	return append([]string{"upgrade", "--install", "locks", chart, "--values", s.file(values)}, flags...)
 }
 
@@ -145,7 +148,7 @@ func TestChartLints(t *testing.T) {
 	t.Parallel()
 	s := newAPIServer(t)
 	for _, values := range chartVariants {
-		s.mustHelm("lint", "--strict", chartDir, "--values", s.file(values))
+		s.mustHelm("lint", "--strict", chartDir, "--values", s.file(values), "--values", s.file(insecureValues))
 	}
 }
 
@@ -161,13 +164,13 @@ func TestHelmTemplateWarnsOfDataDir(t *testing.T) {
 		"settings: {data-dir: /var/lib/holdfast/../data}",
 		"extraEnv: [{name: HOLDFAST_DATA_DIR, value: /data}]",
 	} {
-		out := s.mustHelm("template", chartDir, "--values", s.file(values))
+		out := s.mustHelm("template", chartDir, "--values", s.file(values), "--values", s.file(insecureValues))
 		if !strings.Contains(out, warning) || !strings.Contains(out, "\napiVersion: apps/v1\nkind: StatefulSet") {
 			t.Errorf("%s: want a StatefulSet with a warning, got:\n%s", values, out)
 		}
 	}
 	for _, dir := range []string{"/var/lib/holdfast/recovered", "/data,check.enabled=false"} {
-		if strings.Contains(s.mustHelm("template", chartDir, "--set", "settings.data-dir="+dir), warning) {
+		if strings.Contains(s.mustHelm("template", chartDir, "--set", "settings.insecure=true,settings.data-dir="+dir), warning) {
 			t.Errorf("settings.data-dir=%s got a warning", dir)
 		}
 	}
@@ -198,7 +201,7 @@ func TestKubectlRecipeStopsAtFailedCheck(t *testing.T) {
 	apply := func(values string, check error, timeout string) (replicas int32) {
 		t.Helper()
 		s.run = func(corev1.PodSpec) (string, error) { return "", check }
-		out, err := s.script(strings.NewReplacer("deploy/"+chartDir, chartDir, "locks.yaml", s.file(values), "4m", timeout, "```", "").Replace(recipe))
+		out, err := s.script(strings.NewReplacer("deploy/"+chartDir, chartDir, "locks.yaml", s.file(values+"\n"+insecureValues), "4m", timeout, "```", "").Replace(recipe))
 		if (err == nil) != (check == nil) {
 			t.Fatalf("%s: the check returned %v, and the recipe %v:\n%s", values, check, err, out)
 		}
@@ -222,7 +225,7 @@ func TestChartUpgradesFromRelease(t *testing.T) {
 	for _, name := range []string{"minimal", "own files", "customized"} {
 		s := newAPIServer(t)
 		s.mustHelm(s.upgrade(released, chartVariants[name])...)
-		s.mustHelm(s.upgrade(chartDir, "", "--reuse-values")...)
+		s.mustHelm(s.upgrade(chartDir, chartVariants[name], "--reuse-values")...)
 		s.mustHelm(s.upgrade(chartDir, chartVariants[name], "--set", "commonLabels.team=a,serviceAccount.create=true")...)
 	}
 }

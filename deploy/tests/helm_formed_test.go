@@ -188,7 +188,7 @@ func TestHelmTemplateRecordsOnlyForArgoCD(t *testing.T) {
 		{append(argo, "--no-hooks"), false},
 		{append(argo, "--set", "settings.join-only=true"), false},
 	} {
-		out := s.mustHelm(slices.Concat([]string{"template", "locks", chartDir}, c.flags)...)
+		out := s.mustHelm(slices.Concat([]string{"template", "locks", chartDir, "--values", s.file(insecureValues)}, c.flags)...)
 		recorded := strings.Contains(out, "\nkind: ConfigMap\n")
 		if recorded != c.want || strings.Contains(out, "argocd.argoproj.io/hook: PostSync") != c.want || strings.Contains(out, "await-leader") {
 			t.Errorf("%v: want the record as a PostSync hook: %v, and no Job that waits:\n%s", c.flags, c.want, out)

@@ -90,7 +90,7 @@ func TestChartGuardsPause(t *testing.T) {
 // A recovery saves the release's values, and goes on whatever the operator's file holds. A repeat overwrites no saved file.
 func TestRecoverySavesValues(t *testing.T) {
 	t.Parallel()
-	const values = "replicas: 5\n"
+	const values = "replicas: 5\nsettings:\n  insecure: true\n"
 	s := newAPIServer(t)
 	s.mustHelm(s.upgrade(chartDir, values, "--no-hooks")...)
 
@@ -98,9 +98,9 @@ func TestRecoverySavesValues(t *testing.T) {
 	blocks := documented(t, recoveryPage, "## Before you begin", "```sh\n([^`]*)")
 	script := "set -e; export TMPDIR=" + dir + "\n" + helmNames(t) + blocks[0]
 	outputs := map[string]string{
-		s.file(values):          dir,
-		s.file("replicas: 3\n"): "-replicas: 5\n+replicas: 3",
-		"missing.yaml":          "missing.yaml",
+		s.file(values): dir,
+		s.file(strings.Replace(values, "5", "3", 1)): "-replicas: 5\n+replicas: 3",
+		"missing.yaml": "missing.yaml",
 	}
 	for file, want := range outputs {
 		out, err := s.script(strings.ReplaceAll(script, "locks.yaml", file))
@@ -129,7 +129,7 @@ func TestRecoveryDeletesEarlierRevisions(t *testing.T) {
 	s.failRollout(chartDir, unschedulable)
 
 	values := s.file(recoveryValues(t, survivorHeading, time.Now().Add(time.Hour)))
-	names := strings.NewReplacer("deploy/", "", "locks.yaml", values+" --no-hooks").Replace(helmNames(t))
+	names := strings.NewReplacer("deploy/", "", "locks.yaml", values+" --no-hooks --set settings.insecure=true").Replace(helmNames(t))
 	out, err := s.script(names + start)
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)

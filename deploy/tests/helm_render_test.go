@@ -36,6 +36,13 @@ type helmRelease struct {
 	revision        int              // defaults to 1
 }
 
+const insecureValues = "settings: {insecure: true}"
+
+// needsInsecure reports whether values choose neither TLS nor settings.insecure. The tests' helpers add that setting to them.
+func needsInsecure(values string) bool {
+	return !strings.Contains(values, "tls:") && !strings.Contains(strings.ToLower(values), "insecure")
+}
+
 // chartOutput is a rendered release.
 type chartOutput struct {
 	objects []runtime.Object // with the tests' pods
@@ -54,6 +61,10 @@ func (r helmRelease) template(t testing.TB) (map[string]string, error) {
 	values, err := chartutil.ReadValues([]byte(r.values))
 	if err != nil {
 		t.Fatal(err)
+	}
+	if needsInsecure(r.values) {
+		settings, _ := values["settings"].(map[string]any)
+		values["settings"] = chartutil.MergeTables(settings, map[string]any{"insecure": true})
 	}
 	options := chartutil.ReleaseOptions{
 		Name: cmp.Or(r.name, "holdfast"), Namespace: cmp.Or(r.namespace, "holdfast"),

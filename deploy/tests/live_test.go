@@ -100,6 +100,9 @@ func installCommands(r *liveRelease) string {
 }
 
 func installRelease(r *liveRelease) {
+	if needsInsecure(r.values) {
+		r.set(example(r.t, chartPage, "### Without TLS", "yaml"))
+	}
 	r.setImage(r.image)
 	r.run(installCommands(r))
 }
@@ -281,6 +284,7 @@ func uninstallCopy(r *liveRelease) {
 			kubectl -n billing create -f -`
 	)
 	r.setImage(r.image)
+	r.set(insecureValues)
 	r.run("apply --install --create-namespace")
 	r.run(copyAll)
 	advice := documented(r.t, "kubernetes.md", "## Several installations", "`(kubectl -n COPY [^`]*)")[0]

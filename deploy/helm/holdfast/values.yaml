@@ -62,6 +62,7 @@ priorityClass:
   value: 1000000 # Kubernetes does not let an upgrade change this
 
 # Mutual TLS on the client, HTTP and peer ports. Set either secretName or certManager.enabled.
+# Without TLS, the chart requires settings.insecure=true: any host that reaches the nodes can then take or release any lock.
 tls:
   secretName: "" # a Secret with ca.crt, tls.crt and tls.key, shared by all nodes
   certManager:
@@ -84,8 +85,8 @@ access:
   revokedCertificates: {} # with clients: refuses those issued before a time: {billing: "2030-01-31T12:00:00Z"}
   secretName: "" # a Secret with the file under the key access.yaml
 
-# The client that "helm test", backups and commands in the nodes' pods act as. In an access file, it needs
-# "admin: true" and permission to acquire the key helm-test.
+# The client that "helm test" acts as. With an access file, so do backups and commands in the nodes' pods, and
+# it needs "admin: true" and permission to acquire the key helm-test.
 operator:
   name: ops # its name in the access file, and in the certificate that cert-manager issues for it
   tlsSecretName: "" # with tls.secretName: a Secret with its ca.crt, tls.crt and tls.key
@@ -125,7 +126,7 @@ networkPolicy:
   # Who may reach the client and HTTP ports, as NetworkPolicy peers. With external.enabled, anyone may.
   clients:
     - namespaceSelector: {}
-  # Who may reach the admin port, which shows every lock.
+  # Who may reach the admin port. With settings.insecure and no TLS, it shows them every lock.
   monitoring:
     - namespaceSelector:
         matchLabels:

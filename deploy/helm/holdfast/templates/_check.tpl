@@ -9,6 +9,7 @@ release is applied. Takes (list $ RESTARTS).
 {{- $tls := include "holdfast.tlsSecret" $ -}}
 {{- $access := ternary (printf "%s-check" $name) $.Values.access.secretName (not (empty $.Values.access.clients)) -}}
 {{- $volumes := list -}}
+{{- $tlsSettings := "HOLDFAST_(CLIENT|PEER|ADMIN)_TLS_.*" -}}
 {{- $unchecked := list "HOLDFAST_NODE_ID" "POD_INDEX" "HOLDFAST_ADMIN_ENDPOINTS" -}}
 
 {{- /* A Secret may come with the release: cert-manager's always, and one of a parent chart at the install. */ -}}
@@ -17,7 +18,7 @@ release is applied. Takes (list $ RESTARTS).
 {{- if and $.Values.tls.secretName (or (not $install) (lookup "v1" "Secret" $ns $tls)) -}}
 {{- $volumes = concat $volumes (include "holdfast.tlsVolume" $tls | fromYamlArray) -}}
 {{- else -}}
-{{- $unchecked = concat $unchecked (list "HOLDFAST_(CLIENT|PEER|ADMIN)_TLS_.*" "HOLDFAST_CLIENT_CERT_OR_SECRET") -}}
+{{- $unchecked = concat $unchecked (list $tlsSettings "HOLDFAST_CLIENT_CERT_OR_SECRET") -}}
 {{- end -}}
 {{- end -}}
 {{- if $access -}}
@@ -39,6 +40,11 @@ release is applied. Takes (list $ RESTARTS).
   (dict "name" "HOLDFAST_ROLLOUT_NODES" "value" (join "," $nodes))
   (dict "name" "HOLDFAST_ROLLOUT_RESTARTS" "value" (toString (last .)))
 -}}
+{{- /* Without the certificates, the settings would look like those of an open node. The check opens no port. */ -}}
+{{- if has $tlsSettings $unchecked -}}
+{{- $env = append $env (dict "name" "HOLDFAST_INSECURE" "value" "true") -}}
+{{- $unchecked = append $unchecked "HOLDFAST_INSECURE" -}}
+{{- end -}}
 {{- /* The running nodes may require a certificate, also if the next ones do not. */ -}}
 {{- if $tls -}}
 {{- $volumes = concat $volumes (include "holdfast.operatorVolume" $ | fromYamlArray) -}}

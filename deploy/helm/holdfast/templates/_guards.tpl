@@ -25,7 +25,7 @@
 {{- if and $v.tls.secretName (not $v.operator.tlsSecretName) -}}
 {{- fail "an access file needs an identity for tests, backups and commands: set operator.tlsSecretName to a Secret with a client certificate" -}}
 {{- else if and (not $tls) (not (and $v.operator.secretName (get ($v.settings | default dict) "plain-secrets"))) -}}
-{{- fail "an access file needs TLS: set tls.secretName or tls.certManager. If the network encrypts traffic itself, set settings.plain-secrets=true and operator.secretName instead" -}}
+{{- fail "an access file needs TLS: set tls.secretName or tls.certManager. If the network encrypts traffic itself, set settings.insecure=true, settings.plain-secrets=true and operator.secretName instead" -}}
 {{- else if and $v.access.clients (not (get $v.access.clients $v.operator.name | default dict).admin) -}}
 {{- fail (printf "access.clients needs the operator, for tests, backups and commands: add %s: {acquire: [helm-test], admin: true}, or set operator.name" $v.operator.name) -}}
 {{- end -}}

@@ -29,10 +29,35 @@
 
 {{/*
 Not empty if the admin port has TLS. An access file makes backups and changes need an identity, and with
-TLS, identities are certificates. Otherwise the network policy alone protects the port.
+TLS, identities are certificates. Otherwise the port stays plain, for probes and Prometheus.
 */}}
 {{- define "holdfast.adminTLS" -}}
 {{ if and (include "holdfast.tlsSecret" .) (include "holdfast.accessSecret" .) }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the nodes may listen without authentication. The node parses a value from extraEnv itself. */}}
+{{- define "holdfast.insecure" -}}
+{{- range include "holdfast.env" . | fromYamlArray -}}
+{{ if and (eq .name "HOLDFAST_INSECURE") (or .valueFrom .value) (ne (toString .value) "false") }}true{{ end }}
+{{- end -}}
+{{- end }}
+
+{{/*
+Refuses values with which no node would start. The chart generates no CA in their place: each render that cannot look
+up the previous one, as under Argo CD, would replace it.
+*/}}
+{{- define "holdfast.checkExposure" -}}
+{{- if not (or (include "holdfast.tlsSecret" .) (include "holdfast.insecure" .)) -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "holdfast.name" .) -}}
+{{- $node := include "holdfast.nodeContainer" (dig "spec" "template" "spec" dict $live) | fromJson -}}
+{{- $problem := "without TLS, any host that reaches the nodes could take or release any lock: set tls.secretName or tls.certManager (see \"TLS\" in the chart's README), or set settings.insecure=true if you trust every such host" -}}
+{{- if (include "holdfast.envMap" $node.env | fromJson).HOLDFAST_PEER_TLS_CA -}}
+{{- fail (printf "%s. This release has TLS: to keep it as it is, pass all your values with -f" $problem) -}}
+{{- else if or $live .Release.IsUpgrade (not (include "holdfast.connected" .)) -}}
+{{- fail (printf "%s. To keep a release that runs without TLS as it is, add settings.insecure=true to its values. Turning TLS on takes a restart of all pods at once" $problem) -}}
+{{- end -}}
+{{- fail $problem -}}
+{{- end -}}
 {{- end }}
 
 {{/* Not empty if clients may present a secret in place of a certificate. */}}

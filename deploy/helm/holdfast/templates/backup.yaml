@@ -1,5 +1,7 @@
 {{- define "holdfast.backupJob" -}}
+{{- /* Without an access file, only a member's certificate gets a backup from another machine. */ -}}
 {{- $access := include "holdfast.accessSecret" . -}}
+{{- $memberSecret := ternary (include "holdfast.tlsSecret" .) "" (empty $access) -}}
 template:
   metadata:
     {{- include "holdfast.taskMetadata" (list . "backup") | nindent 4 }}
@@ -21,6 +23,10 @@ template:
             value: {{ include "holdfast.ownEndpoints" (list . 7422) }}
           {{- if $access }}
           {{- include "holdfast.operatorEnv" . | nindent 10 }}
+          {{- else if $memberSecret }}
+          - {name: HOLDFAST_TLS_CA, value: /etc/holdfast/tls/ca.pem}
+          - {name: HOLDFAST_TLS_CERT, value: /etc/holdfast/tls/node.pem}
+          - {name: HOLDFAST_TLS_KEY, value: /etc/holdfast/tls/node-key.pem}
           {{- end }}
         resources:
           {{- toYaml .Values.backup.resources | nindent 10 }}
@@ -28,6 +34,8 @@ template:
           - {name: backup, mountPath: /backup}
           {{- if $access }}
           {{- include "holdfast.operatorMount" . | nindent 10 }}
+          {{- else if $memberSecret }}
+          - {name: tls, mountPath: /etc/holdfast/tls, readOnly: true}
           {{- end }}
     volumes:
       - name: backup
@@ -35,6 +43,8 @@ template:
           claimName: {{ .Values.backup.storage.existingClaim | default (printf "%s-backup" (include "holdfast.name" .)) | quote }}
       {{- if $access }}
       {{- include "holdfast.operatorVolume" . | nindent 6 }}
+      {{- else if $memberSecret }}
+      {{- include "holdfast.tlsVolume" $memberSecret | nindent 6 }}
       {{- end }}
 {{- end }}
 

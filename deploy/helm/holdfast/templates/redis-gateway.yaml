@@ -43,6 +43,9 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             {{- include "holdfast.namespaceEnv" . | nindent 12 }}
+            {{- if not $tls }}
+            - {name: HOLDFAST_INSECURE, value: "true"} # as on the nodes; not a flag, which an earlier image would reject
+            {{- end }}
           args:
             - redis-gateway
             - --listen=:7424

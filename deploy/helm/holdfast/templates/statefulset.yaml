@@ -1,6 +1,7 @@
 {{- include "holdfast.checkValues" . -}}
 {{- include "holdfast.checkUpgrade" . -}}
 {{- include "holdfast.checkFormed" . -}}
+{{- include "holdfast.checkExposure" . -}}
 {{- $pod := include "holdfast.nodePod" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
