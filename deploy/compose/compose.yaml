@@ -4,8 +4,7 @@
 #   BIND         host address on which the client and HTTP ports are published
 #   HTTP_HOST    host to which HTTP callers are redirected. The default is the leader's service name,
 #                for other containers; set 127.0.0.1 for callers on this machine
-#   ADMIN_BIND   host address for the admin ports. They have no authentication: any client
-#                that reaches one can change the membership and break locks
+#   ADMIN_BIND   host address for the admin ports
 x-node: &node
   image: ${IMAGE:-holdfast:latest}
   restart: unless-stopped
@@ -18,7 +17,9 @@ x-node: &node
 x-cluster: &cluster
   HOLDFAST_CLUSTER_NAME: compose
   HOLDFAST_PEERS: n1=n1:7421,n2=n2:7421,n3=n3:7421
-  # Only this host and the other nodes can reach the admin ports.
+  # No authentication: whoever reaches a port can take, release or break any lock, and change the membership.
+  # By default, only this host and the containers of this network do. tls.yaml turns both settings off.
+  HOLDFAST_INSECURE: "true"
   HOLDFAST_ADMIN_CHANGES: any
   # For commands inside a container, as in: docker compose exec n1 /holdfast top
   HOLDFAST_ENDPOINTS: n1:7420,n2:7420,n3:7420

@@ -10,10 +10,13 @@
 # files it was started with, so to renew them, repeat the first two commands and restart one container
 # at a time. Go on only once "docker compose exec n1 /holdfast healthcheck --ready" succeeds for it.
 #
-# The admin ports have no TLS, so run operator commands without the HOLDFAST_TLS_* variables.
+# The admin ports give an anonymous caller, such as this host, only the probes, metrics and status. Run other
+# operator commands in a container, as in: docker compose exec n1 /holdfast top
 #
 #   CERTS   certificate directory (default ./certs)
 x-tls: &tls
+  HOLDFAST_INSECURE: "false"
+  HOLDFAST_ADMIN_CHANGES: local
   HOLDFAST_CLIENT_TLS_CA: /tls/ca.pem
   HOLDFAST_CLIENT_TLS_CERT: /tls/node.pem
   HOLDFAST_CLIENT_TLS_KEY: /tls/node-key.pem

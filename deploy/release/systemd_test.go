@@ -6,15 +6,25 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
 
+// The example opens no port as it is, and is valid with either of the two ways that it names.
 func TestSystemdConfigIsValid(t *testing.T) {
 	t.Parallel()
-	out, err := exec.Command(packaged(t, "usr/bin/holdfast"), "serve", "--config", packaged(t, "usr/share/holdfast/holdfast.yaml"), "--check-config").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	program, dir := packaged(t, "usr/bin/holdfast"), t.TempDir()
+	must(t, dir, "sh", "-ec", `"$0" certs . --peers n1=10.0.0.1; mv n1.pem cert.pem; mv n1-key.pem key.pem`, program)
+	example := strings.ReplaceAll(read(t, packaged(t, "usr/share/holdfast/holdfast.yaml")), "/etc/holdfast", dir)
+
+	for uncomment, want := range map[string]string{"http-addr": "--insecure", "insecure": "is valid", `\w+-tls-\w+`: "is valid"} {
+		text := regexp.MustCompile(`(?m)^# (`+uncomment+`: )`).ReplaceAllString(example, "$1")
+		writeFiles(t, dir, map[string]string{"holdfast.yaml": text})
+		out, err := exec.Command(program, "serve", "--config", filepath.Join(dir, "holdfast.yaml"), "--check-config").CombinedOutput()
+		if !strings.Contains(string(out), want) {
+			t.Errorf("with %s: want %q, got %v:\n%s", uncomment, want, err, out)
+		}
 	}
 }
 

@@ -10,3 +10,16 @@ peer-addr: 10.0.0.1:7421
 admin-addr: 127.0.0.1:7422
 # Uncomment to serve locks over HTTP too.
 # http-addr: 10.0.0.1:7423
+
+# The node refuses to start until you choose one of these two ways.
+#
+# 1. Mutual TLS. "holdfast setup" writes the certificates, and a file that replaces this one. With your own certificates:
+# client-tls-ca: /etc/holdfast/ca.pem
+# client-tls-cert: /etc/holdfast/cert.pem
+# client-tls-key: /etc/holdfast/key.pem
+# peer-tls-ca: /etc/holdfast/ca.pem
+# peer-tls-cert: /etc/holdfast/cert.pem
+# peer-tls-key: /etc/holdfast/key.pem
+#
+# 2. No authentication. Whoever reaches the ports can take or release any lock, and join the cluster:
+# insecure: true

@@ -37,6 +37,8 @@ type manifests struct {
 	policy   *networkingv1.NetworkPolicy
 	priority *schedulingv1.PriorityClass
 
+	backupEnv *corev1.ConfigMap // variables for the backup job
+
 	external       []*corev1.Service // load balancers
 	externalPolicy *networkingv1.NetworkPolicy
 }
@@ -101,6 +103,8 @@ func render(t testing.TB, dir string) (m manifests) {
 			} else {
 				m.policy = obj
 			}
+		case *corev1.ConfigMap:
+			m.backupEnv = obj
 		case *corev1.Namespace, *certsv1.Issuer, *certsv1.Certificate:
 		default:
 			t.Errorf("%s: no test covers objects of type %T", dir, obj)
@@ -232,6 +236,20 @@ func TestPodConfigIsValid(t *testing.T) {
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Errorf("%s, %s: %v\n%s", dir, pod, err, out)
 			}
+		}
+	}
+}
+
+// Only the deployments without TLS ask for open ports. A TLS variant that inherited the variable would open them as soon
+// as one of its settings is lost.
+func TestOnlyPlainManifestsAreInsecure(t *testing.T) {
+	t.Parallel()
+	for _, dir := range append([]string{"kubernetes/base"}, kustomizations...) {
+		env := envMap(append(imageEnv(t), podEnv(t, render(t, dir).set, "holdfast-0")...))
+		_, insecure := env["HOLDFAST_INSECURE"]
+		want := dir == "kubernetes/plain" || dir == "kubernetes/single"
+		if insecure != want || env["HOLDFAST_ADMIN_CHANGES"] != "" {
+			t.Errorf("%s: want HOLDFAST_INSECURE to be set (%v), and no HOLDFAST_ADMIN_CHANGES: %v", dir, want, env)
 		}
 	}
 }

@@ -38,6 +38,8 @@ spec:
               env:
                 - name: HOLDFAST_ADMIN_ENDPOINTS
                   value: holdfast-0.holdfast-peers:7422,holdfast-1.holdfast-peers:7422,holdfast-2.holdfast-peers:7422,holdfast-3.holdfast-peers:7422,holdfast-4.holdfast-peers:7422
+              envFrom:
+                - configMapRef: {name: holdfast-backup-credentials, optional: true} # from the nodes' overlay
               resources:
                 requests:
                   cpu: 50m
@@ -52,7 +54,25 @@ spec:
               volumeMounts:
                 - name: backup
                   mountPath: /backup
+                - name: tls
+                  mountPath: /etc/holdfast/tls
+                  readOnly: true
           volumes:
             - name: backup
               persistentVolumeClaim:
                 claimName: holdfast-backup
+            # A node's certificate, from kubernetes/tls or kubernetes/cert-manager. Without TLS, the volume is empty.
+            - name: tls
+              projected:
+                defaultMode: 0440
+                sources:
+                  - secret:
+                      name: holdfast-tls
+                      optional: true
+                      items:
+                        - {key: ca.pem, path: ca.pem}
+                        - {key: holdfast-0.pem, path: holdfast-0.pem}
+                        - {key: holdfast-0-key.pem, path: holdfast-0-key.pem}
+                  - secret:
+                      name: holdfast-nodes
+                      optional: true

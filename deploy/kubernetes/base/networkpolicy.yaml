@@ -22,8 +22,8 @@ spec:
         - port: admin
       from:
         - podSelector: *nodes
-    # Prometheus: any pod in the monitoring namespace. The admin port exposes every lock, so keep other
-    # pods away from it. It accepts changes only from inside the node's own pod.
+    # Prometheus: any pod in the monitoring namespace. With HOLDFAST_INSECURE, the admin port
+    # shows every lock, so keep other pods away from it.
     - ports:
         - port: admin
       from:

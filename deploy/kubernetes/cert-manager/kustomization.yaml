@@ -33,3 +33,13 @@ patches:
             - {key: tls.key, path: holdfast-3-key.pem}
             - {key: tls.crt, path: holdfast-4.pem}
             - {key: tls.key, path: holdfast-4-key.pem}
+  - target:
+      kind: ConfigMap
+      name: holdfast-backup-credentials
+    patch: |-
+      - op: replace
+        path: /data
+        value:
+          HOLDFAST_TLS_CA: /etc/holdfast/tls/ca.crt
+          HOLDFAST_TLS_CERT: /etc/holdfast/tls/tls.crt
+          HOLDFAST_TLS_KEY: /etc/holdfast/tls/tls.key

@@ -23,3 +23,12 @@ patches:
       - op: add
         path: /spec/template/spec/priorityClassName
         value: holdfast
+  # No authentication: every pod that the network policy admits can take or release any lock, and read all of
+  # them. For production, use kubernetes/tls or kubernetes/cert-manager, which remove this variable.
+  - target:
+      kind: StatefulSet
+      name: holdfast
+    patch: |-
+      - op: add
+        path: /spec/template/spec/containers/0/env/-
+        value: {name: HOLDFAST_INSECURE, value: "true"}

@@ -1,6 +1,8 @@
 # A single node, for evaluation on one machine. Its state is not replicated. To grow the cluster, switch
 # to kubernetes/plain: apply it with a count of 1, then with a count of 3 once the node has restarted.
 # Do not apply this kustomization afterwards: it would leave one node of three, without a quorum.
+#
+# It has HOLDFAST_INSECURE from kubernetes/plain: every pod can take or release any lock.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

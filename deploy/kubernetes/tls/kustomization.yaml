@@ -15,7 +15,7 @@
 # The names are those of both Services and of the pods, in each form that cluster DNS resolves. Replace
 # cluster.local if your cluster has another domain.
 #
-# The admin port has no TLS; the network policy protects it. Nodes reload a changed secret without a
+# The admin port gives other pods only the probes, metrics and status. Nodes reload a changed secret without a
 # restart, so to renew the certificates, run "holdfast certs" and "create secret" again. A peer port
 # cannot serve both TLS and plaintext: to enable TLS in a running cluster, "kubectl scale" to 0 and then
 # apply.
@@ -27,9 +27,25 @@ patches:
   - target:
       kind: StatefulSet
       name: holdfast
+    # Without this variable of kubernetes/plain, a node that lacks one of the settings below refuses to start.
+    patch: |-
+      apiVersion: apps/v1
+      kind: StatefulSet
+      metadata:
+        name: holdfast
+      spec:
+        template:
+          spec:
+            containers:
+              - name: holdfast
+                env:
+                  - name: HOLDFAST_INSECURE
+                    $patch: delete
+  - target:
+      kind: StatefulSet
+      name: holdfast
     # These variables are appended after the base's, because they refer to its HOLDFAST_NODE_ID.
     # Lock commands in the pod, such as "query" and "ping", take their certificate from HOLDFAST_CLIENT_TLS_*.
-    # Do not set HOLDFAST_TLS_*: operator commands would then use TLS on the admin port too.
     patch: |-
       - op: add
         path: /spec/template/spec/volumes
@@ -59,3 +75,14 @@ patches:
       - op: add
         path: /spec/template/spec/containers/0/env/-
         value: {name: HOLDFAST_PEER_TLS_CA, value: /etc/holdfast/tls/ca.pem}
+  - target:
+      kind: ConfigMap
+      name: holdfast-backup-credentials
+    # The backup job presents a node's certificate.
+    patch: |-
+      - op: add
+        path: /data
+        value:
+          HOLDFAST_TLS_CA: /etc/holdfast/tls/ca.pem
+          HOLDFAST_TLS_CERT: /etc/holdfast/tls/holdfast-0.pem
+          HOLDFAST_TLS_KEY: /etc/holdfast/tls/holdfast-0-key.pem
