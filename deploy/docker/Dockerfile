@@ -5,7 +5,7 @@ COPY holdfast THIRD-PARTY-NOTICES.txt /
 # A new volume inherits its owner from the image's directory at the mount point.
 COPY --chown=65532:65532 data /var/lib/holdfast
 USER 65532:65532
-# A node listens on these addresses only with TLS, or with HOLDFAST_INSECURE=true.
+# A node listens on these addresses only with TLS, or with --insecure.
 ENV HOLDFAST_DATA_DIR=/var/lib/holdfast \
     HOLDFAST_CLIENT_ADDR=:7420 \
     HOLDFAST_PEER_ADDR=:7421 \
