@@ -253,7 +253,7 @@ func TestChartSecureCluster(t *testing.T) {
 	c.start(0, 1, 2)
 	c.awaitReady(3)
 	c.helmTest()
-	t.Log(c.runTask("voters"))
+	t.Log(c.runTask("leader"), c.runTask("voters"))
 	if out := c.runTask("check"); !strings.Contains(out, "a quorum of the 3 voters stays up") {
 		t.Errorf("the check printed:\n%s", out)
 	}
@@ -306,6 +306,14 @@ func TestChartScales(t *testing.T) {
 	c.fleet.awaitLeader(3, c.pod(0), c.pod(1), c.pod(2))
 	c.helmTest()
 	c.runTask("CronJob")
+	t.Log(c.runTask("leader"), c.runTask("voters"), c.runTask("check"))
+
+	// Commands in a follower's pod need no credentials, although the leader's admin port refuses other pods.
+	c.exec("leader", "transfer", c.pod(1))
+	c.exec("acquire", "broken", "--lease", "1h")
+	for _, args := range [][]string{{"locks"}, {"top"}, {"snapshot", "save", "-"}, {"break", "broken", "--now"}} {
+		c.exec(args...)
+	}
 
 	for _, i := range []int{2, 1} {
 		c.exec("member", "remove", c.pod(i))

@@ -63,6 +63,8 @@ func normalize(t *testing.T, list []runtime.Object, only *regexp.Regexp) string 
 		switch obj := obj.(type) {
 		case *corev1.Namespace, *corev1.Pod: // Helm creates the one, and the other is "helm test"
 			continue
+		case *corev1.ConfigMap: // tells the manifests' backup job whether the nodes have TLS, which the chart knows
+			continue
 		case *appsv1.StatefulSet:
 			pod := &obj.Spec.Template.Spec
 			pod.Containers[0].Env = sortedEnv(podEnv(t, obj, "holdfast-0"))
@@ -71,6 +73,9 @@ func normalize(t *testing.T, list []runtime.Object, only *regexp.Regexp) string 
 		case *batchv1.CronJob:
 			pod := &obj.Spec.JobTemplate.Spec.Template.Spec
 			pod.SecurityContext.FSGroupChangePolicy = nil
+			pod.Containers[0].EnvFrom = nil
+			pod.Containers[0].VolumeMounts = slices.DeleteFunc(pod.Containers[0].VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == "tls" })
+			pod.Volumes = slices.DeleteFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == "tls" })
 			var env []string
 			for _, v := range pod.Containers[0].Env {
 				env = append(env, v.Name+"="+strings.ReplaceAll(v.Value, ".$(OWN_NAMESPACE).svc", ""))
