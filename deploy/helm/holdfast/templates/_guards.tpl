@@ -54,6 +54,19 @@
 {{- end -}}
 {{- end }}
 
+{{/*
+Refuses a second copy of the chart in one release, as under two aliases of a parent chart. The selectors have only the
+release's name, and a StatefulSet's selector cannot change. A chart cannot see its siblings, but they share the map .Release.
+*/}}
+{{- define "holdfast.checkAliases" -}}
+{{- $own := dir .Template.BasePath -}}
+{{- $other := get .Release "holdfastChart" | default $own -}}
+{{- if ne $other $own -}}
+{{- fail (printf "this release has the chart twice, as %s and %s, so each Service would lead to both clusters, and two jobs could hold one key: install each cluster as a release of its own. To keep a cluster's volumes, keep its fullnameOverride and clusterName" $own $other) -}}
+{{- end -}}
+{{- $_ := set .Release "holdfastChart" $own -}}
+{{- end }}
+
 {{/* A list of variables as a map, in JSON. */}}
 {{- define "holdfast.envMap" -}}
 {{- $env := dict -}}

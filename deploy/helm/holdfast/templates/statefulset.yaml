@@ -1,3 +1,4 @@
+{{- include "holdfast.checkAliases" . -}}
 {{- include "holdfast.checkValues" . -}}
 {{- include "holdfast.checkUpgrade" . -}}
 {{- include "holdfast.checkFormed" . -}}
