@@ -259,7 +259,7 @@ func TestHelmProtectsQuorum(t *testing.T) {
 	c := newHelmCluster(t, helmRelease{name: "locks", namespace: "locks"})
 	s.run = c.runOnce
 	upgrade := func(values string, flags ...string) []string { return s.upgrade(chartDir, values+fastValues, flags...) }
-	s.mustHelm(s.upgrade(releasedChart(t, release02), "replicas: 5"+fastValues, "--skip-schema-validation")...)
+	s.mustHelm(s.upgrade(releasedChart(t, release02), "replicas: 5"+fastValues, "--skip-schema-validation", "--set", "settings.insecure=true")...)
 	c.out = s.live()
 	c.start(0, 1, 2, 3, 4)
 	c.fleet.awaitLeader(5, c.pod(0), c.pod(1), c.pod(2), c.pod(3), c.pod(4))

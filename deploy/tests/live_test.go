@@ -27,6 +27,37 @@ func TestLive(t *testing.T) {
 		r.whileHeld("change the access rules", changeAccess)
 		r.whileHeld("deploy wrong endpoints", deployWrongEndpoints)
 		r.whileHeld("start a Job twice", startJobTwice)
+		r.whileHeld("downgrade", downgradeRelease)
+	})
+	t.Run("upgrade without TLS", func(t *testing.T) {
+		t.Parallel()
+		r := newLiveRelease(t, c)
+		r.set(quickRollouts)
+		r.step("install the last release", installLastReleaseAsItIs)
+		r.step("deploy the application", deployWithoutCredentials)
+		r.whileHeld("forget the setting", forgetInsecure)
+		r.whileHeld("upgrade", upgradeWithInsecure)
+		r.whileHeld("downgrade", downgradeRelease)
+	})
+	t.Run("upgrade with a plain admin port", func(t *testing.T) {
+		t.Parallel()
+		r := newLiveRelease(t, c)
+		r.set(quickRollouts)
+		r.step("install the last release", installLastReleaseWithPlainAdminPort)
+		r.step("upgrade", upgradeRelease)
+		r.step("run commands in a follower's pod", useFollowersPod)
+		r.step("downgrade", downgradeRelease)
+		r.run("kubectl -n $ns exec $name-0 -- /holdfast query held")
+	})
+	t.Run("empty volumes", func(t *testing.T) {
+		t.Parallel()
+		r := newLiveRelease(t, c)
+		r.set(quickRollouts)
+		r.step("install", installRestricted)
+		r.step("start a job with a long lease", startLongJob)
+		r.whileHeld("install again without the first claim", reinstallWithoutFirstClaim)
+		r.step("lose every claim", loseEveryClaim)
+		r.step("start over", resetOnPurpose)
 	})
 	t.Run("repair", func(t *testing.T) {
 		t.Parallel()
@@ -119,8 +150,7 @@ func prepareTLS(r *liveRelease) {
 
 func installLastRelease(r *liveRelease) {
 	prepareTLS(r)
-	r.setImage(r.releasedImage)
-	r.run(r.edit(installCommands(r), "deploy/"+chartDir, r.releasedChart))
+	installLastReleaseAsItIs(r)
 }
 
 // configureApplication writes the example's kustomization.yaml, with the test's image and further edits.
@@ -192,8 +222,13 @@ func rollBackRefusedUpgrade(r *liveRelease) {
 func upgradeRelease(r *liveRelease) {
 	r.setImage(r.image)
 	r.run(r.commands(chartPage, "## Upgrade"))
+	awaitRollout(r, r.image)
+}
+
+// awaitRollout requires that all nodes have an image, and that the revision's backup succeeds.
+func awaitRollout(r *liveRelease, image string) {
 	r.await("kubectl -n locks get pods -l app.kubernetes.io/name=holdfast -o jsonpath='{..spec.containers[0].image}'",
-		"^("+r.image+" ?){3}$")
+		"^("+image+" ?){3}$")
 	r.run("kubectl -n locks wait --timeout=5m --for=condition=Complete job -l app.kubernetes.io/name=holdfast")
 }
 

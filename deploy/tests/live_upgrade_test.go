@@ -1,0 +1,61 @@
+//go:build kubernetes
+
+package tests
+
+import "strings"
+
+// quickRollouts shorten the tests that restart every pod more than once.
+const quickRollouts = "settings: {ready-delay: 5s}"
+
+// withLastChart makes a script use the chart of the last release.
+func withLastChart(r *liveRelease, script string) string {
+	return r.edit(script, "deploy/"+chartDir, r.releasedChart)
+}
+
+func installLastReleaseAsItIs(r *liveRelease) {
+	r.setImage(r.releasedImage)
+	r.run(withLastChart(r, installCommands(r)))
+}
+
+// forgetInsecure upgrades a release without TLS and without the setting: with this chart, with the last one, and past its check.
+func forgetInsecure(r *liveRelease) {
+	r.setImage(r.image)
+	r.fails(upgradeCommand, "add settings.insecure=true")
+	r.fails(withLastChart(r, upgradeCommand), "HOLDFAST_INSECURE=true")
+
+	r.run(withLastChart(r, upgradeCommand+" --no-hooks"))
+	r.await("kubectl -n $ns logs $name-2", "HOLDFAST_INSECURE=true")
+	r.run("kubectl -n $ns exec $name-0 -- /holdfast ping")
+	r.run(r.commands(chartPage, "## Roll back", "REVISION", "1", "holdfast-0", "holdfast-2"))
+}
+
+func upgradeWithInsecure(r *liveRelease) {
+	r.set(insecureValues)
+	upgradeRelease(r)
+	r.run("kubectl -n $ns get configmap/$name-formed")
+}
+
+// downgradeRelease returns to the last release's chart and image, and requires a backup from those nodes.
+func downgradeRelease(r *liveRelease) {
+	r.values = strings.Replace(r.values, "  insecure: true\n", "", 1)
+	r.setImage(r.releasedImage)
+	r.run(withLastChart(r, r.commands(chartPage, "## Upgrade")))
+	awaitRollout(r, r.releasedImage)
+}
+
+// installLastReleaseWithPlainAdminPort takes a lock in place of a job, because the application's example needs access rules.
+func installLastReleaseWithPlainAdminPort(r *liveRelease) {
+	r.run(r.commands(chartPage, "## TLS"))
+	r.set("{tls: {secretName: nodes-tls}, operator: {tlsSecretName: ops-tls}}")
+	installLastReleaseAsItIs(r)
+	r.run("kubectl -n $ns exec $name-0 -- /holdfast acquire held --lease 1h")
+}
+
+func useFollowersPod(r *liveRelease) {
+	r.run(`run() { kubectl -n $ns exec $name-0 -- /holdfast "$@"; }
+		run leader transfer $name-1
+		run locks | grep held
+		run snapshot save - >backup.tar
+		run acquire broken --lease 1h
+		run break broken --now`)
+}
