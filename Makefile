@@ -132,8 +132,8 @@ test-programs: build ## real servers and launchers under holdfast lock
 	$(INTEGRATION) -tags $(TAGS),integration,nightly -v -run TestPrograms ./cmd/holdfast/internal/shapes
 test-bench: build ## the benchmarks' own tests
 	cd deploy/bench && $(INTEGRATION) ./...
-SCALING_TESTS = ^Test(StatefulSet|Chart)Scales$$
-test-scaling: build ## scaling with the manifests and the chart
+SCALING_TESTS = ^Test(StatefulSetScales|ChartScales|UpgradeFromRelease)$$
+test-scaling: build ## scaling with the manifests and the chart, and upgrades of the deployments
 	cd deploy && $(INTEGRATION) -run '$(SCALING_TESTS)' ./tests
 test-mutants: ## check that the tests notice each broken safety rule
 	$(TEST),integration -timeout 40m -run TestMutants ./cluster/clustertest/mutants

@@ -22,6 +22,9 @@ import (
 type composeCluster struct {
 	fleet
 	project   string
+	tool      []string // "docker compose" or docker-compose
+	files     []string // in the compose directory
+	override  string   // the path of the test's own file
 	command   []string
 	env       []string
 	bind      string // the address that its client ports are published on
@@ -31,17 +34,16 @@ type composeCluster struct {
 // composeCount numbers this process's clusters, to give each a unique project name.
 var composeCount atomic.Uint32
 
-// compose starts the cluster on a unique loopback address. env (NAME=value pairs) and files (compose
-// overrides) customize it.
-func compose(t *testing.T, env []string, files ...string) *composeCluster {
+// compose starts the cluster on a unique loopback address. env (NAME=value pairs) and files (overrides in the
+// compose directory) customize it.
+func compose(t *testing.T, v version, env []string, files ...string) *composeCluster {
 	t.Helper()
-	tag := needImage(t)
-	c := &composeCluster{fleet: fleet{t: t, ips: map[string]string{}}}
+	c := &composeCluster{fleet: fleet{t: t, ips: map[string]string{}}, files: append([]string{"compose.yaml"}, files...)}
 	switch {
 	case exec.Command("docker", "compose", "version").Run() == nil:
-		c.command = []string{"docker", "compose"}
+		c.tool = []string{"docker", "compose"}
 	case exec.Command("docker-compose", "version").Run() == nil:
-		c.command = []string{"docker-compose"}
+		c.tool = []string{"docker-compose"}
 	default:
 		untested(t, "neither \"docker compose\" nor docker-compose is installed")
 	}
@@ -50,19 +52,15 @@ func compose(t *testing.T, env []string, files ...string) *composeCluster {
 	for _, h := range hosts {
 		fmt.Fprintf(&override, "  %s: {environment: [%s]}\n", h, strings.Join(relaxedTimeouts, ", "))
 	}
-	path := filepath.Join(t.TempDir(), "override.yaml")
-	if err := os.WriteFile(path, []byte(override.String()), 0o600); err != nil {
+	c.override = filepath.Join(t.TempDir(), "override.yaml")
+	if err := os.WriteFile(c.override, []byte(override.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.command = append(c.command, "-f", "compose/compose.yaml")
-	for _, f := range append(files, path) {
-		c.command = append(c.command, "-f", f)
-	}
 	c.project = fmt.Sprintf("holdfast-test-%d-%d", os.Getpid(), composeCount.Add(1))
-	c.command = append(c.command, "-p", c.project)
 	c.bind = privateHost()
 	c.adminBind = privateHost()
-	c.env = append(append(os.Environ(), "IMAGE="+tag, "BIND="+c.bind, "ADMIN_BIND="+c.adminBind, "HTTP_HOST="+c.bind), env...)
+	c.env = append(append(os.Environ(), "BIND="+c.bind, "ADMIN_BIND="+c.adminBind, "HTTP_HOST="+c.bind), env...)
+	c.use(v)
 	cleanUpContainers(t, func() {
 		if t.Failed() {
 			out, _ := c.run("logs", "--no-color", "--tail", "60")
@@ -81,6 +79,16 @@ func compose(t *testing.T, env []string, files ...string) *composeCluster {
 		}
 	}
 	return c
+}
+
+// use makes further commands use the image and the files of a version.
+func (c *composeCluster) use(v version) {
+	c.command = slices.Clone(c.tool)
+	for _, file := range c.files {
+		c.command = append(c.command, "-f", filepath.Join(v.dir, "compose", file))
+	}
+	c.command = append(c.command, "-f", c.override, "-p", c.project)
+	c.env = append(c.env, "IMAGE="+v.image) // the last value counts
 }
 
 var hosts = []string{"n1", "n2", "n3"}
@@ -113,7 +121,7 @@ func (c *composeCluster) container(service string) string {
 // drill.
 func TestCompose(t *testing.T) {
 	t.Parallel()
-	c := compose(t, nil, "compose/redis.yaml")
+	c := compose(t, currentVersion(t), nil, "redis.yaml")
 	leader := c.awaitLeader(3, hosts...).Node
 	ctx := context.Background()
 	cl, err := client.Open(ctx, []string{"n1:7420", "n2:7420", "n3:7420"}, client.WithDialer(c.dial))
@@ -250,7 +258,7 @@ func (c *composeCluster) drill() {
 // With compose/tls.yaml, the cluster forms over TLS and serves only clients that have a certificate.
 func TestComposeTLS(t *testing.T) {
 	t.Parallel()
-	c := compose(t, []string{"CERTS=" + certificates(t, "compose/tls.yaml")}, "compose/tls.yaml")
+	c := compose(t, currentVersion(t), []string{"CERTS=" + certificates(t, "compose/tls.yaml")}, "tls.yaml")
 	c.awaitLeader(3, hosts...)
 	ping := regexp.MustCompile(`(?m)/holdfast ping .*$`).FindString(read(t, "compose/tls.yaml"))
 	c.must(append([]string{"exec", "-T", "n1"}, strings.Fields(ping)...)...)
@@ -260,6 +268,10 @@ func TestComposeTLS(t *testing.T) {
 		t.Errorf("a client without TLS was accepted: %s", out)
 	}
 	for _, h := range hosts {
+		env := envMap(strings.Fields(docker(t, "inspect", "-f", "{{range .Config.Env}}{{.}} {{end}}", c.container(h))))
+		if env["HOLDFAST_INSECURE"] != "false" || env["HOLDFAST_ADMIN_CHANGES"] != "local" {
+			t.Errorf("%s has inherited a setting that opens its ports: %v", h, env)
+		}
 		var files []string
 		for f := range strings.FieldsSeq(docker(t, "inspect", "-f", `{{range .Mounts}}{{if eq .Type "bind"}}{{.Source}} {{end}}{{end}}`, c.container(h))) {
 			files = append(files, filepath.Base(f))

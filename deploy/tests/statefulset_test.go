@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"testing"
@@ -41,7 +42,7 @@ type podSet struct {
 func newPodSet(t *testing.T, set *appsv1.StatefulSet) *podSet {
 	t.Helper()
 	s := &podSet{fleet: fleet{t: t, ips: map[string]string{}}, set: set, image: needImage(t)}
-	s.prefix = fmt.Sprintf("holdfast-test-%d-%s-", os.Getpid(), t.Name())
+	s.prefix = fmt.Sprintf("holdfast-test-%d-%s-", os.Getpid(), regexp.MustCompile(`\W`).ReplaceAllString(t.Name(), "-"))
 	docker(t, "network", "create", s.prefix+"net")
 	cleanUpContainers(t, func() {
 		for i := range s.size {
@@ -235,7 +236,7 @@ func TestStatefulSetScales(t *testing.T) {
 		if n > 0 { // Docker reused the address: occupy it with an unrelated node
 			s.kill(1)
 			unrelated := fmt.Sprint(s.prefix, "unrelated-", n)
-			docker(t, "run", "-d", "--name", unrelated, "--network", s.prefix+"net", s.image, "serve",
+			docker(t, "run", "-d", "--name", unrelated, "--network", s.prefix+"net", s.image, "serve", "--insecure",
 				"--node-id", "s", "--peers", "s=s:7421", "--advertise-client-addr", "s:7420", "--advertise-admin-addr", "s:7422")
 			defer docker(t, "rm", "-f", "-v", unrelated)
 		}
