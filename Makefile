@@ -68,7 +68,7 @@ test-processes-race: build ## some of those, with the race detector
 test-conformance: build ## the conformance suite for the Go client and the command
 	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
 test-deploy: build ## packages, manifests, the chart, and the other Go modules
-	cd deploy && $(INTEGRATION) -skip '$(SCALING_TESTS)' ./...
+	cd deploy && $(INTEGRATION) -skip '$(SLOW_DEPLOY_TESTS)' ./...
 	for module in client/examples client/gocronlock cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
 ##@ Parts of test-integration for the other clients
@@ -132,9 +132,9 @@ test-programs: build ## real servers and launchers under holdfast lock
 	$(INTEGRATION) -tags $(TAGS),integration,nightly -v -run TestPrograms ./cmd/holdfast/internal/shapes
 test-bench: build ## the benchmarks' own tests
 	cd deploy/bench && $(INTEGRATION) ./...
-SCALING_TESTS = ^Test(StatefulSetScales|ChartScales|UpgradeFromRelease)$$
-test-scaling: build ## scaling with the manifests and the chart, and upgrades of the deployments
-	cd deploy && $(INTEGRATION) -run '$(SCALING_TESTS)' ./tests
+SLOW_DEPLOY_TESTS = ^Test(StatefulSetScales|ChartScales|Exposure|UpgradeFromRelease)$$
+test-scaling: build ## scaling, upgrades and open ports of the deployments
+	cd deploy && $(INTEGRATION) -run '$(SLOW_DEPLOY_TESTS)' ./tests
 test-mutants: ## check that the tests notice each broken safety rule
 	$(TEST),integration -timeout 40m -run TestMutants ./cluster/clustertest/mutants
 test-seeds: ## the randomized tests with a fresh seed, or with SEED
@@ -145,7 +145,7 @@ test-seeds: ## the randomized tests with a fresh seed, or with SEED
 test-kubernetes: ## the chart and the manual's procedures, on the cluster in TEST_KUBECONFIG
 	$(if $(TEST_KUBECONFIG),,$(error name the kubeconfig of a test cluster in TEST_KUBECONFIG; see docs/internals/releasing.md))
 	$(MAKE) build
-	cd deploy/tests && $(TEST),kubernetes -v -timeout 1h -parallel 2 -run '^TestLive(Drill)?$$' \
+	cd deploy/tests && $(TEST),kubernetes -v -timeout 1h -parallel 2 -run '^TestLive(Drill|ManifestsWithTLS)?$$' \
 		-live.kubeconfig '$(abspath $(TEST_KUBECONFIG))' -live.load '$(LOAD_IMAGE)'
 
 test-long: ## the fault tests at a larger scale, and all of test-processes with the race detector

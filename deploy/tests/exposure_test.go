@@ -48,7 +48,7 @@ var shipped = []struct {
 	{"image", imageSite, refusesToStart},
 	{"package", onHosts("http-addr"), refusesToStart},
 	{"package, insecure", onHosts("http-addr|insecure"), exposure{"locks", allLocks, "joins", noPort, noPort}},
-	{"package, TLS", onHosts(`http-addr|\w+-tls-\w+`), exposure{nothing, nothing, nothing, noPort, noPort}},
+	{"package, TLS", hostSiteWithTLS, exposure{nothing, nothing, nothing, noPort, noPort}},
 	{"setup", setupSite, exposure{nothing, noPort, nothing, "probes", noPort}},
 	{"compose, redis.yaml", withCompose("redis.yaml"), exposure{"locks", allLocks, "joins", allRoutes, "locks"}},
 	{"compose, tls.yaml", withCompose("tls.yaml"), exposure{nothing, nothing, nothing, onlyState, noPort}},
@@ -66,13 +66,7 @@ var shipped = []struct {
 }
 
 func onHosts(uncomment string) func(*testing.T, version) *site {
-	return func(t *testing.T, v version) *site {
-		dir := exampleConfigs(t, v, uncomment, "")
-		if strings.Contains(read(t, dir+"/n1/holdfast.yaml"), "\nclient-tls-cert:") {
-			addCertificates(t, dir)
-		}
-		return hostSite(t, v, dir)
-	}
+	return func(t *testing.T, v version) *site { return hostSite(t, v, exampleConfigs(t, v, uncomment, "")) }
 }
 
 func withCompose(file string) func(*testing.T, version) *site {

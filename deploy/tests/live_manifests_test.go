@@ -4,16 +4,56 @@ package tests
 
 import (
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 )
 
+// TestLiveManifestsWithTLS installs kubernetes/tls, and runs the backup job and the operator's commands. "make
+// test-kubernetes" runs it.
+func TestLiveManifestsWithTLS(t *testing.T) {
+	confined := t.Run("confine", checkConfine)
+	if !confined {
+		return
+	}
+	r := newLiveRelease(t, newLiveCluster(t))
+	r.step("install with TLS", installManifestsWithTLS)
+	r.step("take a backup", func(r *liveRelease) { takeBackup(r) })
+	r.step("run commands in each pod", func(r *liveRelease) {
+		r.run(`for pod in $name-0 $name-1 $name-2; do
+			kubectl -n $ns exec $pod -- /holdfast acquire $pod --lease 1h
+			kubectl -n $ns exec $pod -- /holdfast locks | grep $pod
+			kubectl -n $ns exec $pod -- /holdfast snapshot save /dev/shm/backup.tar
+			kubectl -n $ns exec $pod -- /holdfast break $pod --now
+		done`)
+	})
+}
+
+// installManifestsWithTLS follows the steps in kubernetes/tls/kustomization.yaml.
+func installManifestsWithTLS(r *liveRelease) {
+	configureManifests(r)
+	r.names = r.edit(r.names, "kubernetes/plain", "kubernetes/tls")
+	header := regexp.MustCompile(`(?s)#   hosts=.*kubectl apply -f -`).FindString(read(r.t, "kubernetes/tls/kustomization.yaml"))
+	steps := r.edit(header, "#   ", "", "-n holdfast", "-n locks", "create namespace holdfast", "create namespace $ns")
+	r.run(regexp.MustCompile(`\.holdfast([,.'])`).ReplaceAllString(steps, ".'$$ns'$1")) // the names are in single quotes
+	r.run("apply")
+	r.checkCluster()
+}
+
 // installManifests installs kubernetes/plain and its backups, in the namespace that a release would have.
 func installManifests(r *liveRelease) {
+	configureManifests(r)
+	r.run("apply")
+	r.checkCluster()
+}
+
+// configureManifests fits the checkout's manifests to the test's namespace, image and machine.
+func configureManifests(r *liveRelease) {
 	r.manifests = true
 	r.names = r.edit(r.scripts("kubernetes.md", namesHeading)[0], "ns=holdfast", "ns=locks")
 
@@ -31,9 +71,6 @@ func installManifests(r *liveRelease) {
 		pod.Affinity = nil
 		pod.Containers[0].Resources = corev1.ResourceRequirements{}
 	})
-
-	r.run("apply")
-	r.checkCluster()
 }
 
 // editPods changes base/statefulset.yaml in the checkout.

@@ -160,24 +160,23 @@ func exampleConfigs(t *testing.T, v version, uncomment, more string) (dir string
 	return dir
 }
 
-// hostTLS are the settings for the files of addCertificates.
-const hostTLS = `
+// hostSiteWithTLS adds mutual TLS on the client and peer ports to the package's example.
+func hostSiteWithTLS(t *testing.T, v version) *site {
+	dir := exampleConfigs(t, v, "http-addr", `
 client-tls-ca: /etc/holdfast/ca.pem
 client-tls-cert: /etc/holdfast/cert.pem
 client-tls-key: /etc/holdfast/key.pem
 peer-tls-ca: /etc/holdfast/ca.pem
 peer-tls-cert: /etc/holdfast/cert.pem
 peer-tls-key: /etc/holdfast/key.pem
-`
-
-// addCertificates adds the hosts' certificates to the directory of exampleConfigs. It returns the directory of all
-// certificates.
-func addCertificates(t *testing.T, dir string) (certs string) {
-	certs = certificates(t, "compose/tls.yaml")
+`)
+	certs := certificates(t, "compose/tls.yaml") // its nodes have the same names
 	for _, host := range hosts {
 		shell(t, `cd "$0"; cp ca.pem "$2"; cp "$1.pem" "$2/cert.pem"; cp "$1-key.pem" "$2/key.pem"`, certs, host, filepath.Join(dir, host))
 	}
-	return certs
+	s := hostSite(t, v, dir)
+	s.certs = certs
+	return s
 }
 
 // setupSite runs what "holdfast setup" writes.

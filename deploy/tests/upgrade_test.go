@@ -24,13 +24,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 		"hosts": func(t *testing.T, v version) *site {
 			return hostSite(t, v, exampleConfigs(t, v, "http-addr", ""), "HOLDFAST_INSECURE=true")
 		},
-		"hosts with TLS": func(t *testing.T, v version) *site {
-			dir := exampleConfigs(t, v, "http-addr", hostTLS)
-			certs := addCertificates(t, dir)
-			s := hostSite(t, v, dir)
-			s.certs = certs
-			return s
-		},
+		"hosts with TLS":     hostSiteWithTLS,
 		"Compose":            func(t *testing.T, v version) *site { return composeSite(t, v) },
 		"Compose with TLS":   withCompose("tls.yaml"),
 		"manifests":          withManifests("plain"),
