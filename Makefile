@@ -132,7 +132,7 @@ test-programs: build ## real servers and launchers under holdfast lock
 	$(INTEGRATION) -tags $(TAGS),integration,nightly -v -run TestPrograms ./cmd/holdfast/internal/shapes
 test-bench: build ## the benchmarks' own tests
 	cd deploy/bench && $(INTEGRATION) ./...
-SLOW_DEPLOY_TESTS = ^Test(StatefulSetScales|ChartScales|Exposure|UpgradeFromRelease)$$
+SLOW_DEPLOY_TESTS = ^Test(StatefulSetScales|ChartScales|DrillWithTLS|Exposure|UpgradeFromRelease)$$
 test-scaling: build ## scaling, upgrades and open ports of the deployments
 	cd deploy && $(INTEGRATION) -run '$(SLOW_DEPLOY_TESTS)' ./tests
 test-mutants: ## check that the tests notice each broken safety rule

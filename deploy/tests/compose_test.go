@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -57,8 +58,8 @@ func compose(t *testing.T, v version, env []string, files ...string) *composeClu
 		t.Fatal(err)
 	}
 	c.project = fmt.Sprintf("holdfast-test-%d-%d", os.Getpid(), composeCount.Add(1))
-	c.bind = privateHost()
-	c.adminBind = privateHost()
+	c.bind = cmp.Or(envMap(env)["BIND"], privateHost())
+	c.adminBind = cmp.Or(envMap(env)["ADMIN_BIND"], privateHost())
 	c.env = append(append(os.Environ(), "BIND="+c.bind, "ADMIN_BIND="+c.adminBind, "HTTP_HOST="+c.bind), env...)
 	c.use(v)
 	cleanUpContainers(t, func() {
@@ -181,7 +182,9 @@ func TestCompose(t *testing.T) {
 	if err := held.Release(t.Context()); err != nil { // the drill would wait for its renewals
 		t.Fatal(err)
 	}
-	c.drill()
+	if out, err := c.drill(); err != nil {
+		t.Errorf("drill: %v\n%s", err, out)
+	}
 
 	// These come last, because they leave locks to expire, which would fail the drill.
 	c.checkHTTP()
@@ -230,8 +233,8 @@ func (c *composeCluster) checkRedis() {
 
 const drillsPage = "../docs/drills.md"
 
-// drill runs one scenario of the manual's failover drill against the containers.
-func (c *composeCluster) drill() {
+// drill runs one scenario of the manual's failover drill against the containers, with further variables.
+func (c *composeCluster) drill(env ...string) (string, error) {
 	c.t.Helper()
 	flags := fmt.Sprintf("--allow 1m --scenarios kill-leader --report %s/drill.html", c.t.TempDir())
 	flags += fmt.Sprintf(" --nodes n1=%[1]s:7420,n2=%[1]s:7430,n3=%[1]s:7440", c.bind)
@@ -249,9 +252,23 @@ func (c *composeCluster) drill() {
 		script = strings.Replace(script, documented, own, 1)
 	}
 	cmd := exec.Command("sh", "-ec", script)
-	cmd.Env = c.env
-	if out, err := cmd.CombinedOutput(); err != nil {
-		c.t.Errorf("drill: %v\n%s", err, out)
+	cmd.Env = slices.Concat(c.env, env)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// With TLS but no access rules, a drill from another machine sees other clients' grants with a node's certificate.
+func TestDrillWithTLS(t *testing.T) {
+	t.Parallel()
+	bind := privateHost()
+	certs := t.TempDir()
+	shell(t, `"$0" certs "$1" --hosts "$2" --peers n1=n1,n2=n2,n3=n3; chmod -R a+rX "$1"`, program(t), certs, bind)
+	c := compose(t, currentVersion(t), []string{"CERTS=" + certs, "BIND=" + bind, "ADMIN_BIND=" + bind}, "tls.yaml")
+	c.awaitLeader(3, hosts...)
+
+	out, err := c.drill("HOLDFAST_TLS_CA="+certs+"/ca.pem", "HOLDFAST_TLS_CERT="+certs+"/n1.pem", "HOLDFAST_TLS_KEY="+certs+"/n1-key.pem")
+	if err != nil || strings.Contains(out, "not open to other machines") {
+		t.Errorf("drill: %v\n%s", err, out)
 	}
 }
 

@@ -32,6 +32,7 @@ var (
 )
 
 const (
+	chartDefaults = "# without settings.insecure, which helmRelease adds unless the values mention it\n"
 	chartInsecure = "settings: {insecure: true}\n"
 	chartTLS      = "tls: {certManager: {enabled: true, createCA: true}}\n"
 	chartAccess   = "access: {clients: {ops: {acquire: [helm-test], admin: true}}}\n"
@@ -58,8 +59,8 @@ var shipped = []struct {
 	{"kustomize tls", withManifests("tls"), exposure{nothing, nothing, nothing, onlyState, noPort}},
 	{"kustomize cert-manager", withManifests("cert-manager"), exposure{nothing, nothing, nothing, onlyState, noPort}},
 	{"kustomize external", withManifests("external"), exposure{nothing, nothing, nothing, onlyState, noPort}},
-	{"chart", withChart(""), refusesToRender},
-	{"chart, external", withChart(chartExternal), refusesToRender},
+	{"chart", withChart(chartDefaults), refusesToRender},
+	{"chart, external", withChart(chartDefaults + chartExternal), refusesToRender},
 	{"chart, insecure, gateway", withChart(chartInsecure + chartGateway), exposure{"locks", allLocks, "joins", allReads, "locks"}},
 	{"chart, TLS, external, gateway", withChart(chartTLS + chartExternal + chartGateway), exposure{nothing, nothing, nothing, onlyState, nothing}},
 	{"chart, TLS, access, gateway", withChart(chartTLS + chartAccess + chartGateway), exposure{nothing, nothing, nothing, "probes", nothing}},
@@ -81,7 +82,7 @@ func withChart(values string) func(*testing.T, version) *site {
 	return func(t *testing.T, v version) *site {
 		hasSetting := strings.Contains(read(t, chartDir+"/values.schema.json"), `"insecure"`)
 		if *exposureOfRelease && !hasSetting {
-			return chartSite(t, v, strings.ReplaceAll(values, chartInsecure, ""))
+			return chartSite(t, v, strings.ReplaceAll(values, chartInsecure, chartDefaults))
 		}
 		return chartSite(t, v, values)
 	}

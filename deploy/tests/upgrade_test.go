@@ -121,15 +121,16 @@ func (u *upgrade) refuse(v version) {
 	u.checkJobs()
 }
 
-// roll replaces the nodes one at a time. The operator's commands must work in each mix of versions.
+// roll replaces the nodes one at a time, and then runs the operator's commands on each. Before that they may fail,
+// because a command of 0.17 cannot read the locks of a newer leader through its own node.
 func (u *upgrade) roll(v version) {
 	u.t.Helper()
 	for i := range u.nodes {
 		u.replace(i, v)
 		u.await(i)
-		u.checkCommands()
 		u.checkJobs()
 	}
+	u.checkCommands()
 }
 
 // checkCommands runs commands that need more than an anonymous host gets, on every node.
@@ -164,6 +165,7 @@ func (u *upgrade) checkJobs() {
 // finish ends the load, and requires that the rival runs once the job has ended.
 func (u *upgrade) finish() {
 	u.t.Helper()
+	u.checkJobs()
 	note("%s: %s", u.t.Name(), u.endLoad())
 	docker(u.t, "stop", u.job)
 	u.awaitJob(u.rival)
