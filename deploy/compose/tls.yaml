@@ -17,6 +17,7 @@
 x-tls: &tls
   HOLDFAST_INSECURE: "false"
   HOLDFAST_ADMIN_CHANGES: local
+  HOLDFAST_ADMIN_ENDPOINTS: 127.0.0.1:7422 # a node treats only its own container as local
   HOLDFAST_CLIENT_TLS_CA: /tls/ca.pem
   HOLDFAST_CLIENT_TLS_CERT: /tls/node.pem
   HOLDFAST_CLIENT_TLS_KEY: /tls/node-key.pem
