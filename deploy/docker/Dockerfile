@@ -5,6 +5,8 @@ COPY holdfast THIRD-PARTY-NOTICES.txt /
 # A new volume inherits its owner from the image's directory at the mount point.
 COPY --chown=65532:65532 data /var/lib/holdfast
 USER 65532:65532
+# The root directory comes last, so that a command in a message, such as "holdfast member add n4", works as printed.
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/
 # A node listens on these addresses only with TLS, or with --insecure.
 ENV HOLDFAST_DATA_DIR=/var/lib/holdfast \
     HOLDFAST_CLIENT_ADDR=:7420 \
