@@ -5,7 +5,6 @@ package tests
 import (
 	"cmp"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,11 +42,11 @@ func newLiveCluster(t *testing.T) *liveCluster {
 	t.Log(out)
 
 	docker(t, "version") // needImage would skip the test, which looks like a success
-	last := lastRelease(t)
 	c.image = needImage(t)
 	c.applicationImage = applicationImage(t)
-	c.releasedImage = c.buildRelease(t, last)
-	c.releasedChart = releasedChart(t, last)
+	released := releasedVersion(t)
+	c.releasedImage = released.image
+	c.releasedChart = filepath.Join(released.dir, chartDir)
 	for _, image := range []string{c.image, c.applicationImage, c.releasedImage} {
 		out, err := c.shell(t, "..", *liveLoad+" "+image)
 		if err != nil {
@@ -79,23 +78,6 @@ func liveEnv(t *testing.T) []string {
 	// Variables such as HELM_KUBEAPISERVER override a kubeconfig.
 	env := slices.DeleteFunc(os.Environ(), regexp.MustCompile(`^(HELM|KUBERNETES|HOLDFAST)_`).MatchString)
 	return append(env, "KUBECONFIG="+*liveKubeconfig, "PATH="+bin+":"+os.Getenv("PATH"))
-}
-
-// buildRelease builds the image of a release, and returns its name.
-func (c *liveCluster) buildRelease(t *testing.T, commit string) string {
-	dir := t.TempDir()
-	out, err := c.shell(t, "..", fmt.Sprintf(`git archive %s | tar -x -C '%s'
-		cd '%[2]s'
-		mkdir -p image/data
-		touch image/THIRD-PARTY-NOTICES.txt
-		CGO_ENABLED=0 GOOS=linux go build -tags hashicorpmetrics -o image/holdfast ./cmd/holdfast`, commit, dir))
-	if err != nil {
-		t.Fatalf("build %s: %v\n%s", commit, err, out)
-	}
-	name := c.image + "-released"
-	docker(t, "build", "-t", name, "-f", dir+"/deploy/docker/Dockerfile", dir+"/image")
-	t.Cleanup(func() { docker(t, "rmi", name) })
-	return name
 }
 
 // shell runs a script up to its first failure, and then stops what it has left in the background.
