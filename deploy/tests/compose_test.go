@@ -262,11 +262,19 @@ func TestDrillWithTLS(t *testing.T) {
 	t.Parallel()
 	bind := privateHost()
 	certs := t.TempDir()
-	shell(t, `"$0" certs "$1" --hosts "$2" --peers n1=n1,n2=n2,n3=n3; chmod -R a+rX "$1"`, program(t), certs, bind)
+	shell(t, `"$0" certs "$1" --hosts "$2" --peers n1=n1,n2=n2,n3=n3 --clients app; chmod -R a+rX "$1"`, program(t), certs, bind)
 	c := compose(t, currentVersion(t), []string{"CERTS=" + certs, "BIND=" + bind, "ADMIN_BIND=" + bind}, "tls.yaml")
 	c.awaitLeader(3, hosts...)
 
-	out, err := c.drill("HOLDFAST_TLS_CA="+certs+"/ca.pem", "HOLDFAST_TLS_CERT="+certs+"/n1.pem", "HOLDFAST_TLS_KEY="+certs+"/n1-key.pem")
+	drillAs := func(name string) (string, error) {
+		file := filepath.Join(certs, name)
+		return c.drill("HOLDFAST_TLS_CA="+certs+"/ca.pem", "HOLDFAST_TLS_CERT="+file+".pem", "HOLDFAST_TLS_KEY="+file+"-key.pem")
+	}
+	out, err := drillAs("app")
+	if err == nil || !strings.Contains(out, "a production drill must watch other clients' locks") {
+		t.Errorf("drill with a client's certificate: %v\n%s", err, out)
+	}
+	out, err = drillAs("n1")
 	if err != nil || strings.Contains(out, "not open to other machines") {
 		t.Errorf("drill: %v\n%s", err, out)
 	}

@@ -38,6 +38,18 @@ func (in Inspector) statuses(ctx context.Context, clusterID string) ([]adminclie
 // AdminClient gives a drill the admin API for the steps that drill.Inspector, which is released, has no methods for.
 func (in Inspector) AdminClient() *adminclient.Client { return in.Admin }
 
+// CheckAccess returns an error if the admin port refuses to list locks. A drill could then not watch other clients' jobs.
+// Any other failure is left to CheckFailover.
+func (in Inspector) CheckAccess(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*warnings.Timeout)
+	defer cancel()
+	_, err := in.Admin.Locks(ctx, adminclient.Query{Limit: 1})
+	if errors.Is(err, adminclient.ErrForbidden) {
+		return err
+	}
+	return nil
+}
+
 // CheckFailover returns nil if the drill observes all voters, and a failover is safe.
 func (in Inspector) CheckFailover(ctx context.Context, clusterID string) error {
 	statuses, err := in.statuses(ctx, clusterID)
@@ -59,13 +71,13 @@ func (in Inspector) CheckFailover(ctx context.Context, clusterID string) error {
 	return err
 }
 
-// OtherGrants counts the grants on keys without the prefix own.
+// OtherGrants counts the grants on keys without the prefix own, or all grants if the caller may list none.
 func (in Inspector) OtherGrants(ctx context.Context, clusterID, own string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*warnings.Timeout)
 	defer cancel()
 	// The drill's grants are read first, so that one that expires in between is not taken for another client's.
 	owned, err := in.Admin.Locks(ctx, adminclient.Query{Prefix: own, Limit: 1})
-	if err != nil {
+	if err != nil && !errors.Is(err, adminclient.ErrForbidden) {
 		return 0, err
 	}
 	// Unlike a list of locks, a status counts the keys that the caller may not see.

@@ -38,11 +38,11 @@ func serve(t *testing.T, change func(*answers)) Inspector {
 		a.statuses[0].Members = append(a.statuses[0].Members, admin.Member{Node: name, Voter: true})
 		routes := map[string]any{
 			"/v1/status": &a.statuses[i], "/v1/members": &a.members, "/v1/quorum": &a.quorum,
-			"/v1/history": &a.history, "/v1/identity": &a.scope,
+			"/v1/history": &a.history, "/v1/identity": &a.scope, "/v1/locks": &admin.LockList{Total: 2},
 		}
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			if r.URL.Path == a.refused {
+			if a.refused != "" && strings.HasSuffix(r.URL.Path, a.refused) { // also on the way through another node
 				w.WriteHeader(http.StatusForbidden)
 			}
 			_ = json.NewEncoder(w).Encode(routes[r.URL.Path])
@@ -73,6 +73,22 @@ func TestCheckFailover(t *testing.T) {
 		err := serve(t, change).CheckFailover(t.Context(), "id")
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+// A caller that may not list locks is refused for production, and is otherwise still told of the grants in the status.
+func TestCallerThatMayNotListLocks(t *testing.T) {
+	for refused, want := range map[string]int{"": 3, "/v1/locks": 5} {
+		in := serve(t, func(a *answers) {
+			a.statuses[0].Grants = 5
+			a.refused = refused
+		})
+		if err := in.CheckAccess(t.Context()); (err != nil) != (refused != "") {
+			t.Errorf("with %q refused, CheckAccess returns %v", refused, err)
+		}
+		if got, err := in.OtherGrants(t.Context(), "id", "drill/"); got != want || err != nil {
+			t.Errorf("with %q refused, other clients hold %d grants, want %d: %v", refused, got, want, err)
 		}
 	}
 }

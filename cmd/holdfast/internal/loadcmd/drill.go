@@ -160,7 +160,8 @@ func runDrill(env *cli.Env, cmd *cobra.Command, cfg drillConfig) error {
 	cfg.Progress = env.Out
 	cfg.DrillVersion = env.Version
 	endpoints, _ := cfg.adminEndpoints()
-	cfg.Inspector = drillcheck.Inspector{Admin: cfg.user.Admin(endpoints...), Nodes: len(cfg.Nodes)}
+	inspector := drillcheck.Inspector{Admin: cfg.user.Admin(endpoints...), Nodes: len(cfg.Nodes)}
+	cfg.Inspector = inspector
 	if err := cfg.Check(); err != nil {
 		return exit.Usagef("%v; see holdfast drill --help", err)
 	}
@@ -179,6 +180,11 @@ func runDrill(env *cli.Env, cmd *cobra.Command, cfg drillConfig) error {
 	defer stop()
 	if err := checkAccess(ctx, env, &cfg); err != nil {
 		return err
+	}
+	if cfg.Production {
+		if err := inspector.CheckAccess(ctx); err != nil {
+			return exit.Errorf(exit.Refused, "a production drill must watch other clients' locks: %v", err)
+		}
 	}
 	identify(ctx, &cfg)
 	rep, err := runUntilSecondInterrupt(ctx, env, cfg.Config)
