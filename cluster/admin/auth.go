@@ -75,7 +75,7 @@ func (h *handler) admit(w http.ResponseWriter, r *http.Request, e *endpoint) boo
 	case err != nil:
 		h.unauthorized(w, err.Error())
 	case who == "" && needsIdentity && !h.authEnabled():
-		h.refuseStranger(w, e.path)
+		h.refuseStranger(w, r.URL.Path)
 	case who == "" && needsIdentity:
 		fromBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
 		if e.isPlainRead() && fromBrowser {

@@ -86,7 +86,7 @@ func (h *handler) isStranger(r *http.Request) bool { return !h.cfg.Insecure && !
 
 // refuseStranger tells a stranger how to get in, on a port that knows no identities.
 func (h *handler) refuseStranger(w http.ResponseWriter, path string) {
-	ways := "run the command on a node, or forward a port to one"
+	ways := "run the command on a member, or forward a port to one"
 	if h.cfg.Issuers.Peer != nil {
 		ways += "; or use TLS with a member's peer certificate (--tls-ca, --tls-cert and --tls-key)"
 	}

@@ -97,7 +97,7 @@ func (c *Client) leader(ctx context.Context, change bool) (NodeStatus, error) {
 		}
 	}
 	if !follower.Responded() {
-		return follower, Errorf(ErrUnavailable, "the cluster has no leader")
+		return follower, errNoLeader(statuses)
 	}
 	// On this machine, an advertised loopback address may belong to a node of another cluster.
 	leader := leaderOf(c.pollUntilLeader(ctx, slices.Compact(slices.Sorted(slices.Values(advertised))), follower.sameCluster))

@@ -9,7 +9,7 @@ import (
 )
 
 // reach calls f with the node's address. While the sender is forbidden there, it calls f with an address that leads
-// to the node through each other endpoint in turn. If all of them forbid the sender, it returns the first error.
+// to the node through each other member in turn. If all of them forbid the sender, it returns the first error.
 func (c *Client) reach(ctx context.Context, node NodeStatus, change bool, f func(addr string) error) error {
 	direct := f(node.Endpoint)
 	if !errors.Is(direct, ErrForbidden) {
@@ -18,7 +18,7 @@ func (c *Client) reach(ctx context.Context, node NodeStatus, change bool, f func
 
 	others, _ := c.UsableNodes(ctx) // without them, the refusal stands
 	for _, other := range others {
-		if other.Endpoint == node.Endpoint || !other.sameCluster(node) {
+		if other.Endpoint == node.Endpoint || other.isOutsider() || !other.sameCluster(node) {
 			continue
 		}
 		addr := other.Endpoint // a follower forwards a change to the leader by itself

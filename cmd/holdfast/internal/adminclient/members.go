@@ -126,7 +126,8 @@ func (c *Client) readMember(ctx context.Context, member, path string, into any) 
 
 	// Only the node on this machine may accept the sender, and a read is relayed at most once.
 	var refusal error
-	for _, s := range slices.Concat([]NodeStatus{via}, slices.DeleteFunc(nodes, func(s NodeStatus) bool { return s.Node == via.Node })) {
+	others := slices.DeleteFunc(nodes, func(s NodeStatus) bool { return s.Node == via.Node || s.isOutsider() })
+	for _, s := range slices.Concat([]NodeStatus{via}, others) {
 		err := c.readFrom(ctx, s.Endpoint, through(member)+path, into)
 		if !errors.Is(err, ErrForbidden) {
 			return err

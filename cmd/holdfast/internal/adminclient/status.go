@@ -57,6 +57,20 @@ func (s NodeStatus) HasLeader() bool {
 	return s.IsLeader() || (s.Status != nil && s.Ready && s.Leader.Node != "")
 }
 
+// isOutsider reports whether the node was removed or has yet to join. It can neither forward a change nor relay a read.
+func (s NodeStatus) isOutsider() bool {
+	return s.Role == string(cluster.RoleRemoved) || s.Role == string(cluster.RoleForming)
+}
+
+// errNoLeader explains why none of the nodes, which have all responded, leads to a leader.
+func errNoLeader(nodes []NodeStatus) error {
+	if slices.ContainsFunc(nodes, func(s NodeStatus) bool { return !s.isOutsider() }) {
+		return Errorf(ErrUnavailable, "the cluster has no leader")
+	}
+	return Errorf(ErrUnavailable, "no member responds at --admin-endpoints, so run the command on a member; %s is not ready: %s",
+		nodes[0].Node, admin.Visible(nodes[0].NotReady))
+}
+
 // NotReadyVoter returns why a node is not a ready voter, or "".
 func (s NodeStatus) NotReadyVoter() string {
 	isSelf := func(m admin.Member) bool { return m.Voter && m.Incarnation == s.Incarnation }

@@ -20,28 +20,34 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
+func plainAdminPort(cfg *node.Config) {
+	cfg.Admin.TLS = nil
+	cfg.Admin.Insecure = false
+}
+
+// commandRunner returns a function that runs a command without credentials on a host, and checks its exit code and output.
+func commandRunner(t *testing.T, c *virtual.Cluster) func(host, endpoints, line string, code int, want string) {
+	return func(host, endpoints, line string, code int, want string) {
+		t.Helper()
+		var out bytes.Buffer
+		env := cli.New([]string{"HOLDFAST_ADMIN_ENDPOINTS=" + endpoints}, nil, &out, &out)
+		env.DialAdmin = c.Net.Host(host).Dial
+		got := cli.Execute(t.Context(), env, cli.Assemble(env, new(cobra.Command), Commands(env)...), strings.Fields(line)).Code
+		if got != code || !strings.Contains(out.String(), want) {
+			t.Errorf("%s on %s with %s: exit code %d, want %d and %q:\n%s", line, host, endpoints, got, code, want, &out)
+		}
+	}
+}
+
 // The nodes have mutual TLS for clients and peers, and plain admin ports that other machines can reach.
 func TestCommandsOnANodeReachALeaderThatRefusesStrangers(t *testing.T) {
 	t.Parallel()
 	const key, value = "planted/key", "planted-value"
-	tune := func(cfg *node.Config) {
-		cfg.Admin.TLS = nil
-		cfg.Admin.Insecure = false
-	}
-	virtual.Run(t, virtual.Config{TLS: true, Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Config{TLS: true, Tune: plainAdminPort}, func(t *testing.T, c *virtual.Cluster) {
 		leader := c.WaitReady()
 		follower, other := c.Others(leader)[0], c.Others(leader)[1]
 		all := strings.Join([]string{leader.Admin, other.Admin, follower.Admin}, ",")
-		run := func(host, endpoints, line string, code int, want string) {
-			t.Helper()
-			var out bytes.Buffer
-			env := cli.New([]string{"HOLDFAST_ADMIN_ENDPOINTS=" + endpoints}, nil, &out, &out)
-			env.DialAdmin = c.Net.Host(host).Dial
-			got := cli.Execute(t.Context(), env, cli.Assemble(env, new(cobra.Command), Commands(env)...), strings.Fields(line)).Code
-			if got != code || !strings.Contains(out.String(), want) {
-				t.Errorf("%s on %s with %s: exit code %d, want %d and %q:\n%s", line, host, endpoints, got, code, want, &out)
-			}
-		}
+		run := commandRunner(t, c)
 
 		holder := c.Client()
 		for _, endpoints := range []string{follower.Admin, all} {
@@ -94,5 +100,38 @@ func TestCommandsOnANodeReachALeaderThatRefusesStrangers(t *testing.T) {
 			t.Errorf("a refusal by the newer nodes yields the stale backup: %v", err)
 		}
 		run(follower.Host, all, "locks -o json --timeout 0s", 0, `"stale": true`)
+	})
+}
+
+// The cluster is healthy, so no command on the removed node's machine may blame it.
+func TestCommandsOnARemovedNodePointToAMember(t *testing.T) {
+	t.Parallel()
+	virtual.Run(t, virtual.Config{TLS: true, Tune: plainAdminPort}, func(t *testing.T, c *virtual.Cluster) {
+		leader := c.WaitReady()
+		follower, removed := c.Others(leader)[0], c.Others(leader)[1]
+		all := strings.Join([]string{leader.Admin, removed.Admin, follower.Admin}, ",")
+		run := commandRunner(t, c)
+		run(follower.Host, all, "member remove "+removed.ID, 0, "removed member")
+
+		const remedy = "run the command on a member"
+		for _, wipe := range []bool{false, true} {
+			removed.Stop()
+			if wipe {
+				removed.WipeDisk()
+			}
+			removed.Start()
+			time.Sleep(10 * time.Second)
+
+			run(removed.Host, removed.Admin, "member add "+removed.ID, exit.Unavailable, remedy)
+			for _, line := range []string{"member add " + removed.ID, "locks", "history --node " + follower.ID} {
+				run(removed.Host, all, line, exit.Refused, remedy)
+			}
+		}
+		run(follower.Host, all, "member add "+removed.ID, 0, "added "+removed.ID)
+
+		// A member that knows no leader still says so.
+		c.Isolate(follower)
+		time.Sleep(10 * time.Second)
+		run(follower.Host, follower.Admin, "member add n4", exit.Unavailable, "the cluster has no leader")
 	})
 }
