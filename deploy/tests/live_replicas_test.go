@@ -2,7 +2,10 @@
 
 package tests
 
-import "strings"
+import (
+	"strings"
+	"time"
+)
 
 // restartWithoutLeader follows "Replicas differ" as if the leader's table were damaged.
 func restartWithoutLeader(r *liveRelease) {
@@ -16,7 +19,8 @@ func restartWithoutLeader(r *liveRelease) {
 	r.fails(`grep -E 'msg\W+leading' follower0.log follower2.log`, "")
 
 	setAside(r, "data-$name-1", func() { stopAndSetAside(r, "1") })
-	p := &recovery{liveRelease: r}
+	documented(r.t, "replicas.md", "### On Kubernetes", `\| a quorum \|.*#(pause-grants-from-the-start)`)
+	p := &recovery{liveRelease: r, until: time.Now().Add(livePause).Truncate(time.Second)}
 	p.start("")
 	p.check()
 	r.await("kubectl -n $ns logs $name-1", "replicas agree")

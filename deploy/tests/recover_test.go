@@ -110,6 +110,7 @@ const (
 	survivorHeading = "## Recover a directory by hand"
 	rebuildHeading  = "## Rebuild by hand"
 	keepHeading     = "## Keep one of two clusters"
+	settingHeading  = "## Pause grants from the start"
 	stopHeading     = "## Stop the nodes"
 	setAsideHeading = "## Set volumes aside"
 )
@@ -123,7 +124,7 @@ func recoveryValues(t *testing.T, heading string, until time.Time) string {
 func recoveryYAML(t *testing.T, heading, beginning string, until time.Time) (blocks []string) {
 	sections := slices.Compact([]string{heading, rebuildHeading})
 	if !until.IsZero() {
-		sections = append(sections, keepHeading)
+		sections = append(sections, settingHeading)
 	}
 	for _, section := range sections {
 		block := documented(t, recoveryPage, section, "```yaml\n( *"+beginning+"[^`]*)")[0]
