@@ -157,7 +157,7 @@ func recoverFiveNodes(r *liveRelease) {
 	command := recoverWith(r, "--lost $name-0,$name-2,$name-4")
 	replaceOldImage(r, command)
 	out := timeRecovery(r, command)
-	r.run("holdfast snapshot inspect rescue-*/*-$name-3.tar")
+	r.run("for file in rescue-*/*-$name-3.tar; do holdfast snapshot inspect $file; done") // the refused run has saved one too
 	setAsidePrinted(r, out, "data-$name-0 data-$name-2 data-$name-4", "5")
 
 	r.set(printedValues.FindString(out))
