@@ -92,6 +92,7 @@ func undoScript(r *recoveryRun) {
 	r.run(keep)
 	r.fails("prod/cluster.sh recover", 78, "is the leader")
 	r.moveAside("10.0.0.1", "10.0.0.2,10.0.0.3")
+	r.eventually(0, "", "holdfast pause 1h") // the final checks expect a pause, and only the other cluster has stored one
 }
 
 // recoverFromOlderCopy has lost the copy that added one client and revoked the credentials of another.
