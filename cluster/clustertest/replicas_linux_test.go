@@ -20,24 +20,18 @@ func TestReplicasPage(t *testing.T) {
 	search := "for i in 1 2 3; do cp 10.0.0.$i/home/service.log n$i.log; done\n" + shellBlocks(t, page, "Find the damaged node")[0]
 	h.expect(0, "n1.log:.*leading", search)
 
-	steps := shellBlocks(t, page, onHosts)
-	stop, start := steps[0], asOps+steps[1]
-	leaders := "cat 10.0.0.?/home/service.log | grep -c msg=leading"
-	h.expect(0, "", leaders+" >leaders\n"+stop+"\n"+stop)
-	h.expect(1, "", start) // without the pause
-	h.expect(0, "", leaders+" | cmp - leaders")
-
-	h.expect(0, "", "date -u -d '+1 day' +%FT%TZ >until\n"+recoverySettings(t, page, onHosts)[0])
+	pauseAndStop := shellBlocks(t, page, onHosts)[0]
 	for range 2 {
-		h.expect(0, "grants no new locks", start)
+		h.expect(0, "paused grants for 24h1m", pauseAndStop)
 		h.on("10.0.0.1", 3, "", "systemctl is-active holdfast")
+		h.expect(0, "grants no new locks", asOps+"holdfast status --wait 1m")
 	}
 	moveAside := shellBlocks(t, "damaged-nodes.md", "Move a node's data aside")[0]
-	h.on("10.0.0.1", 0, "node n1 grants no new locks", ". /etc/holdfast/holdfast.env\n"+strings.Replace(moveAside, "10.0.0.1", "10.0.0.3", 1))
+	h.on("10.0.0.1", 0, "grants no new locks", ". /etc/holdfast/holdfast.env\n"+strings.Replace(moveAside, "10.0.0.1", "10.0.0.3", 1))
 	h.expect(0, "", asOps+"holdfast renew long $(jq -r .token grant) --lease 7h")
 
 	// Now only n3 is intact, and the others have outvoted it.
-	h.expect(0, "", stop)
+	h.expect(0, "", stopAll)
 	h.on("10.0.0.3", 0, "", "echo 'lock table diverged: at index 9' >/var/lib/holdfast/DIVERGED")
 	h.expect(0, `(?s)survivor +n3.*voters: n1 n2 n3\n`, "prod/cluster.sh recover --reverted n1,n2 --backup locks.tar --yes")
 	h.finish()

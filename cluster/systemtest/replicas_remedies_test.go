@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -93,13 +94,20 @@ func TestRemedyForADamagedLeader(t *testing.T) {
 	const maxLease = 20 * time.Second
 	for name, tc := range map[string]struct {
 		overlaps int64
-		remedy   func(c *Cluster, damaged *Node)
+		remedy   func(t *testing.T, c *Cluster, damaged *Node)
 	}{
-		"a transfer does harm": {rivalryKeys, func(c *Cluster, damaged *Node) {
+		"a transfer does harm": {rivalryKeys, func(t *testing.T, c *Cluster, damaged *Node) {
 			c.Transfer(c.Others(damaged)[0])
 			damaged.Stop()
 		}},
-		"the runbook": {0, func(c *Cluster, damaged *Node) {
+		"the runbook": {0, func(t *testing.T, c *Cluster, damaged *Node) {
+			ms := maxLease.Milliseconds()
+			if err := damaged.Change("/v1/pause", admin.Change{PauseMS: &ms}); err != nil {
+				t.Fatal(err)
+			}
+			damaged.Stop()
+		}},
+		"the runbook if the pause is refused": {0, func(t *testing.T, c *Cluster, damaged *Node) {
 			for _, n := range append(c.Others(damaged), damaged) {
 				n.Stop()
 			}
@@ -125,7 +133,7 @@ func TestRemedyForADamagedLeader(t *testing.T) {
 				awaitGroups(t, c, "n1 | n2, n3")
 				time.Sleep(16 * time.Second) // the followers have rejected the later jobs' renewals for a lease
 
-				tc.remedy(c, damaged)
+				tc.remedy(t, c, damaged)
 				damaged.WipeDisk()
 				damaged.Start()
 				time.Sleep(maxLease)

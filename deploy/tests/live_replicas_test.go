@@ -2,14 +2,12 @@
 
 package tests
 
-import (
-	"strings"
-	"time"
-)
+import "strings"
 
 // restartWithoutLeader follows "Replicas differ" as if the leader's table were damaged.
 func restartWithoutLeader(r *liveRelease) {
 	r.run("kubectl -n $ns exec $name-0 -- /holdfast leader transfer $name-1")
+	r.run(documented(r.t, "replicas.md", "### On Kubernetes", "`(kubectl [^`]* pause [^`]*)`")[0])
 	stop := r.scripts("replicas.md", "### On Kubernetes")[0]
 	r.fails(r.edit(stop, "leader=0", "leader=7"), "NotFound")
 
@@ -19,9 +17,9 @@ func restartWithoutLeader(r *liveRelease) {
 	r.fails(`grep -E 'msg\W+leading' follower0.log follower2.log`, "")
 
 	setAside(r, "data-$name-1", func() { stopAndSetAside(r, "1") })
-	documented(r.t, "replicas.md", "### On Kubernetes", `\| a quorum \|.*#(pause-grants-from-the-start)`)
-	p := &recovery{liveRelease: r, until: time.Now().Add(livePause).Truncate(time.Second)}
+	p := &recovery{liveRelease: r}
 	p.start("")
+	p.checkPause()
 	p.check()
 	r.await("kubectl -n $ns logs $name-1", "replicas agree")
 }
