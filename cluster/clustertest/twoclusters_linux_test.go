@@ -33,6 +33,7 @@ func keepOldMajority(r *recoveryRun) {
 		r.expect(0, `\nlong `, asOps+shellBlocks(r.t, "damaged-nodes.md", keepOneCluster)[0])
 	}
 	r.moveAside("10.0.0.1", "10.0.0.2,10.0.0.3")
+	r.eventually(0, "", "holdfast pause 1h") // the final checks expect a pause, and only the other cluster has stored one
 }
 
 // All nodes have formed an empty cluster, and two still run it when the recovered node starts.
