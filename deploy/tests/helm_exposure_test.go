@@ -62,6 +62,26 @@ func TestChartOpensOnlyOnRequest(t *testing.T) {
 	}
 }
 
+// The plain admin port of 0.17 accepts no certificate. The check therefore has a flag that 0.17 rejects exactly if the backup job presents one there.
+func TestCheckRefusesImageWithoutBackups(t *testing.T) {
+	t.Parallel()
+	const backup = "backup: {enabled: true}\n"
+	for values, want := range map[string]string{
+		backup + "tls: {secretName: nodes}":                             "--insecure=false",
+		backup + "tls: {secretName: nodes}\nsettings: {insecure: true}": "--insecure=true",
+		backup + "tls: {certManager: {enabled: true, createCA: true}}":  "--insecure=true", // the check lacks the certificates
+		backup:                     "",
+		chartVariants["own files"]: "",
+		"tls: {secretName: nodes}": "",
+	} {
+		out := helmRelease{values: values, live: helmRelease{values: values}.render(t).objects}.render(t)
+		got := strings.Join(out.pods()["check"].Spec.Containers[0].Args[2:], " ")
+		if got != want {
+			t.Errorf("%s\nthe check has the flags %q, want %q", values, got, want)
+		}
+	}
+}
+
 // An upgrade of the last release without the setting changes nothing, and the way back needs no step but to drop it.
 func TestPlainReleaseUpgradesAndReturns(t *testing.T) {
 	t.Parallel()

@@ -107,7 +107,13 @@ template:
         {{- include "holdfast.container" $ | nindent 8 }}
         terminationMessagePolicy: FallbackToLogsOnError
         # Variables and not flags ask for the check of the cluster, so an earlier image checks the settings alone.
-        args: [serve, --check-config]
+        args:
+          - serve
+          - --check-config
+          {{- if include "holdfast.backupMemberSecret" $ }}
+          # An image that lacks this flag must fail: its plain admin port accepts no certificate, so every backup would.
+          - --insecure={{ (include "holdfast.envMap" $inputs.env | fromJson).HOLDFAST_INSECURE | default "false" }}
+          {{- end }}
         env:
           {{- toYaml $inputs.env | nindent 10 }}
         resources:

@@ -35,6 +35,11 @@ TLS, identities are certificates. Otherwise the port stays plain, for probes and
 {{ if and (include "holdfast.tlsSecret" .) (include "holdfast.accessSecret" .) }}true{{ end }}
 {{- end }}
 
+{{/* The Secret that the backup job presents, if that is the nodes'. Without an access file, nothing else gets a backup from another machine. */}}
+{{- define "holdfast.backupMemberSecret" -}}
+{{ if and .Values.backup.enabled (not (include "holdfast.accessSecret" .)) }}{{ include "holdfast.tlsSecret" . }}{{ end }}
+{{- end }}
+
 {{/* Not empty if the nodes may listen without authentication. The node parses a value from extraEnv itself. */}}
 {{- define "holdfast.insecure" -}}
 {{- range include "holdfast.env" . | fromYamlArray -}}

@@ -1,7 +1,6 @@
 {{- define "holdfast.backupJob" -}}
-{{- /* Without an access file, only a member's certificate gets a backup from another machine. */ -}}
 {{- $access := include "holdfast.accessSecret" . -}}
-{{- $memberSecret := ternary (include "holdfast.tlsSecret" .) "" (empty $access) -}}
+{{- $memberSecret := include "holdfast.backupMemberSecret" . -}}
 template:
   metadata:
     {{- include "holdfast.taskMetadata" (list . "backup") | nindent 4 }}
