@@ -76,7 +76,7 @@ func (s *site) checkRebuildable() error {
 			err = errOldImage
 		}
 		if err != nil {
-			return fmt.Errorf("try the image %s: %w", image, err)
+			return fmt.Errorf("check the image %s: %w", image, err)
 		}
 		s.imageReport = &report
 	}
