@@ -17,7 +17,7 @@ x-node: &node
 x-cluster: &cluster
   HOLDFAST_CLUSTER_NAME: compose
   HOLDFAST_PEERS: n1=n1:7421,n2=n2:7421,n3=n3:7421
-  # No authentication: whoever reaches a port can take, release or break any lock, and change the membership.
+  # No authentication: any host that reaches a port can take, release or break any lock, and change the membership.
   # By default, only this host and the containers of this network do. tls.yaml turns both settings off.
   HOLDFAST_INSECURE: "true"
   HOLDFAST_ADMIN_CHANGES: any

@@ -17,7 +17,7 @@ services:
     environment:
       HOLDFAST_CLUSTER_NAME: compose
       HOLDFAST_ENDPOINTS: n1:7420,n2:7420,n3:7420
-      HOLDFAST_INSECURE: "true" # whoever reaches the port can take any lock
+      HOLDFAST_INSECURE: "true" # any host that reaches the port can take any lock
       HOLDFAST_LISTEN: ":7424"
       HOLDFAST_ADMIN_LISTEN: ":7422" # where the image's health check looks
     ports: ["${BIND:-127.0.0.1}:7424:7424"]

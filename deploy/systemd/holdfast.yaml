@@ -21,5 +21,5 @@ admin-addr: 127.0.0.1:7422
 # peer-tls-cert: /etc/holdfast/cert.pem
 # peer-tls-key: /etc/holdfast/key.pem
 #
-# 2. No authentication. Whoever reaches the ports can take or release any lock, and join the cluster:
+# 2. No authentication. Any host that reaches the ports can take or release any lock, and join the cluster:
 # insecure: true

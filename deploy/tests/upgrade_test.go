@@ -115,7 +115,7 @@ func (u *upgrade) refuse(v version) {
 	u.t.Helper()
 	u.replace(0, v)
 	if u.starts(0) {
-		u.t.Fatal("a node without authentication has started, although nobody has asked for that")
+		u.t.Fatal("a node without authentication has started, without --insecure")
 	}
 	u.must(1, u.lockEnv, "acquire", "meanwhile", "--lease", "1s")
 	u.checkJobs()
