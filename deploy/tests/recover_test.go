@@ -135,9 +135,12 @@ func recoveryYAML(t *testing.T, heading, beginning string, until time.Time) (blo
 
 // recoveryEnv is recoveryValues for the manifests.
 func recoveryEnv(t *testing.T, heading string, until time.Time) (env []corev1.EnvVar) {
-	list := strings.Join(recoveryYAML(t, heading, "- ", until), "\n")
-	if err := yaml.UnmarshalStrict([]byte(list), &env); err != nil {
-		t.Fatal(err)
+	for _, block := range recoveryYAML(t, heading, "- ", until) {
+		var more []corev1.EnvVar
+		if err := yaml.UnmarshalStrict([]byte(block), &more); err != nil {
+			t.Fatal(err)
+		}
+		env = append(env, more...)
 	}
 	return env
 }
