@@ -133,10 +133,14 @@ func TestClientsOutsideAndInside(t *testing.T) {
 			t.Fatalf("with %s as the leader: %v", s.pod(leader), err)
 		}
 	}
-	out := docker(t, append(laptop, "locks", "--timeout", "1m")...)
+
+	// Unlike kubectl's, these forwards do not end on the pod's loopback, so the admin ports treat the laptop as remote.
+	// TestLiveManifestsWithTLS lists the locks through real ones.
+	docker(t, append(laptop, "status", "--wait", "1m", "--expect-voters", "3")...)
+	out := docker(t, "exec", s.prefix+s.pod(0), "/holdfast", "locks", "--timeout", "1m")
 	for i := range s.size {
 		if !strings.Contains(out, "\n"+s.pod(i)+" ") {
-			t.Errorf("the laptop does not see its lock %s:\n%s", s.pod(i), out)
+			t.Errorf("the laptop has no lock %s:\n%s", s.pod(i), out)
 		}
 	}
 }

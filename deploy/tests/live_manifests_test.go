@@ -32,6 +32,14 @@ func TestLiveManifestsWithTLS(t *testing.T) {
 			kubectl -n $ns exec $pod -- /holdfast break $pod --now
 		done`)
 	})
+	r.step("list locks from a laptop", func(r *liveRelease) {
+		r.run(`kubectl -n $ns exec $name-0 -- /holdfast acquire forwarded --lease 1h
+			deploy/kubernetes/port-forward $ns $name >forwards &
+			for try in $(seq 60); do grep -q HOLDFAST_CLUSTER_NAME forwards && break; sleep 1; done
+			eval "$(grep ^export forwards)"
+			holdfast status --wait 1m --expect-voters 3
+			holdfast locks | grep forwarded`)
+	})
 }
 
 // installManifestsWithTLS follows the steps in kubernetes/tls/kustomization.yaml.
