@@ -23,8 +23,8 @@ func TestClearMountPoints(t *testing.T) {
 		}
 		h.expect(0, "", asOps+"holdfast status --wait 1m --expect-voters 3")
 	}
-	// The second mount keeps the volume's files while it is unmounted.
-	reboot("mkdir /var/lib/disk; mount --bind /var/lib/holdfast /var/lib/disk; umount /var/lib/holdfast")
+	// The hosts lack join-only, as those of an earlier release may. The second mount keeps the volume's files while it is unmounted.
+	reboot("sed -i /^join-only/d /etc/holdfast/holdfast.yaml; mkdir /var/lib/disk; mount --bind /var/lib/holdfast /var/lib/disk; umount /var/lib/holdfast")
 	h.expect(0, "", asOps+"holdfast acquire long --lease 15s --wait 0")
 	reboot("mount --bind /var/lib/disk /var/lib/holdfast")
 
