@@ -103,7 +103,7 @@ func TestStrangersGetOnlyPublicRoutes(t *testing.T) {
 					refused := code == http.StatusUnauthorized || code == http.StatusForbidden
 					allowed := slices.Contains(forStrangers, strings.TrimPrefix(path, "/nodes/n1"))
 					if refused == allowed && path != "/session" { // the form has no secret
-						t.Errorf("%s, %s, %s: %d %s", setup, name, path, code, body)
+						t.Fatalf("%s, %s, %s: %d %s", setup, name, path, code, body) // an open CPU profile would take 30 s per caller
 					}
 					if refused && !strings.Contains(body, "--") {
 						t.Errorf("%s, %s, %s names no way to get in: %s", setup, name, path, body)
