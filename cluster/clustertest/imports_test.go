@@ -32,7 +32,7 @@ func TestImportRules(t *testing.T) {
 		{"the transport depends on neither storage nor the node", []string{transport}, []string{storage, "cluster"}},
 		{"servers do not depend on the client", []string{"cluster/...", "fsm/...", "wire/..."}, []string{"client/..."}},
 		{"nodes run no Lua", []string{"cluster/...", "internal/node"}, []string{"cmd/holdfast/internal/redisgateway"}},
-		{"the binary and the libraries contain no test harness", []string{"cmd/...", "client", "client/fence", "client/places", "wire/..."}, []string{
+		{"the binary and the libraries contain no test harness", []string{"cmd/...", "client", "client/fence", "wire/..."}, []string{
 			"internal/testutil/...", "holdfasttest", "cluster/clustertest/...", "cluster/internal/certtest", "cluster/internal/logtest",
 			"client/conformance/...", "client/internal/script",
 		}},
