@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/client/internal/script"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -104,7 +103,7 @@ func inShell(line string) string { return "sh -c " + quote(line+"; exit") }
 
 // underWatchdog returns a command that runs line as the child of a process with the name of the wrapper's watchdog.
 func (c *trial) underWatchdog(line string) string {
-	watchdog := filepath.Join(c.t.TempDir(), supervise.WatchdogName)
+	watchdog := filepath.Join(c.t.TempDir(), "job-watchdog")
 	err := os.Symlink("/bin/sh", watchdog)
 	c.require(err == nil, "%v", err)
 	return quote(watchdog, "-c", line+"; exit")

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
-	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/internal/problem"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -23,7 +22,7 @@ import (
 func forgetOrigin(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		check(t, os.Remove(filepath.Join(n.DataDir(), storage.OriginFile)))
+		check(t, os.Remove(filepath.Join(n.DataDir(), "origin.json")))
 	}
 }
 
@@ -282,7 +281,7 @@ func TestPeersRepairTheOrigin(t *testing.T) {
 		n := c.Nodes[0]
 		for _, text := range []string{"", `{"origin": {"rec`, `{"incarnation": "0123", "origin": {"partial": true}}`} {
 			n.Stop()
-			file := filepath.Join(n.DataDir(), storage.OriginFile)
+			file := filepath.Join(n.DataDir(), "origin.json")
 			want, err := os.ReadFile(file)
 			check(t, err)
 			check(t, os.WriteFile(file, []byte(text), 0o600))
