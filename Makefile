@@ -6,7 +6,7 @@ PYTHON  ?= python3
 TAGS    := hashicorpmetrics
 BIN     := bin/holdfast
 VERSION := $(shell git describe --tags --exclude 'client/*' --always --dirty 2>/dev/null || echo dev)
-LDFLAGS := -X github.com/holdfast-lock/holdfast/cmd/holdfast/command.version=$(VERSION)
+LDFLAGS := -X github.com/holdfast-lock/holdfast/cmd/holdfast/internal/command.version=$(VERSION)
 
 # The program and the tests are compiled alike, so they share the build cache.
 export CGO_ENABLED := 0
@@ -39,7 +39,7 @@ help: ## list the targets
 # With -short, the slowest tests omit their repeated cases, which test-seeds runs.
 test: NOCACHE = $(if $(filter-out 0 false,$(CI) $(FRESH)),-count=1)
 test: ## the fast tests, which need only Go; FRESH=1 ignores cached results
-	$(TEST) -short ./cluster ./cluster/systemtest ./...
+	$(TEST) -short ./cluster ./internal/tests/systemtest ./...
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
 # The system tests need most of the time, so two processes share them. The fleets are raced in test-long.
@@ -48,8 +48,8 @@ RACE_TEST = $(RACE) $(TEST) -short -race -cpu 1 -timeout 30m
 test-race: ## the concurrent ones among those, with the race detector
 	trap 'exit 130' INT; \
 		$(RACE_TEST) -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd|systemtest)$$') || failed=1; \
-		$(RACE_TEST) -run '^Test[A-L]' -skip '$(FLEET_TESTS)' ./cluster/systemtest & first=$$!; \
-		$(RACE_TEST) -skip '^Test[A-L]' ./cluster/systemtest || failed=1; \
+		$(RACE_TEST) -run '^Test[A-L]' -skip '$(FLEET_TESTS)' ./internal/tests/systemtest & first=$$!; \
+		$(RACE_TEST) -skip '^Test[A-L]' ./internal/tests/systemtest || failed=1; \
 		wait $$first && [ -z "$$failed" ]
 test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
 NIGHTLY = test-slips test-drill test-conformance-suite test-jobs test-programs test-bench test-scaling test-mutants test-seeds \
@@ -62,14 +62,14 @@ test-all: test test-race test-integration test-nightly ## all four tiers
 INTEGRATION = $(TEST),integration -timeout 15m -parallel 5 -artifacts -outputdir $(CURDIR)/bin
 test-processes: build ## real processes, sockets and disks
 	$(INTEGRATION) -short -skip TestScriptAfterMishaps $$(.ci/integration-tests)
-RACED = client internal cmd/holdfast/internal/redisgateway cmd/holdfast/supervise cluster/clustertest/faults_test.go
+RACED = client cmd/holdfast/internal/redisgateway cmd/holdfast/internal/supervise internal/tests/clustertest/faults_test.go
 test-processes-race: build ## some of those, with the race detector
 	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
 test-conformance: build ## the conformance suite for the Go client and the command
 	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
 test-deploy: build ## packages, manifests, the chart, and the other Go modules
 	cd deploy && $(INTEGRATION) -skip '$(SLOW_DEPLOY_TESTS)' ./...
-	for module in client/examples client/gocronlock cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
+	for module in client/examples client/gocronlock cmd/holdfast/internal/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
 ##@ Parts of test-integration for the other clients
 # Each target uses the runtimes on the PATH, and prints their versions. .ci/runtimes provides others.
@@ -120,9 +120,9 @@ test-redis-libraries: build ## Redis libraries for Java and Node.js, against the
 test-generated-clients: build ## HTTP clients from openapi-generator, against a cluster
 	cd deploy && $(INTEGRATION) -tags $(TAGS),integration,nightly -run TestGeneratedClients ./tests
 test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
-	$(INTEGRATION) -run 'TestRecoverySlips|TestScriptAfterMishaps' ./cluster/clustertest -all-slips
+	$(INTEGRATION) -run 'TestRecoverySlips|TestScriptAfterMishaps' ./internal/tests/clustertest -all-slips
 test-drill: build ## a drill with a partition, under 200 jobs
-	$(INTEGRATION) -run TestDrillOnHosts ./cluster/clustertest -whole-drill
+	$(INTEGRATION) -run TestDrillOnHosts ./internal/tests/clustertest -whole-drill
 SELF_TESTS = ^(TestFaultsAreCaught|TestWithoutFaults)$$
 test-conformance-suite: build ## the conformance suite's tests of itself
 	$(INTEGRATION) -run '$(SELF_TESTS)' ./client/conformance
@@ -136,7 +136,7 @@ SLOW_DEPLOY_TESTS = ^Test(StatefulSetScales|ChartScales|DrillWithTLS|Exposure|Up
 test-scaling: build ## scaling, upgrades and open ports of the deployments
 	cd deploy && $(INTEGRATION) -run '$(SLOW_DEPLOY_TESTS)' ./tests
 test-mutants: ## check that the tests notice each broken safety rule
-	$(TEST),integration -timeout 40m -run TestMutants ./cluster/clustertest/mutants
+	$(TEST),integration -timeout 40m -run TestMutants ./internal/tests/mutants
 test-seeds: ## the randomized tests with a fresh seed, or with SEED
 	TEST='$(TEST)' .ci/seeds $(SEED)
 
@@ -186,7 +186,7 @@ EVENTS ?= $(ALL_EVENTS)
 fleet: ## large fleets in virtual time, by SIZES and EVENTS
 	$(if $(filter-out $(ALL_EVENTS),$(EVENTS)),$(error EVENTS takes any of: $(ALL_EVENTS)))
 	@for size in $(SIZES); do for event in $(EVENTS); do \
-		GOMEMLIMIT=$${GOMEMLIMIT:-14GiB} $(TEST) -v -timeout 0 -run TestLargeFleet/$$event ./cluster/systemtest \
+		GOMEMLIMIT=$${GOMEMLIMIT:-14GiB} $(TEST) -v -timeout 0 -run TestLargeFleet/$$event ./internal/tests/systemtest \
 			-fleet $$size -fleet.handshake 900us $(FLEET_FLAGS) || failed=1; \
 	done; done; exit $${failed:-0}
 

@@ -8,7 +8,7 @@ import (
 )
 
 // protocolRules lists every rule of the protocol about an acquire, with the tests that fail when it is broken.
-// Package cluster/clustertest/mutants breaks the client's guarantees one by one and checks that a test fails.
+// Package internal/tests/mutants breaks the client's guarantees one by one and checks that a test fails.
 var protocolRules = []struct{ rule, tests string }{
 	{"An acquire requests the lock on one key",
 		"TestAcquireAndRelease"},
@@ -95,7 +95,7 @@ var protocolRules = []struct{ rule, tests string }{
 // Every test named in protocolRules exists.
 func TestEveryRuleHasItsTests(t *testing.T) {
 	var code strings.Builder
-	for _, dir := range []string{".", "../wire", "../cluster/clustertest", "../cluster/systemtest"} {
+	for _, dir := range []string{".", "../wire", "../internal/tests/clustertest", "../internal/tests/systemtest"} {
 		files, err := filepath.Glob(dir + "/*_test.go")
 		if err != nil {
 			t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
-	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
 const seeTwoClusters = `see "Two clusters" in the manual`

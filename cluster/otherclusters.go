@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
-	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/testutil/certtest"
 )
 
 func TestClusterOverTLS(t *testing.T) {

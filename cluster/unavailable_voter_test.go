@@ -12,9 +12,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/testutil/certtest"
 )
 
 // A voter that was down during membership changes knows neither the added nor the removed member. It must

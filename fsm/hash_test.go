@@ -8,7 +8,7 @@ import (
 )
 
 // Nodes compare their hashes during a rolling upgrade, so a changed hash would report intact replicas as different. Never
-// update these values: report a new hash in a new field of memberReport, in package internal/node.
+// update these values: report a new hash in a new field of memberReport, in package cluster/node.
 func TestHashIsPinned(t *testing.T) {
 	for name, want := range map[string]uint64{
 		"snapshot":            0x383d08e636b03902,

@@ -95,7 +95,7 @@ func TestListing(t *testing.T) {
 }
 
 func TestOnlyPromisedPackagesCount(t *testing.T) {
-	for dir, counts := range map[string]bool{"client/fence": true, nestedModule: true, "client/internal/clock": false, "cluster": false} {
+	for dir, counts := range map[string]bool{"client/fence": true, nestedModule: true, "client/conformance": false, "cluster": false} {
 		t.Run(dir, func(t *testing.T) {
 			before := module(t, `type T int`, ``)
 			requireError(t, os.MkdirAll(filepath.Join(before, dir), 0o700), "")

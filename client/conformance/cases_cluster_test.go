@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // clusterCases run against three real nodes.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	server "github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // BenchmarkFailover reports each client's longest time without a grant after a fault of the leader. Each has one

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/nameserver"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/proxy"
 )
 
 // A jobFault is a row of the table. inject returns when the nodes can serve again. Faults of DNS and of files last until

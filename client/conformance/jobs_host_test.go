@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/proxy"
 )
 
 // A host is an adapter with its own DNS server, TLS files and routes to the nodes. A fault can therefore spare one client,

@@ -13,7 +13,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 var (

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/fence"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // A language is a caller program, and the addresses of the cluster in its protocol.

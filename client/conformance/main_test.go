@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/commands"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/faulty"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/goclient"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 var (

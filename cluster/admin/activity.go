@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // maxRows is the longest list of history rows, waiters, clients or contended keys. It keeps a response small enough

@@ -23,8 +23,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
-	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")

@@ -3,7 +3,7 @@ package admin
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfast-lock/holdfast/internal/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 )
 
 var diskLowDesc = prometheus.NewDesc("holdfast_disk_low",

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 )
 
 func (*fakeNode) Advisories() []advisory.Advisory { return nil }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // Graceful breaks have routes of their own, because every release refuses an unknown route. An older leader would

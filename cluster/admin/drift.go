@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
 
 func (h *handler) settings(w http.ResponseWriter, _ *http.Request) {

@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/activity"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
-	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/history"
-	"github.com/holdfast-lock/holdfast/internal/replicacheck"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
+	"github.com/holdfast-lock/holdfast/internal/monitor/replicacheck"
 )
 
 // features are the optional parts of Node, Clients and Locks, which are released and cannot gain methods. A field

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/internal/handshake"
 	"github.com/holdfast-lock/holdfast/internal/history"
-	"github.com/holdfast-lock/holdfast/internal/problem"
-	"github.com/holdfast-lock/holdfast/internal/replicacheck"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/replicacheck"
 )
 
 // scrapeSample is the node's state at one scrape.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
+	"github.com/holdfast-lock/holdfast/internal/testutil/certtest"
 )
 
 // On a TLS port, health checks are not logged, and a lock client gets an HTTP error that it can recognize.

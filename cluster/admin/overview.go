@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 	"github.com/holdfast-lock/holdfast/internal/plural"
-	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 // Overview is the body of /v1/overview: everything on the status page except the locks.

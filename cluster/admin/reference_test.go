@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/internal/activity"
-	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
 
 func httpReference(t *testing.T) string {

@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 func (h *handler) identity(w http.ResponseWriter, r *http.Request) {

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
-	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
 // Status is the body of /v1/status. It is not an atomic snapshot: its parts are read one after another.

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/testutil/certtest"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
-	"github.com/holdfast-lock/holdfast/internal/problem"
-	"github.com/holdfast-lock/holdfast/internal/replicacheck"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/replicacheck"
 )
 
 // warning is a problem that does not affect the quorum. Without sentences, there is none.

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/logtest"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/testutil/logtest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/logtest"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/testutil/logtest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
+	"github.com/holdfast-lock/holdfast/cluster/frontend/internal/nonblock"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/tlstest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/tlstest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

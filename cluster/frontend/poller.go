@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
+	"github.com/holdfast-lock/holdfast/cluster/frontend/internal/nonblock"
 )
 
 // A session that sends one request at a time costs its reader goroutine two reads per request, the second

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
+	"github.com/holdfast-lock/holdfast/cluster/frontend/internal/nonblock"
 )
 
 // readySet is a level-triggered epoll instance. It is itself a pollable file, so waiting for it blocks a

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
-	"github.com/holdfast-lock/holdfast/cluster/internal/tlstest"
+	"github.com/holdfast-lock/holdfast/cluster/frontend/internal/nonblock"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/testutil/tlstest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

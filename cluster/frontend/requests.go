@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
+	"github.com/holdfast-lock/holdfast/cluster/frontend/internal/nonblock"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 

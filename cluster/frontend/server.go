@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // Log is the front end's view of the replicated log. *cluster.Node implements it. All methods may be

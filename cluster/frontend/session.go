@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/cluster/frontend/internal/nonblock"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

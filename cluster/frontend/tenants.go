@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

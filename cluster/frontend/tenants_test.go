@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

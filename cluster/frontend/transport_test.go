@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
-	"github.com/holdfast-lock/holdfast/cluster/internal/tlstest"
+	"github.com/holdfast-lock/holdfast/cluster/frontend/internal/nonblock"
+	"github.com/holdfast-lock/holdfast/internal/testutil/tlstest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

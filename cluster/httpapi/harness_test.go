@@ -22,10 +22,10 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
-	"github.com/holdfast-lock/holdfast/cluster/internal/logtest"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
+	"github.com/holdfast-lock/holdfast/internal/testutil/logtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -6,7 +6,7 @@ package main
 import (
 	"os"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/command"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/command"
 )
 
 func main() {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
+	"github.com/holdfast-lock/holdfast/internal/bench"
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
+	"github.com/holdfast-lock/holdfast/internal/bench"
 )
 
 // cluster is a three-node cluster run by "holdfast dev", for growth and limits.

@@ -8,7 +8,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
+	"github.com/holdfast-lock/holdfast/internal/bench"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

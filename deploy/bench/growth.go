@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/chart"
+	"github.com/holdfast-lock/holdfast/internal/bench"
+	"github.com/holdfast-lock/holdfast/internal/bench/chart"
 )
 
 // curve records holdfast's performance as one parameter grows.

@@ -8,7 +8,7 @@ import (
 	"net"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
+	"github.com/holdfast-lock/holdfast/internal/bench"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
+	"github.com/holdfast-lock/holdfast/internal/bench"
 )
 
 func TestCompareLibraries(t *testing.T) {

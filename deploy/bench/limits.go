@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
+	"github.com/holdfast-lock/holdfast/internal/bench"
 )
 
 // trial holds the state of one run of limits, which measures a cluster's resource use under heavy load.

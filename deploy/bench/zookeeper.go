@@ -13,7 +13,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
+	"github.com/holdfast-lock/holdfast/internal/bench"
 )
 
 // zookeeper is a three-server ensemble with the timeouts of the sample configuration. Its limit of 60

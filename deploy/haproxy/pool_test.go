@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // pooledHolder acquires a lock, and renews it on each of three sessions for every line of its input. requests

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	commandPackage = "github.com/holdfast-lock/holdfast/cmd/holdfast/command"
+	commandPackage = "github.com/holdfast-lock/holdfast/cmd/holdfast/internal/command"
 	hostPlatform   = runtime.GOOS + "/" + runtime.GOARCH
 )
 

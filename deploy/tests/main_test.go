@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // notes are printed after all tests have finished.

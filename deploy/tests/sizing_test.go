@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 var sizing = flag.Int("sizing", 0, "hold this many locks and print each node's memory and disk use, for docs/performance.md")

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
-	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )

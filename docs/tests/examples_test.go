@@ -17,7 +17,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/client/fence"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // TestExamples runs the examples of the README, the guide and the Go client's page against a real node.

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // step stands for each of the user's programs. It logs its name, and then runs $DURING_STEP.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // TestOperationsSamples frees a stuck lock as the page says, and compares each sample of output with the real one.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 // TestTestingExamples runs each example of the page on users' tests, as a file in a project outside the repository.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 var crcTable = crc32.MakeTable(crc32.Castagnoli)

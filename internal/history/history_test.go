@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 )
 
 var update = flag.Bool("update", false, "write the fixture of a format that has none")

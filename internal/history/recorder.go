@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/activity"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 )
 
 // Limits of Config.MaxBytes.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 )
 
 // endTogether ends grants of the identities loud and quiet in one entry of a stream.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // Values of Row.Ended.

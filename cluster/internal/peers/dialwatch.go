@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
-	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
+	"github.com/holdfast-lock/holdfast/internal/testutil/certtest"
 )
 
 // No certificate but that of the claimed node gets a connection through to raft.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/verify"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
+	"github.com/holdfast-lock/holdfast/internal/verify"
 )
 
 // Recording is a running verify.Workload and its history.

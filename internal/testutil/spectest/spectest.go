@@ -1,4 +1,4 @@
-// Package spectest reads the tables of wire/PROTOCOL.md, so that tests follow the specification.
+// Package spectest reads the tables of wire/PROTOCOL.md, so that the packages in internal/tests follow the specification.
 package spectest
 
 import (
@@ -12,7 +12,7 @@ import (
 // Table returns the first table in a section. The first row is the header.
 func Table(t *testing.T, heading string) (rows [][]string) {
 	t.Helper()
-	raw, err := os.ReadFile("../../wire/PROTOCOL.md")
+	raw, err := os.ReadFile("../../../wire/PROTOCOL.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
-	"github.com/holdfast-lock/holdfast/cluster/verify"
 	"github.com/holdfast-lock/holdfast/internal/seam"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
+	"github.com/holdfast-lock/holdfast/internal/verify"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 

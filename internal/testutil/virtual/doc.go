@@ -1,7 +1,7 @@
 // Package virtual runs whole clusters inside [testing/synctest]: real nodes, with Raft, transport, stores, front
 // end, HTTP API and admin server, and the real Go client, on the network of package memnet. Time passes only while
 // every goroutine waits, so a minute of a cluster's life takes a fraction of a second, the default timeouts apply,
-// and no result depends on the machine's speed. This is the harness; the tests are in cluster/systemtest.
+// and no result depends on the machine's speed. This is the harness; the tests are in internal/tests/systemtest.
 //
 // # Writing a test
 //

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
-	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/internal/seam"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 )
 

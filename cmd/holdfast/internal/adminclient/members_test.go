@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // PageRows is the most rows of activity or history that a node returns at a time.

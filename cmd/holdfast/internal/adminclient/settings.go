@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
-	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
 
 // AddSettings fills in the Settings and Differences of the nodes that have responded, and the RejectedFiles of those

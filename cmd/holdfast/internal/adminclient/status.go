@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/logging"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 )
 
 // Assemble adds the commands to root, and gives every command the flags that it has declared.

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
-	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/history"
-	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
 // answers is what the admin ports of three nodes say. Package drill tests the Inspector with real nodes.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 )
 
 // Exit codes. Those from 64 to 78 loosely follow sysexits.h.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/drill"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/drill"
 )
 
 // A report path that is not a regular file, such as /dev/null, is written to and not replaced.

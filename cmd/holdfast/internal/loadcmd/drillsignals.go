@@ -7,8 +7,8 @@ import (
 	"os/signal"
 	"sync/atomic"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/drill"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/drill"
 )
 
 // runUntilSecondInterrupt is drill.Run, but abandons the cleanup if SIGINT arrives after ctx has ended. Other signals do

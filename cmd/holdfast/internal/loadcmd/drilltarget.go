@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/drill"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/drill"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 )
 

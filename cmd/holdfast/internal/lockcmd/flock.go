@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 )
 
 // flock(1) takes its options, one file, and then the command, with no "--" before the command. A line in that form

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 

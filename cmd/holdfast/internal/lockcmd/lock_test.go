@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 )
 
 // fakeLocker delegates Acquire to a test's function.

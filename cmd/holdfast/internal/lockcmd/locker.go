@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 )
 
 // locker acquires the keys of one "holdfast lock". Tests substitute a fake for the client.

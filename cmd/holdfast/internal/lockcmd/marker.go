@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/internal/holds"
+	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 )
 
 // The marker's name and values are an interface: other releases and the guide's recipe use them too.

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 )
 
 // envEnclosing has, separated by spaces, an entry for each grant of the enclosing "holdfast lock" processes, outermost

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 )
 
 // releaseTimeout bounds the release after a command that held its lock to the end.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"log/slog"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 

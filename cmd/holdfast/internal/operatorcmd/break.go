@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/escape"
-	"github.com/holdfast-lock/holdfast/internal/holds"
+	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 )
 
 // breakMode says when a broken grant ends, and whether the command waits for that.

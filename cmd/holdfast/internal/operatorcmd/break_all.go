@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // breakAllOptions are the flags with which "holdfast break" selects several grants.

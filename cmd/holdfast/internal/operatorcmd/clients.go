@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
-	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 func newClients(env *cli.Env) *cobra.Command {

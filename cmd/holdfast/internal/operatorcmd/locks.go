@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/internal/escape"
-	"github.com/holdfast-lock/holdfast/internal/holds"
+	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 )
 
 func newLocks(env *cli.Env) *cobra.Command {

@@ -19,11 +19,11 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rollout"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
-	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
 // freshMembersAfter is longer than viewTTL in package admin, for which a node caches /v1/members.

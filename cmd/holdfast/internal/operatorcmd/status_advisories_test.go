@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
-	"github.com/holdfast-lock/holdfast/internal/drift"
-	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 

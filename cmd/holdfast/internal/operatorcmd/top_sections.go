@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
-	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // maxListed limits the rows of each section of top, except that of the locks.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
 // Refusal is the reason not to go on, with the remedy.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/internal/problem"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
-	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 

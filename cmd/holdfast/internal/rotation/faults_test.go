@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
-	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )

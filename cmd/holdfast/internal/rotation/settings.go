@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
-	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
 
 // excludeUnfit sets the result of each voter whose settings would turn away requests that the leader serves. Such a

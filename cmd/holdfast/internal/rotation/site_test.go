@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
-	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )

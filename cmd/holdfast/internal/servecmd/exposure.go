@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 )
 
 // authenticatesClients reports whether the client and HTTP ports require credentials. The answer holds until the node

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 

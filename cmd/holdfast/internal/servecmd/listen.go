@@ -7,8 +7,8 @@ import (
 	"syscall"
 
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
+	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/internal/node"
 )
 
 // listen opens a node's ports, except the peer port, which the node opens itself.

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 )
 
 // The configuration file and the user of the systemd unit.

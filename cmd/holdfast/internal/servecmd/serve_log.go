@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/logging"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 )
 
 // jsonMessageLog returns the logger for a server's own messages, such as a fatal error, or nil unless its log is JSON.

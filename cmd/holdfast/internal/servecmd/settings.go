@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/logging"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
-	"github.com/holdfast-lock/holdfast/internal/holds"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 )
 
 // serveConfig holds the settings of "holdfast serve".

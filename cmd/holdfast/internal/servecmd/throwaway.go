@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
-	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 )
 
 // ThrowawayNode returns the configuration for "holdfast dev --throwaway", with its data in dir and its log on out.

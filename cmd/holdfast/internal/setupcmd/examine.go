@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/memlimit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 )

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
-	"github.com/holdfast-lock/holdfast/internal/holds"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )

@@ -145,7 +145,7 @@ func TestScriptRemembersClientHosts(t *testing.T) {
 }
 
 func TestReleasedScriptIsReplacedAndKeepsItsHosts(t *testing.T) {
-	archive, _ := filepath.Abs("../../../../cluster/clustertest/testdata/upgrade/54905bb-setup.tar.gz")
+	archive, _ := filepath.Abs("../../../../internal/tests/clustertest/testdata/upgrade/54905bb-setup.tar.gz")
 	s := newScriptSite(t)
 	s.check(exec.Command("tar", "-xzf", archive, script, "prod/client-hosts").Run())
 	s.setup(0, "", "")

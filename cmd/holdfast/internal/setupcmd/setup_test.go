@@ -29,7 +29,7 @@ type site struct{ *testing.T }
 
 // onEachSite runs a test on a new directory, and on the stored one of each release.
 func onEachSite(t *testing.T, test func(s site)) {
-	pattern, _ := filepath.Abs("../../../../cluster/clustertest/testdata/upgrade/*-setup.tar.gz")
+	pattern, _ := filepath.Abs("../../../../internal/tests/clustertest/testdata/upgrade/*-setup.tar.gz")
 	archives, _ := filepath.Glob(pattern)
 	if len(archives) == 0 {
 		t.Fatal("no fixture matches", pattern)

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 	"github.com/holdfast-lock/holdfast/holdfasttest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
 var lockFlags = flag.String("lock-flags", "", `flags for every job in place of its own kill mode; " " for none`)

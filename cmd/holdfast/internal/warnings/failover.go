@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rollout"
-	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
-	"github.com/holdfast-lock/holdfast/internal/advisory"
-	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
+	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
 
 // Level is the severity of a Warning.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/proxy"
 )
 
 var (

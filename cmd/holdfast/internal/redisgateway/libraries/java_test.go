@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/proxy"
 )
 
 func TestJavaLibraries(t *testing.T) {

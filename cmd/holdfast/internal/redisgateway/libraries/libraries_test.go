@@ -26,7 +26,7 @@ import (
 	"github.com/redis/rueidis"
 	"github.com/redis/rueidis/rueidislock"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 	"github.com/holdfast-lock/holdfast/internal/testutil/venv"
 )

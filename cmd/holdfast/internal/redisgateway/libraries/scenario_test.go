@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/proxy"
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 

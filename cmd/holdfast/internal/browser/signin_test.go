@@ -1,0 +1,98 @@
+package browser
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// startShared starts a secured cluster in which two tenants hold twelve locks. An identity's secret is its name.
+func startShared(t *testing.T) (leader, follower *clustertest.Node) {
+	dir := t.TempDir()
+	file := func(name string) string { return filepath.Join(dir, name) }
+	rules := "default-quota: {grants: 10, sessions: 50}\nclients:\n"
+	for name, rights := range map[string]string{"ops": "admin: true", "billing": "acquire: [invoices/]", "reports": "acquire: [jobs/]"} {
+		rules += fmt.Sprintf("  %s: {secrets: ['%s'], %s}\n", name, secure.ProofOf([]byte(name)), rights)
+	}
+	if err := os.WriteFile(file("access.yaml"), []byte(rules), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := clustertest.Start(t, 3, "--access-file", file("access.yaml"),
+		"--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease-timeout", "2s")
+	if code := c.CLI("certs", dir, "--peers", "node=127.0.0.1").Wait(patience); code != 0 {
+		t.Fatalf("certs: exit code %d", code)
+	}
+	leader = c.WaitLeader()
+	follower = c.Others(leader)[0]
+	follower.Kill()
+	c.Flags = append(c.Flags, "--admin-tls-cert", file("node.pem"), "--admin-tls-key", file("node-key.pem"), "--admin-tls-ca", file("ca.pem"))
+	follower.TryStart()
+	session := func(identity, label string) *clustertest.Conn {
+		conn := leader.Dial()
+		conn.Send(wire.Request{Op: wire.OpHello, Version: 1, Owner: 1, Text: []byte(label)})
+		conn.Expect(wire.OpHelloOK, 1)
+		conn.Send(wire.Request{Op: wire.OpSecret, Owner: 2, Text: []byte(identity)})
+		conn.Expect(wire.OpKnown, 2)
+		return conn
+	}
+	billing, reports := session("billing", "web1/invoicer"), session("reports", "cron2/report")
+	reports.Lock("jobs/backup", longest)
+	for i := range 10 {
+		billing.Lock(fmt.Sprint("invoices/", 4101+i), longest)
+	}
+	reports.Lock("jobs/nightly", longest)
+	for i := range uint32(3) {
+		reports.Queue("jobs/nightly", longest, 10, i+1)
+	}
+	return leader, follower
+}
+
+func TestSignIn(t *testing.T) {
+	leader, follower := startShared(t)
+	b := openBrowser(t)
+	base := "https://" + follower.Admin + "/nodes/" + leader.ID + "/"
+	signIn := func(secret string) {
+		b.do(chromedp.SendKeys(chromedp.CSS("#secret"), secret))
+		b.submit("#secret")
+	}
+	clustertest.Within(t, patience, func() error { return chromedp.Do(b.ctx, chromedp.Navigate(base)) })
+	signIn("wrong")
+	b.shows(".lost", "Unknown secret")
+	b.checkWidths(t, "sign-in")
+	signIn("ops")
+	b.shows(".health", "All 3 voters")
+	b.shows("#stuck tbody tr", "jobs/nightly")
+	b.shows("#quotas", "billing (100%)")
+	b.do(chromedp.EmulateViewport(390, 844))
+	if !get(b, chromedp.Evaluate[bool](`document.querySelector('#stuck tr:nth-child(3)').getBoundingClientRect().bottom < innerHeight`)) {
+		t.Error("a phone's first screen has fewer than three locks")
+	}
+	for _, page := range []string{"", "locks", "clients"} {
+		b.do(chromedp.Navigate(base + page))
+		b.checkWidths(t, "shared-"+page)
+	}
+	b.shows("#tenants tbody tr", "10 of 10")
+
+	b.do(chromedp.Navigate("https://" + follower.Admin))
+	b.shows("header", "Sign out ops")
+	b.shows("#stuck-title", "with waiters first")
+	b.checkWidths(t, "signed-in")
+	b.submit("header form button")
+	signIn("reports")
+	for page, want := range map[string]string{"": "jobs/nightly", "locks": "jobs/backup", "clients": "2 of 10", "history?since=1h": "jobs/backup"} {
+		b.do(chromedp.Navigate("https://" + follower.Admin + "/" + page))
+		b.shows("#scope", `only keys that start with "jobs/"`)
+		b.shows("main", want)
+		if text := b.text("main"); strings.Contains(text, "billing") || strings.Contains(text, "invoices") {
+			t.Errorf("/%s shows another tenant: %s", page, text)
+		}
+	}
+}

@@ -1,0 +1,29 @@
+package mutants
+
+// Each comment states the failure that an operator would see.
+var historyMutants = []mutant{
+	// After a restart, the history has the latest grants twice.
+	{"replayed entries are recorded again", "internal/history/recorder.go",
+		"if r.index > s.open.through {", "if r.index > 0 {",
+		"./internal/history", "TestRestarts"},
+	// A node that caught up from a snapshot claims that nothing happened meanwhile.
+	{"an installed snapshot leaves no gap", "internal/history/recorder.go",
+		"s.open = block{after: index, through: index, from:", "s.open = block{after: s.open.after, through: index, from:",
+		"./internal/history", "TestInstalledSnapshotIsAGap"},
+	// After a disk stall, durations and ages are too short, and "history --until" misses grants.
+	{"a pause of lease expiry is a clock step", "internal/history/steps.go",
+		"case lead > jump-jitter:", "case lead > -jitter:",
+		"./internal/tests/systemtest", "TestPausedExpiryCountsAsHeld"},
+	// The same, but only on a node that has restarted since.
+	{"a replayed pause is a clock step", "internal/history/steps.go",
+		"case !d.following || jump < minStep:", "case jump < minStep:",
+		"./internal/tests/systemtest", "TestPausedExpiryCountsAsHeld"},
+	// A node that caught up from a snapshot reports the cluster's idle time as an outage.
+	{"an outage spans an installed snapshot", "cluster/internal/replica/recordingfsm.go",
+		"rp.outages.Reset()", "",
+		"./internal/tests/systemtest", "TestRoutineEventsAreNoOutage"},
+	// A client reads the history of another team's keys.
+	{"the history ignores the access rules", "internal/history/query.go",
+		"return s.Visible == nil || s.Visible(string(r.key))", "return true",
+		"./cluster/admin", "TestActivityNeedsTheQueryRight"},
+}

@@ -1,0 +1,89 @@
+package mutants
+
+// Each comment states the effect of the mutant on a user.
+var superviseMutants = []mutant{
+	// A rival starts beside a step that the command has left behind.
+	{"release at the command's exit", "cmd/holdfast/internal/supervise/members.go",
+		" && len(members) == 0 }", " }",
+		"./cmd/holdfast/internal/supervise", "TestLeftoverKeepsTheKey"},
+	// The same, if the step was forked between a listing and its parent's exit.
+	{"release after an incomplete listing", "cmd/holdfast/internal/supervise/members.go",
+		"j.complete = len(reaped) == 0 && len(j.children) > 0", "j.complete = true",
+		"./cmd/holdfast/internal/supervise", "TestRelayOfOrphansKeepsTheKey"},
+	// The same, on a kernel without the children file.
+	{"no child is found by its parent", "cmd/holdfast/internal/supervise/tree.go",
+		"pids := t.byParent[parent]", "var pids []int",
+		"./cmd/holdfast/internal/supervise", "TestLeftoversOfAFailureAreKilled"},
+	// The same, under "nohup holdfast lock".
+	{"inherited nohup makes a daemon", "cmd/holdfast/internal/supervise/process.go",
+		" && !jobIgnoredHUP)", ")",
+		"./cmd/holdfast/internal/supervise", "TestInheritedNohupMakesNoDaemon"},
+	// The same, if the command begins with "exec setsid".
+	{"command's own session makes a daemon", "cmd/holdfast/internal/supervise/members.go",
+		"if p.session == j.First {", "if false {",
+		"./cmd/holdfast/internal/supervise", "TestCommandInANewSessionIsNoDaemon"},
+	// The task of a killed rq worker runs beside the next holder.
+	{"SIGKILL leaves a daemon", "cmd/holdfast/internal/supervise/members.go",
+		"j.diedOf(unix.SIGKILL)", "false",
+		"./cmd/holdfast/internal/supervise", "TestKilledCommandLeavesNoDaemon"},
+	// So do the backends of a PostgreSQL that a script has started.
+	{"worker of a failed master is a daemon", "cmd/holdfast/internal/supervise/members.go",
+		"!(f.Worker && failed)", "(failed || true)",
+		"./cmd/holdfast/internal/supervise", "TestWorkerOfAFailedMasterIsNoDaemon"},
+	// A server that forks slowly is killed although it was started with "setsid -f".
+	{"daemon's fork is a worker", "cmd/holdfast/internal/supervise/members.go",
+		"case j.descendsFromDaemon(p):", "case false:",
+		"./cmd/holdfast/internal/supervise", "TestLateForkOfADaemonIsADaemon"},
+	// The logger of a service keeps the key.
+	{"daemon's helper is a member", "cmd/holdfast/internal/supervise/members.go",
+		"if isHelper {", "if isHelper = false; isHelper {",
+		"./cmd/holdfast/internal/supervise", "TestDaemonIsNamedAndLeftAlone"},
+	// A service that an inner lock has started is killed.
+	{"inner lock gives up its daemons", "cmd/holdfast/internal/supervise/watchdog.go",
+		"len(daemons) > 0 && isNested()", "len(daemons) < 0",
+		"./cmd/holdfast/internal/supervise", "TestDaemonOfAnInnerLockOutlastsAFailure"},
+	// A pool's workers lose their tasks at a stop.
+	{"SIGTERM goes to all", "cmd/holdfast/internal/supervise/targets.go",
+		"if chosen || traps ||", "if true || chosen || traps ||",
+		"./cmd/holdfast/internal/supervise", "TestTargetsOfEachKillMode"},
+	// A script's trap runs only after its step.
+	{"step of a trapping shell is spared", "cmd/holdfast/internal/supervise/targets.go",
+		"j.termTargets(child, traps)", "j.termTargets(child, false)",
+		"./cmd/holdfast/internal/supervise", "TestStepOfATrappingShellIsStopped"},
+	// The child of a launcher does not learn of the stop.
+	{"orphan gets no signal", "cmd/holdfast/internal/supervise/stop.go",
+		"j.sparesAllButFirst() && !j.isFirst(member)", "!j.isFirst(member)",
+		"./cmd/holdfast/internal/supervise", "TestSecondStopDoesNotFreeTheKey"},
+	// On a starved host, a process that was started during the first SIGKILL runs on beside the next holder.
+	{"wait after SIGKILL counts from the first", "cmd/holdfast/internal/supervise/job.go",
+		"\t\tj.kill()\n\t\tj.giveUpIfStuck(members)\n", "\t\tj.giveUpIfStuck(members)\n\t\tj.kill()\n",
+		"./cmd/holdfast/internal/supervise", "TestEachProcessGetsSIGKILLBeforeTheRunGivesUp"},
+	// Under timeout(1), a program aborts at its second SIGTERM.
+	{"repeated signal is a new stop", "cmd/holdfast/internal/supervise/stop.go",
+		"j.now-j.LastStopAt < sameStopWindow", "false",
+		"./cmd/holdfast/internal/supervise", "TestSignalsOfOneStop"},
+	// A job that a shutdown has cut short counts as complete.
+	{"exit overtakes the stop signal", "cmd/holdfast/internal/supervise/supervise.go",
+		"\t\tflushSignals()\n", "",
+		"./cmd/holdfast/internal/supervise", "TestStopOnStalledThreadIsNoSuccess"},
+	// The same, after Ctrl-C.
+	{"exit overtakes Ctrl-C", "cmd/holdfast/internal/supervise/watchdog.go",
+		"if w.onTerminal && w.ExitedAt > w.calmAt {", "if false {",
+		"./cmd/holdfast/internal/supervise", "TestCtrlCOnStalledThreadIsNoSuccess"},
+	// The same, if holdfast was suspended and continued.
+	{"watchdog's SIGTERM goes unnoticed", "cmd/holdfast/internal/supervise/supervise.go",
+		"result.Lost = s.ending() || ", "result.Lost = ",
+		"./cmd/holdfast/internal/supervise", "TestCleanExitAtTheWatchdogsSIGTERMIsNoSuccess"},
+	// The same, if the stop has found only a step in the background.
+	{"stopped leftover is a success", "cmd/holdfast/internal/supervise/supervise.go",
+		"if s.StoppedAfterExit && result.Code == 0 {", "if false {",
+		"./cmd/holdfast/internal/supervise", "TestStopOfALeftoverIsNoSuccess"},
+	// The job of a killed holdfast runs on.
+	{"watchdog ignores the supervisor's death", "cmd/holdfast/internal/supervise/watchdog.go",
+		`w.end("the supervisor is gone")`, "w.LeaseEnd = never",
+		"./cmd/holdfast/internal/supervise", "TestSupervisorKilledDuringAStop"},
+	// A rival starts beside the job once the watchdog has been killed.
+	{"supervisor inherits no orphans", "cmd/holdfast/internal/supervise/supervise.go",
+		"r.isSubreaper = becomeSubreaper()", "r.isSubreaper = true",
+		"./cmd/holdfast/internal/supervise", "TestTakeoverKeepsTheJobAndItsExitCode"},
+}
