@@ -64,7 +64,7 @@ func TestClusterGrowsBeyondItsList(t *testing.T) {
 			if s := tn.n.Status(); s.Term != 0 || len(s.Members) != 0 {
 				t.Fatalf("%s bootstrapped a cluster: %+v", id, s)
 			}
-			if ask := c.leaderOfRest(nil).n.Roster(t.Context()).Asking; len(ask) != 1 || ask[0] != (Asker{id, tn.cfg.PeerAddr, false}) {
+			if ask := c.leaderOfRest(nil).n.Roster(t.Context()).Asking; len(ask) != 1 || ask[0] != (PendingJoiner{id, tn.cfg.PeerAddr, false}) {
 				t.Fatalf("pending joiners: %+v", ask)
 			}
 			addr := ""

@@ -86,7 +86,7 @@ func (c *testCluster) staysOutUntilAdded(tn *testNode) {
 		c.t.Fatalf("%s has taken part in the cluster: %+v", id, s)
 	}
 	roster := c.leaderOfRest(tn).n.Roster(c.t.Context())
-	pending := []Asker{{NodeID: id, PeerAddr: tn.cfg.PeerAddr, Removed: true}}
+	pending := []PendingJoiner{{NodeID: id, PeerAddr: tn.cfg.PeerAddr, Removed: true}}
 	if len(roster.Members) != len(members) || !slices.Equal(roster.Asking, pending) {
 		c.t.Fatalf("the leader reports %+v", roster)
 	}

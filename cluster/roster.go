@@ -23,8 +23,8 @@ type MemberState struct {
 	Version               string // program version; empty if the member is too old to report it
 }
 
-// Asker is a pending joiner: a node that has asked to join and is waiting for an operator's approval.
-type Asker struct {
+// PendingJoiner is a node that has asked to join and is waiting for an operator's approval.
+type PendingJoiner struct {
 	NodeID, PeerAddr string
 	Removed          bool // it was a member before
 }
@@ -34,7 +34,7 @@ type Roster struct {
 	Leading     bool // only the leader knows the pending joiners
 	CommitIndex uint64
 	Members     []MemberState
-	Asking      []Asker
+	Asking      []PendingJoiner
 }
 
 // Roster probes all members concurrently, for at most one second.
@@ -83,7 +83,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 	if m := n.membership.Load(); m != nil {
 		roster.Leading = true
 		for _, p := range m.PendingJoiners() {
-			roster.Asking = append(roster.Asking, Asker{NodeID: p.Server.Node, PeerAddr: p.Addr, Removed: p.WasMember})
+			roster.Asking = append(roster.Asking, PendingJoiner{NodeID: p.Server.Node, PeerAddr: p.Addr, Removed: p.WasMember})
 		}
 	}
 	return roster

@@ -45,7 +45,7 @@ func TestClusterOverTLS(t *testing.T) {
 		rotate := func(what string, text []byte) {
 			t.Helper()
 			p.Save("ca", secure.Pair{Cert: text, Key: pair.Key})
-			p.Keeper.Look()
+			p.Reloader.Look()
 			c.grant(what)
 		}
 		rotate("both", append(old, pair.Cert...))
@@ -53,10 +53,10 @@ func TestClusterOverTLS(t *testing.T) {
 		for _, tn := range c.nodes {
 			p.Save(tn.cfg.NodeID, p.Must(next.Node(tn.cfg.NodeID, []string{tn.host()}, time.Hour)))
 		}
-		p.Keeper.Look()
+		p.Reloader.Look()
 		rotate("new", pair.Cert)
 		c.voters(c.nodes...)
-		if p.Keeper.Stale() != 0 {
+		if p.Reloader.Stale() != 0 {
 			t.Error("some files are not in use")
 		}
 	})

@@ -93,7 +93,7 @@ type Config struct {
 	// PlainSecrets accepts secrets sent without TLS from other machines.
 	PlainSecrets bool
 	// Files is the reloader of all ports' certificates. It is used only for metrics and may be nil.
-	Files *secure.Keeper
+	Files *secure.Reloader
 	// Profiles serves the Go runtime's profiles under /debug/pprof/.
 	Profiles bool
 	// ReadyDelay is how long /readyz keeps failing on a follower after the node first became ready.
@@ -326,8 +326,8 @@ func (h *handler) routes() http.Handler {
 // been idle longest or, if none is idle, the one with the oldest request, which may be a request that
 // never completes.
 type connLimit struct {
-	idle   secure.Crowd // new or keep-alive connections
-	active secure.Crowd
+	idle   secure.PendingConns // new or keep-alive connections
+	active secure.PendingConns
 	max    int64
 	open   atomic.Int64
 	hosts  secure.Hosts

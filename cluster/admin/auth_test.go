@@ -32,7 +32,7 @@ func (s *site) setRules(text string) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		s.t.Fatal(err)
 	}
-	access, err := (&secure.Keeper{Log: slog.New(slog.DiscardHandler)}).Access(file)
+	access, err := (&secure.Reloader{Log: slog.New(slog.DiscardHandler)}).Access(file)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestPortWithACA(t *testing.T) {
 		Lapsed: []frontend.Lapsed{{Grant: fsm.Grant{Key: "other"}, At: time.Now()}},
 	}
 	dir := t.TempDir()
-	keeper := &secure.Keeper{Log: slog.New(slog.DiscardHandler)}
+	reloader := &secure.Reloader{Log: slog.New(slog.DiscardHandler)}
 	newCA := func() *secure.CA {
 		ca, err := secure.NewCA("test", time.Hour)
 		if err != nil {
@@ -158,7 +158,7 @@ func TestPortWithACA(t *testing.T) {
 	pair, err := ca.Pair()
 	save("ca", pair, err)
 	pair, err = ca.Node("n1", []string{"127.0.0.1"}, time.Hour)
-	port, err := keeper.Port("admin", save("n1", pair, err), secure.IfGiven, tls.VersionTLS13)
+	port, err := reloader.Port("admin", save("n1", pair, err), secure.IfGiven, tls.VersionTLS13)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,13 +238,13 @@ func TestPortWithACA(t *testing.T) {
 	}
 	pair, err = newCA().Pair()
 	save("ca", pair, err)
-	keeper.Look()
+	reloader.Look()
 	get(ops, "/v1/status", http.StatusUnauthorized)
 	get(ops, "/livez", http.StatusOK)
 }
 
 // clientPort returns a reloader with a certificate for the client port, for the TLS metrics.
-func clientPort(t *testing.T) *secure.Keeper {
+func clientPort(t *testing.T) *secure.Reloader {
 	t.Helper()
 	ca, err := secure.NewCA("test", time.Hour)
 	if err != nil {
@@ -258,9 +258,9 @@ func clientPort(t *testing.T) *secure.Keeper {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keeper := &secure.Keeper{Log: slog.New(slog.DiscardHandler)}
-	if _, err := keeper.Port("client", files, secure.Required, tls.VersionTLS13); err != nil {
+	reloader := &secure.Reloader{Log: slog.New(slog.DiscardHandler)}
+	if _, err := reloader.Port("client", files, secure.Required, tls.VersionTLS13); err != nil {
 		t.Fatal(err)
 	}
-	return keeper
+	return reloader
 }

@@ -34,11 +34,11 @@ type HotKey struct {
 
 // Members is the body of /v1/members: the state that each member reports for itself.
 type Members struct {
-	Node        string        `json:"node"`
-	Leader      string        `json:"leader"`
-	CommitIndex uint64        `json:"commit_index"`
-	Members     []MemberState `json:"members"`
-	Asking      []Asker       `json:"asking"` // pending joiners; only on the leader
+	Node        string          `json:"node"`
+	Leader      string          `json:"leader"`
+	CommitIndex uint64          `json:"commit_index"`
+	Members     []MemberState   `json:"members"`
+	Asking      []PendingJoiner `json:"asking"` // pending joiners; only on the leader
 }
 
 // MemberState is one member.
@@ -54,8 +54,8 @@ type MemberState struct {
 	Version      string `json:"version"` // program version; members differ during an upgrade
 }
 
-// Asker is a pending joiner: a node that has asked to join and waits for an operator to add it.
-type Asker struct {
+// PendingJoiner is a node that has asked to join and waits for an operator to add it.
+type PendingJoiner struct {
 	Node     string `json:"node"`
 	PeerAddr string `json:"peer_addr"`
 	Removed  bool   `json:"removed"` // it was a member before
@@ -106,7 +106,7 @@ func (h *handler) members(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) newMembers(r cluster.Roster) Members {
 	s := h.cfg.Node.Status()
-	res := Members{Node: s.NodeID, Leader: s.LeaderID, CommitIndex: r.CommitIndex, Members: []MemberState{}, Asking: []Asker{}}
+	res := Members{Node: s.NodeID, Leader: s.LeaderID, CommitIndex: r.CommitIndex, Members: []MemberState{}, Asking: []PendingJoiner{}}
 	for _, m := range r.Members {
 		state := MemberState{
 			Member:  Member{m.NodeID, m.Incarnation, m.PeerAddr, m.Voter},
@@ -120,7 +120,7 @@ func (h *handler) newMembers(r cluster.Roster) Members {
 	}
 
 	for _, a := range r.Asking {
-		res.Asking = append(res.Asking, Asker{a.NodeID, a.PeerAddr, a.Removed})
+		res.Asking = append(res.Asking, PendingJoiner{a.NodeID, a.PeerAddr, a.Removed})
 	}
 	return res
 }

@@ -192,7 +192,7 @@ func TestCertificatesOnAPortWithoutCA(t *testing.T) {
 	}
 	client := func(name string) secure.Files { return ours.Save(name, ours.Must(ours.CA.Client(name, time.Hour))) }
 	port := func(name string, files secure.Files) *secure.Port {
-		p, err := ours.Keeper.Port(name, files, secure.Required, tls.VersionTLS13)
+		p, err := ours.Reloader.Port(name, files, secure.Required, tls.VersionTLS13)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -206,7 +206,7 @@ func TestCertificatesOnAPortWithoutCA(t *testing.T) {
 	if err := os.WriteFile(rulesFile, []byte(rules), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	access, err := ours.Keeper.Access(rulesFile)
+	access, err := ours.Reloader.Access(rulesFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,14 +19,14 @@ import (
 func withRules(t *testing.T, rules string, change func(*Config), f func(b *harness, g *rulesFile)) {
 	t.Helper()
 	g := &rulesFile{t: t, path: filepath.Join(t.TempDir(), "access.yaml")}
-	g.keeper.Log = slog.New(slog.NewTextHandler(&g.log, nil))
+	g.reloader.Log = slog.New(slog.NewTextHandler(&g.log, nil))
 	g.write(rules)
-	access, err := g.keeper.Access(g.path)
+	access, err := g.reloader.Access(g.path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	inBubble(t, func(c *Config) {
-		c.Access, c.PlainSecrets, c.Logger = access, true, g.keeper.Log
+		c.Access, c.PlainSecrets, c.Logger = access, true, g.reloader.Log
 		if change != nil {
 			change(c)
 		}
@@ -34,10 +34,10 @@ func withRules(t *testing.T, rules string, change func(*Config), f func(b *harne
 }
 
 type rulesFile struct {
-	t      *testing.T
-	path   string
-	keeper secure.Keeper
-	log    bytes.Buffer // read only while the server is idle
+	t        *testing.T
+	path     string
+	reloader secure.Reloader
+	log      bytes.Buffer // read only while the server is idle
 }
 
 func secretOf(name string) []byte { return []byte("secret of " + name) }
@@ -265,7 +265,7 @@ func TestRulesChangeAppliesToOpenSessions(t *testing.T) {
 		token := kept.next(wire.OpAcquired, 2).Token
 		// billing loses "shared/", and auditor has another secret.
 		g.write("clients: {billing: {secrets: SECRET(billing), acquire: [billing/]}, auditor: {secrets: SECRET(new), query: ['*']}}")
-		g.keeper.Look()
+		g.reloader.Look()
 		cut.wantClosed()
 		kept.send(acquire(3, "shared/x", 0, 5), keep(4, "billing/a", token, 60))
 		if r := kept.next(wire.OpRefused, 3); r.Code != wire.CodeForbidden {
@@ -277,17 +277,17 @@ func TestRulesChangeAppliesToOpenSessions(t *testing.T) {
 		holder.send(acquire(6, "billing/q", 0, 60), acquire(7, "billing/q", 60, 60))
 		holder.next(wire.OpAcquired, 6)
 		g.write("clients: {billing: {secrets: SECRET(billing), acquire: [billing/a]}}")
-		g.keeper.Look()
+		g.reloader.Look()
 		if r := holder.next(wire.OpRefused, 7); r.Code != wire.CodeForbidden {
 			t.Errorf("code %d", r.Code)
 		}
 		// A bad file changes nothing.
 		g.write("clients: {billing: {acquire: {key: 5}}}")
-		g.keeper.Look()
-		g.keeper.Look()
+		g.reloader.Look()
+		g.reloader.Look()
 		kept.send(keep(5, "billing/a", token, 60))
 		kept.next(wire.OpKept, 5)
-		if g.keeper.Stale() != 1 || !strings.Contains(g.log.String(), "the previous version stays in use") {
+		if g.reloader.Stale() != 1 || !strings.Contains(g.log.String(), "the previous version stays in use") {
 			t.Errorf("the invalid file was not reported:\n%s", g.log.String())
 		}
 	})
@@ -301,7 +301,7 @@ func TestRulesChangeWhileTheLogIsSlow(t *testing.T) {
 		p.send(acquire(2, "shared/x", 60, 60))
 		time.Sleep(time.Second)
 		g.write("clients: {billing: {secrets: SECRET(billing), acquire: [billing/]}}")
-		g.keeper.Look()
+		g.reloader.Look()
 		b.log.Set(false, nil)
 		p.next(wire.OpRefused, 2)
 	})
@@ -312,7 +312,7 @@ func TestRulesChangeWhileTheLogIsSlow(t *testing.T) {
 			p.send(acquire(2, "shared/x", 60, 60))
 			time.Sleep(after)
 			g.write("clients: {billing: {secrets: SECRET(billing), acquire: [billing/]}}")
-			g.keeper.Look()
+			g.reloader.Look()
 			b.log.Set(false, nil)
 			p.next(wire.OpRefused, 2)
 		})
@@ -335,7 +335,7 @@ func TestRulesChangeAsALeaseRunsOut(t *testing.T) {
 			})
 		})
 		g.write("clients: {billing: {secrets: SECRET(billing), acquire: [billing/a]}}")
-		g.keeper.Look()
+		g.reloader.Look()
 		p.next(wire.OpRefused, 3)
 		p.next(wire.OpRefused, 4)
 	})

@@ -150,7 +150,7 @@ func TestQuotas(t *testing.T) {
 				other.send(c.request(500 + i))
 			}
 			file.write(quotaRules(c.doubled))
-			file.keeper.Look()
+			file.reloader.Look()
 			fill("after a reload", c.fits)
 			b.takeOver()
 			if c.survivesTerm {
@@ -195,7 +195,7 @@ func TestLeaseQuota(t *testing.T) {
 
 		p.send(acquire(5, "k", 255, 100))
 		file.write(quotaRules("{lease: 10s}"))
-		file.keeper.Look()
+		file.reloader.Look()
 		p.send(keep(6, "k", token, 100)) // the holder keeps its lock
 		p.next(wire.OpKept, 6)
 		p.send(release(7, "k", token))

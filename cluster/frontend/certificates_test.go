@@ -26,7 +26,7 @@ func TestRulesForCertificates(t *testing.T) {
 		authority, err3 := own.Save(dir, "ca")
 		files, err4 := node.Save(dir, "n1")
 		files.CA = authority.Cert
-		port, err5 := (&secure.Keeper{}).Port("client", files, secure.Required, tls.VersionTLS13)
+		port, err5 := (&secure.Reloader{}).Port("client", files, secure.Required, tls.VersionTLS13)
 		if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 			t.Fatal(err)
 		}
@@ -67,13 +67,13 @@ func TestRulesForCertificates(t *testing.T) {
 		late.send(wire.Request{Op: wire.OpPing, Owner: 1})
 		late.next(wire.OpPong, 1)
 		g.write(matrixRules + "  late: {acquire: ['*']}")
-		g.keeper.Look()
+		g.reloader.Look()
 		time.Sleep(time.Hour)
 		late.send(wire.Request{Op: wire.OpPing, Owner: 3})
 		late.next(wire.OpPong, 3)
 
 		g.write("clients: {auditor: {secrets: SECRET(auditor), query: ['*']}}")
-		g.keeper.Look()
+		g.reloader.Look()
 		p.wantClosed()
 		both.send(wire.Request{Op: wire.OpPing, Owner: 3})
 		both.next(wire.OpPong, 3)

@@ -69,7 +69,7 @@ type refusals struct {
 	latest atomic.Pointer[turnedAway]
 
 	// Guarded by Server.mu.
-	open      secure.Crowd
+	open      secure.PendingConns
 	drainedAt time.Duration // monotonic time at which the leaky bucket of allow is empty
 }
 

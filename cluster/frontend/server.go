@@ -65,7 +65,7 @@ type Server struct {
 	hosts     secure.Hosts
 	// unauthenticated holds the sessions that must authenticate and have not done so yet. They are
 	// evicted first when a session limit is reached.
-	unauthenticated secure.Crowd
+	unauthenticated secure.PendingConns
 	lastWarningAt   atomic.Int64 // monotonic time at which allowWarning last returned true
 
 	replyBudget replyBudget

@@ -154,7 +154,7 @@ var simRules = sync.OnceValue(func() *secure.Access {
 	}
 	defer os.Remove(f.Name())
 	_, err = f.WriteString(`clients: {A: {acquire: ["*"]}, B: {acquire: [k1, k2]}}`)
-	rules, loadErr := new(secure.Keeper).Access(f.Name())
+	rules, loadErr := new(secure.Reloader).Access(f.Name())
 	if err := errors.Join(err, f.Close(), loadErr); err != nil {
 		panic(err)
 	}

@@ -19,13 +19,13 @@ import (
 
 // security holds a node's reloaded files.
 type security struct {
-	t      *testing.T
-	dir    string
-	keeper *secure.Keeper
+	t        *testing.T
+	dir      string
+	reloader *secure.Reloader
 }
 
 func newSecurity(t *testing.T) security {
-	return security{t, t.TempDir(), &secure.Keeper{Log: slog.New(slog.DiscardHandler)}}
+	return security{t, t.TempDir(), &secure.Reloader{Log: slog.New(slog.DiscardHandler)}}
 }
 
 func (s security) write(name string, data []byte) string {
@@ -38,7 +38,7 @@ func (s security) write(name string, data []byte) string {
 func (s security) reload() {
 	var running sync.WaitGroup
 	ctx, stop := context.WithCancel(context.Background())
-	running.Go(func() { s.keeper.Run(ctx) })
+	running.Go(func() { s.reloader.Run(ctx) })
 	s.t.Cleanup(func() { stop(); running.Wait() })
 }
 
@@ -50,7 +50,7 @@ func (s security) rules(appSecret string) string {
 
 func (s security) access(c *frontend.Config) {
 	var err error
-	c.Access, err = s.keeper.Access(s.rules("app-secret"))
+	c.Access, err = s.reloader.Access(s.rules("app-secret"))
 	must(s.t, err)
 }
 
@@ -152,7 +152,7 @@ func TestCertificates(t *testing.T) {
 			return secure.Files{Cert: sec.write("cert", p.Cert), Key: sec.write("key", p.Key), CA: sec.write("ca", root.Cert)}
 		}
 		s := newSite(t, sec.access, func(c *frontend.Config) {
-			c.TLS, err = sec.keeper.Port("client", save(ca.Node("n1", []string{"127.0.0.1"}, time.Hour)), secure.Required, tls.VersionTLS13)
+			c.TLS, err = sec.reloader.Port("client", save(ca.Node("n1", []string{"127.0.0.1"}, time.Hour)), secure.Required, tls.VersionTLS13)
 			must(t, err)
 		})
 		s.do("leader", "").want(400, "HTTPS")

@@ -17,7 +17,7 @@ type credentialReport struct {
 // a client that has shown its renewed certificate to another node.
 type clusterCredentials struct {
 	node  string
-	files *secure.Keeper // may be nil
+	files *secure.Reloader // may be nil
 
 	mu       sync.Mutex
 	byMember map[string]credentialReport // the last of each other member, without the clients that files records

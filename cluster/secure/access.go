@@ -101,13 +101,13 @@ func (l *stringList) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// Access loads the rules file at path and reloads it when it changes. The Keeper's ports, except for the peer port,
+// Access loads the rules file at path and reloads it when it changes. The Reloader's ports, except for the peer port,
 // refuse the certificates that it revokes.
-func (k *Keeper) Access(path string) (*Access, error) {
+func (r *Reloader) Access(path string) (*Access, error) {
 	a := &Access{}
-	err := k.add(&fileSet{what: "client access rules", paths: []string{path}, load: a.load})
+	err := r.add(&fileSet{what: "client access rules", paths: []string{path}, load: a.load})
 	if err == nil {
-		k.access.Store(a)
+		r.access.Store(a)
 	}
 	return a, err
 }
@@ -118,7 +118,7 @@ func ParseAccess(text []byte) (*Access, error) {
 	return a, a.load([][]byte{text})
 }
 
-// OnChange sets a function to call, on the Keeper's goroutine, after each reload of the rules.
+// OnChange sets a function to call, on the Reloader's goroutine, after each reload of the rules.
 func (a *Access) OnChange(f func()) { a.onChange.Store(&f) }
 
 func (a *Access) load(files [][]byte) error {

@@ -75,29 +75,29 @@ func TestEmptyRulesFileIsRejected(t *testing.T) {
 		}
 	}
 	write("clients: {a: {acquire: [k]}}")
-	a, err := fx.keeper.Access(path)
+	a, err := fx.reloader.Access(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	write("")
-	fx.keeper.Look()
-	fx.keeper.Look()
-	if !a.May("a", Acquire, []byte("k")) || fx.keeper.Stale() != 1 {
-		t.Errorf("a can no longer acquire k; %d files are stale", fx.keeper.Stale())
+	fx.reloader.Look()
+	fx.reloader.Look()
+	if !a.May("a", Acquire, []byte("k")) || fx.reloader.Stale() != 1 {
+		t.Errorf("a can no longer acquire k; %d files are stale", fx.reloader.Stale())
 	}
 	write("clients: {b: {acquire: [k]}}\n")
-	fx.keeper.Look()
+	fx.reloader.Look()
 	if a.May("a", Acquire, []byte("k")) || !a.May("b", Acquire, []byte("k")) {
 		t.Error("new rules are not used")
 	}
 	write("clients: {}\n")
-	fx.keeper.Look()
+	fx.reloader.Look()
 	if a.May("b", Acquire, []byte("k")) {
 		t.Error("the last client kept its access after removal")
 	}
 	for _, text := range []string{"", "clients:", "# only a comment"} {
 		write(text)
-		if _, err := fx.keeper.Access(path); err == nil {
+		if _, err := fx.reloader.Access(path); err == nil {
 			t.Errorf("a node would start with %q", text)
 		}
 	}
@@ -115,14 +115,14 @@ func TestPartiallyWrittenRules(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i == 0 {
-			a, _ = fx.keeper.Access(path)
+			a, _ = fx.reloader.Access(path)
 		}
-		fx.keeper.Look()
+		fx.reloader.Look()
 		if a.May("guest", Acquire, []byte("orders/42")) || !a.May("guest", Acquire, []byte("orders/guest/1")) {
 			t.Errorf("after %q the guest's permissions changed", text)
 		}
 	}
-	if fx.keeper.Look(); fx.keeper.Stale() != 0 {
+	if fx.reloader.Look(); fx.reloader.Stale() != 0 {
 		t.Error("a file without a final newline was not applied")
 	}
 }

@@ -62,19 +62,19 @@ func (h *Hosts) Add(c net.Conn, n int) int {
 	return n
 }
 
-// Crowd is a FIFO list of pending connections, such as those that have not completed a handshake. When
+// PendingConns is a FIFO list of pending connections, such as those that have not completed a handshake. When
 // there are too many, the caller evicts the oldest. A prompt client thus gets through however many
 // idle connections are opened.
 //
 // A whole fleet can be pending, so every method takes constant time for comparable connections.
-type Crowd struct {
+type PendingConns struct {
 	mu      sync.Mutex
 	all     list.List                   // of *pendingConn, oldest first
 	byHost  map[netip.Addr]*list.List   // the same for each address
 	entries map[net.Conn][]*pendingConn // by keyOf; one for each time that the connection was added
 }
 
-// pendingConn is a connection's entry in the lists of a Crowd.
+// pendingConn is a connection's entry in the lists of PendingConns.
 type pendingConn struct {
 	conn          net.Conn
 	host          netip.Addr
@@ -90,85 +90,85 @@ func keyOf(c net.Conn) net.Conn {
 }
 
 // Enter adds c. It returns the total number of connections and the number from c's address.
-func (w *Crowd) Enter(c net.Conn) (all, sameHost int) {
+func (p *PendingConns) Enter(c net.Conn) (all, sameHost int) {
 	host, isTCP := hostOf(c)
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
-	if w.entries == nil {
-		w.entries = make(map[net.Conn][]*pendingConn)
-		w.byHost = make(map[netip.Addr]*list.List)
+	if p.entries == nil {
+		p.entries = make(map[net.Conn][]*pendingConn)
+		p.byHost = make(map[netip.Addr]*list.List)
 	}
-	ofHost := w.byHost[host]
+	ofHost := p.byHost[host]
 	if ofHost == nil {
 		ofHost = list.New()
-		w.byHost[host] = ofHost
+		p.byHost[host] = ofHost
 	}
 
 	entry := &pendingConn{conn: c, host: host}
-	entry.inAll = w.all.PushBack(entry)
+	entry.inAll = p.all.PushBack(entry)
 	entry.inHost = ofHost.PushBack(entry)
 	key := keyOf(c)
-	w.entries[key] = append(w.entries[key], entry)
+	p.entries[key] = append(p.entries[key], entry)
 
 	// Connections without a TCP address share the list of the zero address, but do not count as one host.
 	if isTCP {
 		sameHost = ofHost.Len()
 	}
-	return w.all.Len(), sameHost
+	return p.all.Len(), sameHost
 }
 
 // Join is Enter without the counts.
-func (w *Crowd) Join(c net.Conn) { w.Enter(c) }
+func (p *PendingConns) Join(c net.Conn) { p.Enter(c) }
 
 // Leave removes c if it is present.
-func (w *Crowd) Leave(c net.Conn) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, entry := range w.entries[keyOf(c)] {
+func (p *PendingConns) Leave(c net.Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, entry := range p.entries[keyOf(c)] {
 		if entry.conn == c {
-			w.remove(entry)
+			p.remove(entry)
 			return
 		}
 	}
 }
 
 // Oldest removes and returns the oldest connection, or nil if there is none.
-func (w *Crowd) Oldest() net.Conn {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.takeFirst(&w.all)
+func (p *PendingConns) Oldest() net.Conn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.takeFirst(&p.all)
 }
 
 // OldestLike is like Oldest, but considers only connections from the same address as c.
-func (w *Crowd) OldestLike(c net.Conn) net.Conn {
+func (p *PendingConns) OldestLike(c net.Conn) net.Conn {
 	host, _ := hostOf(c)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.takeFirst(w.byHost[host])
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.takeFirst(p.byHost[host])
 }
 
-func (w *Crowd) takeFirst(conns *list.List) net.Conn {
+func (p *PendingConns) takeFirst(conns *list.List) net.Conn {
 	if conns == nil || conns.Len() == 0 {
 		return nil
 	}
 	entry := conns.Front().Value.(*pendingConn)
-	w.remove(entry)
+	p.remove(entry)
 	return entry.conn
 }
 
-func (w *Crowd) remove(entry *pendingConn) {
+func (p *PendingConns) remove(entry *pendingConn) {
 	key := keyOf(entry.conn)
-	w.entries[key] = slices.DeleteFunc(w.entries[key], func(p *pendingConn) bool { return p == entry })
-	if len(w.entries[key]) == 0 {
-		delete(w.entries, key)
+	p.entries[key] = slices.DeleteFunc(p.entries[key], func(other *pendingConn) bool { return other == entry })
+	if len(p.entries[key]) == 0 {
+		delete(p.entries, key)
 	}
 
-	w.all.Remove(entry.inAll)
-	ofHost := w.byHost[entry.host]
+	p.all.Remove(entry.inAll)
+	ofHost := p.byHost[entry.host]
 	ofHost.Remove(entry.inHost)
 	if ofHost.Len() == 0 {
-		delete(w.byHost, entry.host)
+		delete(p.byHost, entry.host)
 	}
 }
 

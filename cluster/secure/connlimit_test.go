@@ -15,9 +15,9 @@ type hostConn struct {
 
 func (c *hostConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, c.host)} }
 
-// A Crowd behaves like a slice in order of arrival, and keeps no entry of a connection that has left.
+// PendingConns behaves like a slice in order of arrival, and keeps no entry of a connection that has left.
 func TestCrowd(t *testing.T) {
-	var crowd Crowd
+	var pending PendingConns
 	var conns, model []net.Conn
 	for i := range byte(12) {
 		conns = append(conns, &hostConn{host: i % 3})
@@ -35,28 +35,28 @@ func TestCrowd(t *testing.T) {
 		alike := func(other net.Conn) bool { return other.(*hostConn).host == c.(*hostConn).host }
 		switch random.IntN(5) {
 		case 0:
-			crowd.Leave(c)
+			pending.Leave(c)
 			take(func(other net.Conn) bool { return other == c })
 		case 1:
-			if crowd.Oldest() != take(func(net.Conn) bool { return true }) {
+			if pending.Oldest() != take(func(net.Conn) bool { return true }) {
 				t.Fatalf("step %d: Oldest returned the wrong connection", step)
 			}
 		case 2:
-			if crowd.OldestLike(c) != take(alike) {
+			if pending.OldestLike(c) != take(alike) {
 				t.Fatalf("step %d: OldestLike returned the wrong connection", step)
 			}
 		default:
 			model = append(model, c)
 			others := len(slices.DeleteFunc(slices.Clone(model), alike))
-			if all, sameHost := crowd.Enter(c); all != len(model) || sameHost != all-others {
+			if all, sameHost := pending.Enter(c); all != len(model) || sameHost != all-others {
 				t.Fatalf("step %d: Enter = %d, %d; want %d, %d", step, all, sameHost, len(model), len(model)-others)
 			}
 		}
 	}
 	for _, c := range model {
-		crowd.Leave(c)
+		pending.Leave(c)
 	}
-	if left := crowd.all.Len() + len(crowd.byHost) + len(crowd.entries); left != 0 {
+	if left := pending.all.Len() + len(pending.byHost) + len(pending.entries); left != 0 {
 		t.Errorf("%d entries are left", left)
 	}
 }
@@ -73,13 +73,13 @@ func TestCrowdTakesUncomparableConnections(t *testing.T) {
 		func(host byte) net.Conn { return uncomparableConn{hostConn: &hostConn{host: host}} },
 		func(host byte) net.Conn { return struct{ net.Conn }{uncomparableConn{hostConn: &hostConn{host: host}}} },
 	} {
-		var crowd Crowd
-		crowd.Leave(connFrom(0))
+		var pending PendingConns
+		pending.Leave(connFrom(0))
 		for host := range byte(3) {
-			crowd.Join(connFrom(host))
+			pending.Join(connFrom(host))
 		}
 		var got []string
-		for c := crowd.OldestLike(connFrom(1)); c != nil; c = crowd.Oldest() {
+		for c := pending.OldestLike(connFrom(1)); c != nil; c = pending.Oldest() {
 			got = append(got, c.RemoteAddr().String())
 		}
 		if want := []string{"10.0.0.1:0", "10.0.0.0:0", "10.0.0.2:0"}; !slices.Equal(got, want) {
@@ -108,7 +108,7 @@ func TestLimitsCountFullAddresses(t *testing.T) {
 		open.Enter(from(c.first))
 		refused := !open.Enter(from(c.second))
 
-		var pending Crowd
+		var pending PendingConns
 		pending.Join(from(c.first))
 		evicts := pending.OldestLike(from(c.second)) != nil
 

@@ -30,7 +30,7 @@ func TestDamagedBundleKeepsTheIntactOne(t *testing.T) {
 					spare := fx.must(fx.newCA().Pair()).Cert
 					used := fx.must(fx.ca.Pair()).Cert
 					pair := fx.peerPair(fx.ca, peerHost)
-					p, err := fx.keeper.Port(port, fx.save("node", pair), Required, tls.VersionTLS13)
+					p, err := fx.reloader.Port(port, fx.save("node", pair), Required, tls.VersionTLS13)
 					if err != nil {
 						t.Fatal(err)
 					}

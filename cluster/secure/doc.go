@@ -8,7 +8,7 @@
 //
 // # Reloading
 //
-// [Keeper] reads all certificate and rules files once a second and compares their hashes. This detects
+// [Reloader] reads all certificate and rules files once a second and compares their hashes. This detects
 // a file that is replaced, rewritten in place, or reached through a swapped symlink, as in Kubernetes.
 // A certificate and its key are replaced one at a time, so invalid content is retried a second later
 // before it is logged as an error. While it is invalid, it counts in holdfast_security_files_stale and
@@ -40,7 +40,7 @@
 // An established connection is not closed when its certificate expires. A cluster whose certificates
 // were not renewed keeps working until something has to reconnect. Nodes log warnings during the last
 // fifth of a certificate's lifetime. If the CA expires before the certificate, the CA's expiry counts.
-// [Keeper.Expiries] lists what the status and the metrics report, which includes the clients' certificates.
+// [Reloader.Expiries] lists what the status and the metrics report, which includes the clients' certificates.
 //
 // # Peer authentication
 //

@@ -44,9 +44,9 @@ func TestFilesSavedOnWindows(t *testing.T) {
 			}
 			resave(t, encode, node.CA, node.Cert, node.Key, caller.Cert, caller.Key, rules)
 
-			port, errPort := fx.keeper.Port("client", node, Required, tls.VersionTLS13)
+			port, errPort := fx.reloader.Port("client", node, Required, tls.VersionTLS13)
 			conf, errCaller := Caller(caller)
-			access, errAccess := fx.keeper.Access(rules)
+			access, errAccess := fx.reloader.Access(rules)
 			if err := errors.Join(errPort, errCaller, errAccess); err != nil {
 				t.Fatal(err)
 			}
@@ -68,7 +68,7 @@ func TestUnusableCAFileIsRejected(t *testing.T) {
 		fx := newFixture(t)
 		node := fx.save("node", fx.must(fx.ca.Node("n1", nil, time.Hour)))
 		resave(t, func(string) string { return content }, node.CA)
-		if _, err := fx.keeper.Port("client", node, Required, tls.VersionTLS13); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := fx.reloader.Port("client", node, Required, tls.VersionTLS13); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want an error with %q", content, err, want)
 		}
 	}

@@ -160,14 +160,14 @@ func (e Expiry) moreUrgent(other Expiry) bool {
 
 // Expiries lists the certificates of the ports and their CAs under the node's name, and one certificate of each client:
 // one that is due and has an open connection, or else the one that it has presented last. k may be nil.
-func (k *Keeper) Expiries(node string) []Expiry {
-	if k == nil {
+func (r *Reloader) Expiries(node string) []Expiry {
+	if r == nil {
 		return nil
 	}
 
-	list := k.clients.list(k.access.Load())
+	list := r.clients.list(r.access.Load())
 	var inUse []Expiry
-	for _, p := range k.Ports() {
+	for _, p := range r.Ports() {
 		for _, e := range p.current.Load().expiries {
 			e.Node = node
 			list = append(list, e)
@@ -197,7 +197,7 @@ func (p *Port) dueInUse() (list []Expiry) {
 		addr := c.RemoteAddr().String()
 		host, _, _ := net.SplitHostPort(addr)
 		e.UsedFrom = cmp.Or(host, addr)
-		if e.matters(p.keeper.access.Load()) {
+		if e.matters(p.reloader.access.Load()) {
 			list = append(list, e)
 		}
 	}
@@ -205,10 +205,10 @@ func (p *Port) dueInUse() (list []Expiry) {
 }
 
 // NoteClient records a client's certificate, unless the client has presented another one since. k may be nil.
-func (k *Keeper) NoteClient(e Expiry) {
+func (r *Reloader) NoteClient(e Expiry) {
 	e.UsedFrom = "" // the record outlasts the connection
-	if k != nil && e.matters(k.access.Load()) {
-		k.clients.put(e)
+	if r != nil && e.matters(r.access.Load()) {
+		r.clients.put(e)
 	}
 }
 
@@ -216,7 +216,7 @@ func (k *Keeper) NoteClient(e Expiry) {
 func (p *Port) clientExpiry(c *x509.Certificate) Expiry {
 	e := newExpiry(KindClient, c)
 	e.SeenAt = time.Now().UTC()
-	if old, ok := p.keeper.clients.get(e.Name); ok {
+	if old, ok := p.reloader.clients.get(e.Name); ok {
 		e = e.replacing(old)
 	}
 	return e
@@ -225,7 +225,7 @@ func (p *Port) clientExpiry(c *x509.Certificate) Expiry {
 // noteClient records the verified certificate of a connection.
 func (p *Port) noteClient(e Expiry) {
 	if p.name != peerPort {
-		p.keeper.NoteClient(e)
+		p.reloader.NoteClient(e)
 	}
 }
 

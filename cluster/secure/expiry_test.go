@@ -24,7 +24,7 @@ func runAging(t *testing.T, test func(a aging)) {
 			t.Fatal(err)
 		}
 		a.save("ca", a.must(a.ca.Pair()))
-		if a.port, err = a.keeper.Port("client", a.renewNode(3650*day), Required, tls.VersionTLS13); err != nil {
+		if a.port, err = a.reloader.Port("client", a.renewNode(3650*day), Required, tls.VersionTLS13); err != nil {
 			t.Fatal(err)
 		}
 		test(a)
@@ -33,7 +33,7 @@ func runAging(t *testing.T, test func(a aging)) {
 
 func (a aging) renewNode(life time.Duration) Files {
 	files := a.save("node", a.must(a.ca.Node("n1", nil, life)))
-	a.keeper.Look()
+	a.reloader.Look()
 	return files
 }
 
@@ -54,7 +54,7 @@ func (a aging) dueAfter(wait time.Duration, want string) {
 	a.t.Helper()
 	time.Sleep(wait)
 	var due []string
-	for _, e := range a.keeper.Expiries("n1") {
+	for _, e := range a.reloader.Expiries("n1") {
 		if e.Due(time.Now()) {
 			due = append(due, e.Name)
 		}
@@ -113,14 +113,14 @@ func TestOnlyACAInUseIsDue(t *testing.T) {
 		cas := a.must(a.ca.Pair())
 		cas.Cert = append(cas.Cert, a.must(a.newCA().Pair()).Cert...)
 		a.save("ca", cas)
-		a.keeper.Look()
+		a.reloader.Look()
 		a.dueAfter(3559*day, "")
 		a.dueAfter(2*day, "root")
 	})
 }
 
 func TestClientExpiriesAreBounded(t *testing.T) {
-	var k Keeper
+	var k Reloader
 	for i := range 2 * maxClientExpiries {
 		k.NoteClient(Expiry{Kind: KindClient, Name: fmt.Sprint(i), ExpiresAt: time.Now().Add(day)})
 	}

@@ -29,7 +29,7 @@ func (is Issuers) Listener(ln net.Listener, own *Port) net.Listener {
 	case own != nil:
 		return &optionalListener{Listener: ln, issuers: is, server: own, gate: own.gate}
 	case is.Peer != nil:
-		log := cmp.Or(is.Peer.keeper.Log, slog.Default()).With("port", "admin")
+		log := cmp.Or(is.Peer.reloader.Log, slog.Default()).With("port", "admin")
 		gate := handshake.NewGate(log, runtime.GOMAXPROCS(0))
 		return &optionalListener{Listener: ln, issuers: is, server: is.Peer, gate: gate, allowsPlain: true}
 	}
@@ -48,7 +48,7 @@ func (is Issuers) IsMember(state *tls.ConnectionState, hosts []string) bool {
 	}
 
 	name, _ := NameOf(chain[0]) // a certificate without a name cannot be revoked
-	isRevoked := chain[0].NotBefore.Before(is.Peer.keeper.access.Load().RevokedBefore(name))
+	isRevoked := chain[0].NotBefore.Before(is.Peer.reloader.access.Load().RevokedBefore(name))
 	return !isRevoked && IsNode(chain[0]) && ValidFor(chain[0], hosts) == nil
 }
 

@@ -37,7 +37,7 @@ func (p *Port) checkReplacement(old, next *credentials) error {
 }
 
 func (p *Port) warnOfRefusal(refusal error) {
-	p.keeper.Log.Warn("peers with the same CA file will refuse this node's certificate; replace it or correct that file", "reason", refusal)
+	p.reloader.Log.Warn("peers with the same CA file will refuse this node's certificate; replace it or correct that file", "reason", refusal)
 }
 
 // checkAsPeer makes the checks of a peer on a chain in DER: those when it dials this node, and those when it is dialed.

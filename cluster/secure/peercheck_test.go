@@ -31,7 +31,7 @@ func (fx *fixture) peerPair(ca *CA, hosts string, usages ...x509.ExtKeyUsage) Pa
 
 func (fx *fixture) peerPort(pair Pair) *Port {
 	fx.t.Helper()
-	p, err := fx.keeper.Port("peer", fx.save("node", pair), Required, tls.VersionTLS13)
+	p, err := fx.reloader.Port("peer", fx.save("node", pair), Required, tls.VersionTLS13)
 	if err != nil {
 		fx.t.Fatal(err)
 	}
@@ -51,13 +51,13 @@ func (fx *fixture) trust(cas ...*CA) {
 // wantInUse polls until a failure would be reported, and checks the port's certificate and the number of stale sets.
 func (fx *fixture) wantInUse(p *Port, pair Pair, stale int) {
 	fx.t.Helper()
-	fx.keeper.Look()
-	fx.keeper.Look()
+	fx.reloader.Look()
+	fx.reloader.Look()
 	if !bytes.Equal(p.current.Load().cert.Leaf.Raw, firstBlock(pair.Cert, "CERTIFICATE")) {
 		fx.t.Errorf("another certificate is in use:\n%s", &fx.log)
 	}
-	if fx.keeper.Stale() != stale || len(fx.keeper.Rejections("n1")) != stale {
-		fx.t.Errorf("%d stale and %v rejected, want %d", fx.keeper.Stale(), fx.keeper.Rejections("n1"), stale)
+	if fx.reloader.Stale() != stale || len(fx.reloader.Rejections("n1")) != stale {
+		fx.t.Errorf("%d stale and %v rejected, want %d", fx.reloader.Stale(), fx.reloader.Rejections("n1"), stale)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestPeerCertificateIsKeptOnlyWhileAccepted(t *testing.T) {
 				fx.wantInUse(p, old, 1)
 
 				invalidateOld(fx)
-				fx.keeper.Look()
+				fx.reloader.Look()
 				if !bytes.Equal(p.current.Load().cert.Leaf.Raw, firstBlock(renewed.Cert, "CERTIFICATE")) {
 					t.Error("the old certificate has outlasted the first poll")
 				}

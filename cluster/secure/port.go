@@ -41,11 +41,11 @@ const (
 // peerPort is the name of the port on which the other side is a node, not a client.
 const peerPort = "peer"
 
-// Port holds the reloadable TLS configuration of one of a node's ports. Create it with Keeper.Port.
+// Port holds the reloadable TLS configuration of one of a node's ports. Create it with Reloader.Port.
 type Port struct {
 	name       string
 	files      Files
-	keeper     *Keeper
+	reloader   *Reloader
 	demand     Demand
 	minVersion uint16
 	gate       *handshake.Gate // nil for the peer port
@@ -74,14 +74,14 @@ type credentials struct {
 
 // Port loads a port's TLS files and reloads them when they change. name is the port's name as used in
 // flags, such as "client". minVersion is tls.VersionTLS13 or tls.VersionTLS12.
-func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*Port, error) {
+func (r *Reloader) Port(name string, f Files, demand Demand, minVersion uint16) (*Port, error) {
 	if f.Cert == "" || f.Key == "" {
 		return nil, fmt.Errorf("--%s-tls-cert and --%s-tls-key must be set together", name, name)
 	}
 
-	p := &Port{name: name, files: f, keeper: k, demand: demand, minVersion: minVersion, conns: make(map[*conn]struct{})}
+	p := &Port{name: name, files: f, reloader: r, demand: demand, minVersion: minVersion, conns: make(map[*conn]struct{})}
 	if name != peerPort {
-		p.gate = handshake.NewGate(cmp.Or(k.Log, slog.Default()).With("port", name), runtime.GOMAXPROCS(0))
+		p.gate = handshake.NewGate(cmp.Or(r.Log, slog.Default()).With("port", name), runtime.GOMAXPROCS(0))
 	}
 
 	set := &fileSet{
@@ -91,13 +91,13 @@ func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*
 		loadPart: p.loadPart,
 		onPoll:   p.warnExpiry,
 	}
-	if err := k.add(set); err != nil {
+	if err := r.add(set); err != nil {
 		return nil, err
 	}
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.ports = append(k.ports, p)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ports = append(r.ports, p)
 	return p, nil
 }
 
@@ -191,7 +191,7 @@ func (p *Port) loadCAs(files [][]byte) bool {
 	}
 
 	p.use(next)
-	p.keeper.Log.Info("reloaded the CA file, but not the certificate and key", "port", p.name)
+	p.reloader.Log.Info("reloaded the CA file, but not the certificate and key", "port", p.name)
 	if refusal := p.CheckPeerCertificate(); refusal != nil {
 		p.warnOfRefusal(refusal)
 	}
@@ -206,7 +206,7 @@ func isWithinValidity(c *x509.Certificate) bool {
 // use applies credentials to new connections, and then to the open ones. Handshake relies on that order.
 func (p *Port) use(m *credentials) {
 	if !m.casIntact {
-		cmp.Or(p.keeper.Log, slog.Default()).Warn("ignoring a PEM block of the CA file that is cut off or malformed; write the file again",
+		cmp.Or(p.reloader.Log, slog.Default()).Warn("ignoring a PEM block of the CA file that is cut off or malformed; write the file again",
 			"port", p.name, "file", p.files.CA)
 	}
 	p.current.Store(m)
@@ -334,7 +334,7 @@ func (p *Port) warnExpiry(now time.Time) {
 	if m.earliest != leaf {
 		remedy = "it is a CA certificate: create a new CA and reissue every certificate that the old one signed"
 	}
-	p.keeper.Log.Warn(msg+"; "+remedy, "port", p.name, "certificate", m.earliest.Subject.String(),
+	p.reloader.Log.Warn(msg+"; "+remedy, "port", p.name, "certificate", m.earliest.Subject.String(),
 		"expires", m.earliest.NotAfter.Format(time.RFC3339), "left", left.Round(time.Minute))
 }
 
@@ -370,7 +370,7 @@ func (c *conn) Read(b []byte) (int, error) {
 }
 
 func (c *conn) distrust(reason error) {
-	c.port.keeper.Log.Warn("closing connection: its certificate is no longer trusted",
+	c.port.reloader.Log.Warn("closing connection: its certificate is no longer trusted",
 		"port", c.port.name, "from", c.RemoteAddr().String(), "reason", reason)
 	_ = c.Close()
 }

@@ -21,19 +21,19 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fixture is a directory of certificates and a Keeper that loads them.
+// fixture is a directory of certificates and a Reloader that loads them.
 type fixture struct {
-	t      *testing.T
-	dir    string
-	ca     *CA
-	keeper Keeper
-	log    bytes.Buffer
+	t        *testing.T
+	dir      string
+	ca       *CA
+	reloader Reloader
+	log      bytes.Buffer
 }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	fx := &fixture{t: t, dir: bubble.TempDir(t)}
-	fx.keeper.Log = slog.New(slog.NewTextHandler(&fx.log, nil))
+	fx.reloader.Log = slog.New(slog.NewTextHandler(&fx.log, nil))
 	fx.ca = fx.newCA()
 	fx.save("ca", fx.must(fx.ca.Pair()))
 	return fx
@@ -68,7 +68,7 @@ func (fx *fixture) save(name string, p Pair) Files {
 
 func (fx *fixture) port(demand Demand) *Port {
 	fx.t.Helper()
-	p, err := fx.keeper.Port("client", fx.save("node", fx.must(fx.ca.Node("n1", []string{"127.0.0.1"}, time.Hour))), demand, tls.VersionTLS13)
+	p, err := fx.reloader.Port("client", fx.save("node", fx.must(fx.ca.Node("n1", []string{"127.0.0.1"}, time.Hour))), demand, tls.VersionTLS13)
 	if err != nil {
 		fx.t.Fatal(err)
 	}

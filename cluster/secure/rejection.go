@@ -16,12 +16,12 @@ type Rejection struct {
 
 // Rejections lists the failed reloads under the node's name. Unlike Stale, it omits files that have only just changed,
 // and it never waits for the disk. k may be nil.
-func (k *Keeper) Rejections(node string) (list []Rejection) {
-	if k == nil {
+func (r *Reloader) Rejections(node string) (list []Rejection) {
+	if r == nil {
 		return nil
 	}
 
-	rejected, _ := k.rejected.Load().([]string)
+	rejected, _ := r.rejected.Load().([]string)
 	for _, what := range rejected {
 		list = append(list, Rejection{node, what})
 	}

@@ -21,10 +21,10 @@ import (
 // a swapped symlink, and is cheap because the files are few and small.
 const pollInterval = time.Second
 
-// Keeper reloads certificates and access rules when their files change. If the new content is invalid,
+// Reloader reloads certificates and access rules when their files change. If the new content is invalid,
 // it logs the error once and the previous content stays in use. Set Log before use; no other
 // initialization is needed.
-type Keeper struct {
+type Reloader struct {
 	Log *slog.Logger
 
 	access   atomic.Pointer[Access] // its revocations apply to the ports
@@ -51,7 +51,7 @@ type fileSet struct {
 }
 
 // add loads the files and registers them for reloading. An empty path is read as an empty file.
-func (k *Keeper) add(s *fileSet) error {
+func (r *Reloader) add(s *fileSet) error {
 	if err := redact.CheckPaths(s.paths...); err != nil {
 		return fmt.Errorf("%s: %w", s.what, err)
 	}
@@ -65,19 +65,19 @@ func (k *Keeper) add(s *fileSet) error {
 	}
 	s.lastSum = sum
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.sets = append(k.sets, s)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.sets = append(r.sets, s)
 	return nil
 }
 
 // Run polls the files until ctx is done.
-func (k *Keeper) Run(ctx context.Context) {
+func (r *Reloader) Run(ctx context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 
 	for {
-		k.Look()
+		r.Look()
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -87,14 +87,14 @@ func (k *Keeper) Run(ctx context.Context) {
 }
 
 // Look polls the files once and reloads those that have changed.
-func (k *Keeper) Look() {
+func (r *Reloader) Look() {
 	now := time.Now()
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
 	var rejected []string
-	for _, s := range k.sets {
-		k.reload(s)
+	for _, s := range r.sets {
+		r.reload(s)
 		if s.stale && s.logged {
 			rejected = append(rejected, s.what)
 		}
@@ -102,12 +102,12 @@ func (k *Keeper) Look() {
 			s.onPoll(now)
 		}
 	}
-	k.rejected.Store(rejected)
+	r.rejected.Store(rejected)
 }
 
 // reload applies a set whose content has changed. The files of a set are replaced one at a time, so an
 // error is logged only if it persists until the next poll.
-func (k *Keeper) reload(s *fileSet) {
+func (r *Reloader) reload(s *fileSet) {
 	files, sum, err := s.read()
 	changed := sum != s.lastSum
 	if changed {
@@ -137,14 +137,14 @@ func (k *Keeper) reload(s *fileSet) {
 	switch {
 	case !s.stale:
 		s.inUse = ""
-		for _, p := range k.ports {
+		for _, p := range r.ports {
 			p.closeRevoked()
 		}
-		k.Log.Info("reloaded security files", "what", s.what, "files", strings.Join(s.paths, " "))
+		r.Log.Info("reloaded security files", "what", s.what, "files", strings.Join(s.paths, " "))
 	case !changed && !s.logged:
 		s.logged = true
 		inUse := cmp.Or(s.inUse, "the previous version stays in use")
-		k.Log.Error("failed to reload security files; "+inUse, "what", s.what, "err", err)
+		r.Log.Error("failed to reload security files; "+inUse, "what", s.what, "err", err)
 	}
 }
 
@@ -154,10 +154,10 @@ func endsMidLine(text []byte) bool { return len(text) > 0 && text[len(text)-1] !
 
 // Stale returns the number of file sets whose current content could not be applied, so that an older
 // version is in use.
-func (k *Keeper) Stale() (n int) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, s := range k.sets {
+func (r *Reloader) Stale() (n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range r.sets {
 		if s.stale {
 			n++
 		}
@@ -166,10 +166,10 @@ func (k *Keeper) Stale() (n int) {
 }
 
 // Ports returns the ports created by k.Port.
-func (k *Keeper) Ports() []*Port {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return slices.Clone(k.ports)
+func (r *Reloader) Ports() []*Port {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.ports)
 }
 
 // read returns the files' contents and a hash over them. The text of a read error stands in for the content,

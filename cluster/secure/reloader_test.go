@@ -42,7 +42,7 @@ func TestCAChangeDisconnectsOldClients(t *testing.T) {
 		// to disconnect by itself.
 		next := fx.newCA()
 		fx.save("ca", fx.must(next.Pair()))
-		fx.keeper.Look()
+		fx.reloader.Look()
 		for _, c := range []net.Conn{first, second} {
 			if err := echo(c); err == nil {
 				t.Error("a session outlived the CA of its client")
@@ -89,7 +89,7 @@ func TestExpiredCertificateKeepsItsConnection(t *testing.T) {
 		}
 		<-time.After(time.Until(cert.Leaf.NotAfter) + time.Second)
 		fx.save("node", fx.must(fx.ca.Node("n1", []string{"127.0.0.1"}, time.Hour)))
-		fx.keeper.Look()
+		fx.reloader.Look()
 		if err := echo(c); err != nil {
 			t.Errorf("disconnected by a reload of the node's certificate: %v", err)
 		}
@@ -119,13 +119,13 @@ func TestKubernetesReplacesFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p, err := fx.keeper.Port("client", Files{Cert: filepath.Join(volume, "tls.crt"), Key: filepath.Join(volume, "tls.key")}, Required, tls.VersionTLS13)
+	p, err := fx.reloader.Port("client", Files{Cert: filepath.Join(volume, "tls.crt"), Key: filepath.Join(volume, "tls.key")}, Required, tls.VersionTLS13)
 	if err != nil {
 		t.Fatal(err)
 	}
 	before := p.Expires()
 	publish("..2", fx.must(fx.ca.Node("n1", nil, 2*time.Hour)))
-	fx.keeper.Look()
+	fx.reloader.Look()
 	if got := p.Expires().Sub(before); got < 50*time.Minute {
 		t.Errorf("the certificate in use expires %v later", got)
 	}
@@ -144,15 +144,15 @@ func TestInvalidFilesKeepPreviousVersion(t *testing.T) {
 		if err := os.WriteFile(file, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		fx.keeper.Look()
+		fx.reloader.Look()
 	}
 	write(next.Cert) // without its key
 	if strings.Contains(fx.log.String(), "failed to reload") {
 		t.Errorf("logged an error while the files were being replaced:\n%s", fx.log.String())
 	}
 	fx.save("node", next)
-	fx.keeper.Look()
-	if !p.Expires().After(good) || fx.keeper.Stale() != 0 {
+	fx.reloader.Look()
+	if !p.Expires().After(good) || fx.reloader.Stale() != 0 {
 		t.Fatal("the new pair is not in use")
 	}
 	good = p.Expires()
@@ -161,9 +161,9 @@ func TestInvalidFilesKeepPreviousVersion(t *testing.T) {
 		fx.log.Reset()
 		write(text)
 		for range 3 {
-			fx.keeper.Look()
+			fx.reloader.Look()
 		}
-		if p.Expires() != good || fx.keeper.Stale() != 1 {
+		if p.Expires() != good || fx.reloader.Stale() != 1 {
 			t.Errorf("%s: in use", name)
 		}
 		if n := strings.Count(fx.log.String(), "stays in use"); n != 1 {
@@ -173,17 +173,17 @@ func TestInvalidFilesKeepPreviousVersion(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	fx.keeper.Look()
-	fx.keeper.Look()
+	fx.reloader.Look()
+	fx.reloader.Look()
 	if p.Expires() != good || !strings.Contains(fx.log.String(), "no such file") {
 		t.Errorf("missing file:\n%s", fx.log.String())
 	}
 	write(next.Cert)
-	if fx.keeper.Stale() != 0 {
+	if fx.reloader.Stale() != 0 {
 		t.Error("the restored file is still reported as stale")
 	}
 	// At startup there is no previous version to fall back to.
-	if _, err := fx.keeper.Port("peer", fx.save("late", expired), Required, tls.VersionTLS13); err == nil || !strings.Contains(err.Error(), "expired at") {
+	if _, err := fx.reloader.Port("peer", fx.save("late", expired), Required, tls.VersionTLS13); err == nil || !strings.Contains(err.Error(), "expired at") {
 		t.Errorf("started with an expired certificate: %v", err)
 	}
 }
@@ -199,13 +199,13 @@ func TestCertificateThatIsNotValidYet(t *testing.T) {
 		tmpl.NotBefore, tmpl.ExtKeyUsage = from, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 		fx.save("node", fx.must(fx.ca.issue(tmpl)))
 		for range 3 {
-			fx.keeper.Look()
+			fx.reloader.Look()
 		}
-		if p.Expires() != good || fx.keeper.Stale() != 1 {
+		if p.Expires() != good || fx.reloader.Stale() != 1 {
 			t.Error("the certificate was loaded before it became valid")
 		}
 		time.Sleep(time.Until(from))
-		if fx.keeper.Look(); p.Expires() == good {
+		if fx.reloader.Look(); p.Expires() == good {
 			t.Error("the certificate was not loaded when it became valid")
 		}
 	})
@@ -260,7 +260,7 @@ func TestCAExpiresFirst(t *testing.T) {
 	// The CA file now has the renewed CA, its old certificate and an unrelated CA.
 	other := fx.must(fx.newCA().Pair())
 	fx.save("ca", Pair{Cert: slices.Concat(renew(5*time.Hour).Cert, short.Cert, other.Cert), Key: short.Key})
-	fx.keeper.Look()
+	fx.reloader.Look()
 	if left := time.Until(p.Expires()); left < 50*time.Minute || left > time.Hour {
 		t.Errorf("valid for %v, want its own hour", left)
 	}

@@ -58,7 +58,7 @@ func (a *Access) RevokedBefore(identity string) time.Time {
 // Revoked returns the sorted identities that have a RevokedBefore.
 func (a *Access) Revoked() []string { return slices.Sorted(maps.Keys(a.rules.Load().revoked)) }
 
-// checkRevoked returns an error if the Keeper's access rules revoke the first certificate of a chain. The rules are
+// checkRevoked returns an error if the Reloader's access rules revoke the first certificate of a chain. The rules are
 // about clients, so a mistake in them cannot disconnect the nodes from each other.
 func (p *Port) checkRevoked(chain []*x509.Certificate) error {
 	if len(chain) == 0 || p.name == peerPort {
@@ -66,7 +66,7 @@ func (p *Port) checkRevoked(chain []*x509.Certificate) error {
 	}
 
 	name, _ := NameOf(chain[0]) // a certificate without a name has no rights to revoke
-	revokedBefore := p.keeper.access.Load().RevokedBefore(name)
+	revokedBefore := p.reloader.access.Load().RevokedBefore(name)
 	if chain[0].NotBefore.Before(revokedBefore) {
 		return fmt.Errorf("this certificate of %s is revoked in the access file", name)
 	}

@@ -13,18 +13,18 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
-// setRules has the Keeper load or reload an access file.
+// setRules has the Reloader load or reload an access file.
 func (fx *fixture) setRules(text string) {
 	fx.t.Helper()
 	path := filepath.Join(fx.dir, "access.yaml")
 	err := os.WriteFile(path, []byte(text+"\n"), 0o600)
-	if err == nil && fx.keeper.access.Load() == nil {
-		_, err = fx.keeper.Access(path)
+	if err == nil && fx.reloader.access.Load() == nil {
+		_, err = fx.reloader.Access(path)
 	}
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	fx.keeper.Look()
+	fx.reloader.Look()
 }
 
 // presented returns the state of a connection on which a client has presented a certificate.
@@ -77,7 +77,7 @@ func TestRevocationSparesThePeerPort(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		fx := newFixture(t)
 		files := fx.save("node", fx.must(fx.ca.Node("n1", []string{"127.0.0.1"}, time.Hour)))
-		p, err := fx.keeper.Port(peerPort, files, Required, tls.VersionTLS13)
+		p, err := fx.reloader.Port(peerPort, files, Required, tls.VersionTLS13)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,7 @@ import (
 func init() {
 	seam.VirtualPort = func(port any) *tls.Config {
 		p := port.(*Port)
-		p.gate = handshake.NewGate(p.keeper.Log, 1)
+		p.gate = handshake.NewGate(p.reloader.Log, 1)
 		return p.current.Load().config
 	}
 }

@@ -60,11 +60,11 @@ type Stream struct {
 	isolated atomic.Bool // see Isolate
 
 	claim       atomic.Pointer[Claim]
-	moved       sync.Map      // serverid.Name -> host:port, for servers not at their configured address
-	ready       chan net.Conn // Raft connections that have finished the handshake
-	handshaking secure.Crowd  // connections that have not
-	disconnects chan struct{} // see Disconnects
-	done        chan struct{} // closed by Close
+	moved       sync.Map            // serverid.Name -> host:port, for servers not at their configured address
+	ready       chan net.Conn       // Raft connections that have finished the handshake
+	handshaking secure.PendingConns // connections that have not
+	disconnects chan struct{}       // see Disconnects
+	done        chan struct{}       // closed by Close
 	wg          sync.WaitGroup
 
 	mu     sync.Mutex

@@ -14,10 +14,10 @@ import (
 
 // Issuer issues and loads certificates for a test.
 type Issuer struct {
-	t      *testing.T
-	Dir    string
-	CA     *secure.CA
-	Keeper *secure.Keeper
+	t        *testing.T
+	Dir      string
+	CA       *secure.CA
+	Reloader *secure.Reloader
 }
 
 // New creates a CA in a temporary directory, and a reloader that runs until the test ends.
@@ -27,11 +27,11 @@ func New(t *testing.T, log *slog.Logger) *Issuer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Issuer{t: t, Dir: t.TempDir(), CA: ca, Keeper: &secure.Keeper{Log: log}}
+	p := &Issuer{t: t, Dir: t.TempDir(), CA: ca, Reloader: &secure.Reloader{Log: log}}
 	p.Save("ca", p.Must(ca.Pair()))
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { defer close(done); p.Keeper.Run(ctx) }()
+	go func() { defer close(done); p.Reloader.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
 	return p
 }
@@ -59,7 +59,7 @@ func (p *Issuer) Save(name string, pair secure.Pair) secure.Files {
 // Port returns the TLS configuration of a peer port with a certificate for the given hosts.
 func (p *Issuer) Port(name string, hosts ...string) *secure.Port {
 	p.t.Helper()
-	port, err := p.Keeper.Port("peer", p.Save(name, p.Must(p.CA.Node(name, hosts, time.Hour))), secure.Required, tls.VersionTLS13)
+	port, err := p.Reloader.Port("peer", p.Save(name, p.Must(p.CA.Node(name, hosts, time.Hour))), secure.Required, tls.VersionTLS13)
 	if err != nil {
 		p.t.Fatal(err)
 	}

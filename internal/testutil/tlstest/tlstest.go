@@ -43,7 +43,7 @@ func must[T any](value T, err error) T {
 func Port(t testing.TB) *secure.Port {
 	ca := must(secure.NewCA("test", 24*time.Hour))
 	files := must(must(ca.Node("n1", nil, 24*time.Hour)).Save(t.TempDir(), "n1"))
-	return must((&secure.Keeper{}).Port("client", files, secure.Required, Versions[0]))
+	return must((&secure.Reloader{}).Port("client", files, secure.Required, Versions[0]))
 }
 
 // Client is the client's side of a TLS connection. Close sends no close_notify.

@@ -47,7 +47,7 @@ func (p *pki) secure(n *Node) {
 	pair, err := p.ca.Node(n.ID, []string{n.Host}, certificateLife)
 	check(p.t, err)
 	files, cfg := p.save(n.ID, pair), &n.Config
-	cfg.Admin.Files = &secure.Keeper{Log: cfg.Admin.Logger}
+	cfg.Admin.Files = &secure.Reloader{Log: cfg.Admin.Logger}
 	port := func(name string, demand secure.Demand) *secure.Port {
 		port, err := cfg.Admin.Files.Port(name, files, demand, tls.VersionTLS13)
 		check(p.t, err)

@@ -29,7 +29,7 @@ func exampleAccess(t *testing.T, page, text string) *secure.Access {
 	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	access, err := (&secure.Keeper{Log: slog.New(slog.DiscardHandler)}).Access(file)
+	access, err := (&secure.Reloader{Log: slog.New(slog.DiscardHandler)}).Access(file)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -105,6 +105,6 @@ func localPeerTLS(env *cli.Env) (*secure.Port, error) {
 	if node == nil || !node.PeerTLS.Given() {
 		return nil, nil
 	}
-	files := &secure.Keeper{Log: slog.New(slog.DiscardHandler)}
+	files := &secure.Reloader{Log: slog.New(slog.DiscardHandler)}
 	return files.Port("peer", node.PeerTLS, secure.Required, tls.VersionTLS12)
 }

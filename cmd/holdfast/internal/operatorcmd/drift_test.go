@@ -22,7 +22,7 @@ func accessFiles(t *testing.T, dir string) (tune func(*node.Config), allow func(
 	}
 	tune = func(cfg *node.Config) {
 		allow(cfg.Cluster.NodeID, "a")
-		cfg.Admin.Files = &secure.Keeper{Log: cfg.Admin.Logger}
+		cfg.Admin.Files = &secure.Reloader{Log: cfg.Admin.Logger}
 		var err error
 		if cfg.FrontEnd.Access, err = cfg.Admin.Files.Access(filepath.Join(dir, cfg.Cluster.NodeID)); err != nil {
 			t.Error(err)

@@ -31,7 +31,7 @@ func TestExpiryIsAnnouncedByEveryNode(t *testing.T) {
 		return certcmd.Files(dir, name)
 	}
 	tune := func(cfg *node.Config) {
-		cfg.Admin.Files = &secure.Keeper{Log: cfg.Admin.Logger}
+		cfg.Admin.Files = &secure.Reloader{Log: cfg.Admin.Logger}
 		port, err := cfg.Admin.Files.Port("client", issue(cfg.Cluster.NodeID, year), secure.Required, tls.VersionTLS13)
 		check(err)
 		cfg.FrontEnd.TLS = port

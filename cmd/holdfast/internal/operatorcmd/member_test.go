@@ -78,7 +78,7 @@ func TestUntrustedAddressesAreEscaped(t *testing.T) {
 	const bad = "h:1\nn9\x1b[2J"
 	m := admin.Members{
 		Members: []admin.MemberState{{Member: admin.Member{Node: "n1", PeerAddr: bad}, AdminAddr: bad, Version: bad}, {Member: admin.Member{Node: "n2", PeerAddr: bad}, Problem: bad}},
-		Asking:  []admin.Asker{{Node: "n4", PeerAddr: bad}},
+		Asking:  []admin.PendingJoiner{{Node: "n4", PeerAddr: bad}},
 	}
 	var out, top bytes.Buffer
 	env := cli.New(nil, nil, &out, &out)

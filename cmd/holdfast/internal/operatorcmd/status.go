@@ -188,7 +188,7 @@ func loadExpectedRules(path string) (*secure.Access, error) {
 	if path == "" {
 		return nil, nil
 	}
-	rules, err := new(secure.Keeper).Access(path)
+	rules, err := new(secure.Reloader).Access(path)
 	if err != nil {
 		return nil, exit.Configf("--expect-access: %v", err)
 	}

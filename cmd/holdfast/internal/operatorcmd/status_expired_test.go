@@ -38,7 +38,7 @@ func TestRunbookForTheLeadersExpiredCertificate(t *testing.T) {
 		}
 
 		for _, n := range c.Nodes {
-			n.Config.Admin.Files = &secure.Keeper{Log: n.Config.Admin.Logger}
+			n.Config.Admin.Files = &secure.Reloader{Log: n.Config.Admin.Logger}
 			port, err := n.Config.Admin.Files.Port("peer", issue(n, 24*time.Hour), secure.Required, tls.VersionTLS13)
 			check(err)
 			n.Config.Cluster.PeerTLS = port

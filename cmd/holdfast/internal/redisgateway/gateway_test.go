@@ -128,7 +128,7 @@ func withSecrets(t *testing.T) virtual.Config {
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	check(t, os.WriteFile(rules, fmt.Appendf(nil, "clients:\n  billing: {secrets: [\"sha256:%x\"], acquire: [jobs/]}\n"+
 		"  mail: {secrets: [\"sha256:%x\"], acquire: [jobs/]}\n", sha256.Sum256([]byte("one")), sha256.Sum256([]byte("two"))), 0o600))
-	access, err := (&secure.Keeper{Log: slog.New(slog.DiscardHandler)}).Access(rules)
+	access, err := (&secure.Reloader{Log: slog.New(slog.DiscardHandler)}).Access(rules)
 	check(t, err)
 	return virtual.Config{Nodes: 1, Tune: func(c *node.Config) { c.FrontEnd.Access, c.FrontEnd.PlainSecrets = access, true }}
 }

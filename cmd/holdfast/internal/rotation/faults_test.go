@@ -281,7 +281,7 @@ func TestAdvertisedAddresses(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	written := os.WriteFile(rules, []byte("clients: {a}\n"), 0o600)
-	access, err := new(secure.Keeper).Access(rules)
+	access, err := new(secure.Reloader).Access(rules)
 	if err := errors.Join(written, err); err != nil {
 		t.Fatal(err)
 	}

@@ -165,7 +165,7 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 		Version: env.Version, Logger: log,
 	}
 	scheme := "redis://"
-	reloader := &secure.Keeper{Log: log}
+	reloader := &secure.Reloader{Log: log}
 	if cfg.files.Given() {
 		scheme = "rediss://"
 		if server.TLS, err = reloader.Port("listen", cfg.files, secure.Required, tlsVersions[cfg.minVersion]); err != nil {

@@ -20,7 +20,7 @@ type securityConfig struct {
 	profiles            bool
 	insecure            bool
 
-	reloader  secure.Keeper
+	reloader  secure.Reloader
 	adminPort *secure.Port   // nil = plain HTTP
 	access    *secure.Access // nil = no access control
 }

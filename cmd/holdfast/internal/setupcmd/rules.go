@@ -44,7 +44,7 @@ func loadRules(path string, isNew bool) (*rules, error) {
 	case missing:
 		return nil, exit.Configf("%s is missing: restore it, for example from a node", path)
 	}
-	saved, err := (&secure.Keeper{Log: slog.New(slog.DiscardHandler)}).Access(path)
+	saved, err := (&secure.Reloader{Log: slog.New(slog.DiscardHandler)}).Access(path)
 	if err != nil {
 		return nil, exit.Configf("%v", err)
 	}
