@@ -40,7 +40,10 @@ type job struct {
 	now      time.Duration // when the current step began
 	calmAt   time.Duration // when the last step with a complete listing began
 	activeAt time.Duration // the last start, exit or signal
-	pollCost time.Duration // how long the last step took
+
+	// A step's cost is its CPU time, because a busy machine also delays the cheap ones.
+	cpuAtStep time.Duration    // cpuTime when the current step began
+	stepCosts [2]time.Duration // of the last two steps
 
 	children []process // of this process, as of look
 	complete bool      // children lacks no child of this process
@@ -101,7 +104,7 @@ func (j *job) act() {
 	if j.complete {
 		j.calmAt = j.now
 	}
-	j.pollCost = j.clock() - j.now
+	j.stepCosts = [2]time.Duration{cpuTime() - j.cpuAtStep, j.stepCosts[0]}
 }
 
 func (j *job) keepDeadlines(members []process) {
@@ -202,7 +205,10 @@ func (j *job) orphanLimit() time.Duration {
 func (j *job) nextStep() time.Duration {
 	wait := min(max((j.now-j.activeAt)/4, minPollInterval), maxPollInterval)
 	if !j.killed() {
-		wait = max(wait, min(pollCostFactor*j.pollCost, time.Second))
+		// A long wait can miss a daemon, whose fork then counts as a worker. One costly step, such as the first
+		// listing of all processes, does not show that the job is large.
+		cost := min(j.stepCosts[0], j.stepCosts[1])
+		wait = max(wait, min(pollCostFactor*cost, time.Second))
 	}
 
 	for _, due := range []time.Duration{j.leaseLimit(), j.maxHoldLimit(), j.killTime(), j.halfwayTime(), j.orphanLimit()} {

@@ -45,6 +45,7 @@ func (j *job) remember(p process, change func(*facts)) {
 // look begins a step. It reaps the children that have exited, and lists the others.
 func (j *job) look() {
 	j.now = j.clock()
+	j.cpuAtStep = cpuTime()
 	j.children = nil
 	_, hasChildren := j.reap()
 	j.complete = true

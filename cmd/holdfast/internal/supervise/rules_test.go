@@ -96,3 +96,36 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 		}
 	}
 }
+
+// Polls must be closer together than workerAge, unless the job itself is too large for that.
+func TestOnlyALargeJobIsPolledRarely(t *testing.T) {
+	const cost = time.Second / pollCostFactor
+	compute := func(*time.Duration) {
+		for start := cpuTime(); cpuTime()-start < cost; {
+		}
+	}
+	starve := func(now *time.Duration) { *now += 10 * cost }
+	rest := func(*time.Duration) {}
+
+	for name, c := range map[string]struct {
+		steps  []func(now *time.Duration)
+		isRare bool
+	}{
+		"a costly first step":   {[]func(*time.Duration){compute}, false},
+		"a busy machine":        {[]func(*time.Duration){starve, starve, starve}, false},
+		"a large job":           {[]func(*time.Duration){compute, compute}, true},
+		"a job that has shrunk": {[]func(*time.Duration){compute, compute, rest}, false},
+	} {
+		now := time.Second
+		j := newJob(plan{}, state{LeaseEnd: time.Hour}, false, func() time.Duration { return now })
+		now += time.Minute
+		for _, step := range c.steps {
+			j.look()
+			step(&now)
+			j.act()
+		}
+		if got := j.nextStep(); (got >= workerAge) != c.isRare {
+			t.Errorf("%s: the next poll is in %v", name, got)
+		}
+	}
+}
