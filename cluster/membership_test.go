@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -203,6 +204,31 @@ func TestRemovalThatLosesTheQuorumIsRefused(t *testing.T) {
 			t.Fatalf("the last node: %v", err)
 		}
 	})
+}
+
+// On slow machines, the operator raises the heartbeat timeout. A voter that answers within it counts for the quorum.
+func TestRemovalWaitsForASlowVoter(t *testing.T) {
+	t.Parallel()
+	const heartbeatTimeout = 4 * time.Second
+	for stall, want := range map[time.Duration]error{heartbeatTimeout / 2: nil, 2 * heartbeatTimeout: ErrRefused} {
+		simulate(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			for _, tn := range c.nodes {
+				tn.setHeartbeatTimeout(heartbeatTimeout)
+			}
+			c.start().grant("a")
+			lead := c.leader()
+			others := slices.DeleteFunc(c.running(), func(tn *testNode) bool { return tn == lead })
+			slow, leaving := others[0], others[1]
+
+			c.net.Cut(lead.host(), slow.host())
+			healing := time.AfterFunc(stall, c.net.Heal)
+			defer healing.Stop()
+			if err := lead.n.RemoveMember(t.Context(), leaving.cfg.NodeID); !errors.Is(err, want) {
+				t.Errorf("the other voter stalls for %v: got %v, want %v", stall, err, want)
+			}
+		})
+	}
 }
 
 // A node that lost its disk and moved cannot prove that its old incarnation is gone, so an operator must

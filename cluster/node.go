@@ -297,7 +297,7 @@ func (n *Node) watchTokens(ctx context.Context) {
 // newChanger returns the membership loop for the term that ends with ctx.
 func (n *Node) newChanger(ctx context.Context) *membership.Changer {
 	return membership.NewChanger(ctx, membership.Config{
-		Self: n.id.Self, Listed: n.cfg.peerAddrs(), JoinTimeout: n.cfg.JoinTimeout,
+		Self: n.id.Self, Listed: n.cfg.peerAddrs(), JoinTimeout: n.cfg.JoinTimeout, HeartbeatTimeout: n.cfg.HeartbeatTimeout,
 		Replica: &n.replica, Prober: n.prober, Protocols: n.protocols, Stream: n.stream, Dialer: n.dialer,
 		EverMembers: n.members, Log: n.log, Warnings: &n.warnings,
 	})

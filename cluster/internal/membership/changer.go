@@ -34,6 +34,8 @@ type Config struct {
 	Self        serverid.Name
 	Listed      map[string]string // the peer list, by node ID
 	JoinTimeout time.Duration     // limit for one step of a change
+	// HeartbeatTimeout is the silence that the operator accepts from a working node.
+	HeartbeatTimeout time.Duration
 
 	Replica     *replica.Replica
 	Prober      *peers.Prober
@@ -277,7 +279,9 @@ func (m *Changer) checkQuorumWithout(ctx context.Context, leaving raft.Server, c
 		expected[peer.ID] = name
 	}
 
-	for _, p := range m.cfg.Prober.Each(ctx, ask) {
+	// A refusal is final, so a voter that is slow but that Raft can rely on gets the time to answer.
+	timeout := min(max(peers.ProbeTimeout, m.cfg.HeartbeatTimeout), m.cfg.JoinTimeout)
+	for _, p := range peers.Concurrently(ctx, timeout, ask, m.cfg.Prober.One) {
 		answered := p.Err == nil && p.Resp.Server == expected[p.Peer.ID] // another incarnation does not have its vote
 		if answered && p.Resp.LastIndex+replica.InFlight >= commit {
 			caughtUp++
