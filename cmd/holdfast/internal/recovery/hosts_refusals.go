@@ -81,7 +81,7 @@ func (hostSite) Advice(s Situation) Advice {
 		StartStrays: s.startAdvice,
 		AddVoter:    "is not in cluster.yaml: use the current copy of the setup directory, or add it to peers",
 		Upgrade:     upgradeHosts,
-		Reconfigure: "repeat the command, once holdfast.yaml on that host has the change",
+		Reconfigure: "repeat the command, once that file has the change",
 		Unmark:      func(dir string) string { return "delete the file REVERTED in " + dir },
 	}
 }

@@ -20,6 +20,10 @@ func CheckFile(ctx context.Context, file, user string, staged map[string]string)
 	}
 	c.file = file
 	properties := c.unitProperties(ctx)
+	if err := c.checkServiceExposure(ctx, properties); err != nil {
+		return nil, err
+	}
+
 	warnings = slices.Concat(c.prefixWarnings(), c.grantPauseWarnings(), c.reachabilityWarnings(),
 		c.loopbackNameWarnings(ctx, net.DefaultResolver.LookupIP),
 		sandboxWarnings(properties, file, absolute(c.node.DataDir)))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -91,6 +92,20 @@ func listensOnLoopback(ctx context.Context, lookup lookupFunc, addr string) bool
 	ips, err := lookup(ctx, "ip", host)
 	reachable := slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.IsLoopback() })
 	return err == nil && len(ips) > 0 && !reachable
+}
+
+var insecureInUnit = regexp.MustCompile(`HOLDFAST_INSECURE|--insecure|EnvironmentFiles=\S`)
+
+// UnitMaySetInsecure reports whether the systemd unit with these properties may give its node --insecure.
+func UnitMaySetInsecure(properties string) bool { return insecureInUnit.MatchString(properties) }
+
+// checkServiceExposure is checkExposure for a node that is not this process. Only its unit can show that nothing but
+// the file sets --insecure.
+func (c *serveConfig) checkServiceExposure(ctx context.Context, properties string) error {
+	if !c.isStartedBy(parseUnit(properties)) || UnitMaySetInsecure(properties) {
+		return nil
+	}
+	return c.checkExposure(ctx, net.DefaultResolver.LookupIP)
 }
 
 // CheckExposure returns the error with which "holdfast serve" would refuse these settings because a port lacks

@@ -116,3 +116,21 @@ func TestGatewayLendsNothingUnasked(t *testing.T) {
 		}
 	}
 }
+
+// "holdfast install" refuses an open port only if the unit shows that the node would.
+func TestExposureOfAService(t *testing.T) {
+	const start = "ExecStart={ argv[]=holdfast serve --config /etc/holdfast/holdfast.yaml ; }\n"
+	c := serveConfig{file: "/etc/holdfast/holdfast.yaml", clientAddr: ":7420"}
+	for properties, refused := range map[string]bool{
+		start + "Environment=\nEnvironmentFiles=\n":        true,
+		start + "Environment=HOLDFAST_INSECURE=true\n":     false,
+		start + "EnvironmentFiles=/etc/default/holdfast\n": false,
+		strings.Replace(start, ";", "--insecure ;", 1):     false,
+		strings.Replace(start, "/etc", "/opt", 1):          false,
+		"": false,
+	} {
+		if err := c.checkServiceExposure(t.Context(), properties); (err != nil) != refused {
+			t.Errorf("got %v with the unit %q", err, properties)
+		}
+	}
+}

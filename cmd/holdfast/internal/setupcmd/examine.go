@@ -35,10 +35,11 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 		Hidden: true,
 		Args:   cli.ExactArgs("CLUSTER", "NODE", "DATA-DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			h, err := installedSettings(args[0], args[1])
+			installed, err := installedSettings(args[0], args[1])
 			if err != nil {
 				return err
 			}
+			h := hostReport{Host: installed}
 			h.Running = exec.CommandContext(cmd.Context(), "systemctl", "is-active", "--quiet", "holdfast").Run() == nil
 			base, _ := recovery.SplitDir(cmp.Or(h.DataDir, args[2]))
 			h.Data = examineTree(base)
@@ -47,26 +48,29 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment,EnvironmentFiles,ExecStart").Output()
 			machine, _ := memlimit.Of(os.DirFS("/"))
 			h.MemoryBudget = cmp.Or(h.MemoryBudget, serviceMemoryBudget(string(unit), machine))
-			h.StartProblem = startProblem(cmd.Context(), configDir, string(unit))
+			h.UnitMaySetInsecure = servecmd.UnitMaySetInsecure(string(unit))
+			h.noteStartProblem(cmd.Context(), configDir, "its host's "+configFile) // a push keeps the edits in that file
 			h.Clock = time.Now()
 			return json.NewEncoder(env.Out).Encode(h)
 		},
 	}
 }
 
-// maySetInsecure matches the properties of a unit that may give its node --insecure.
-var maySetInsecure = regexp.MustCompile(`HOLDFAST_INSECURE|--insecure|EnvironmentFiles=\S`)
+// hostReport is the output of "examine-host".
+type hostReport struct {
+	recovery.Host
+	UnitMaySetInsecure bool `json:"unit_may_set_insecure"`
+}
 
-// startProblem returns why a node would refuse the settings in dir, or "" if that is not certain. A push keeps the edits
-// of an installed holdfast.yaml, and replaces any other.
-func startProblem(ctx context.Context, dir, unit string) string {
-	if _, incomplete := readSource(dir); incomplete != nil || maySetInsecure.MatchString(unit) {
-		return ""
+// noteStartProblem records why the host's node would refuse the settings in dir, if that is certain. origin names the
+// file in which to correct them.
+func (h *hostReport) noteStartProblem(ctx context.Context, dir, origin string) {
+	if _, incomplete := readSource(dir); incomplete != nil || h.UnitMaySetInsecure {
+		return
 	}
 	if err := servecmd.CheckExposure(ctx, settings.Sources{File: filepath.Join(dir, configFile)}); err != nil {
-		return exit.OneLine(err)
+		h.StartProblem = "with " + origin + ", " + exit.OneLine(err)
 	}
-	return ""
 }
 
 // serviceMemoryBudget returns the node's default budget, given the properties of its unit, if any, and the machine's memory.

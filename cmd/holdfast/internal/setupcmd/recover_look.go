@@ -74,15 +74,17 @@ func (s *sshSite) readReport(n *recovery.Node, out []byte) error {
 		installed[name], rest, _ = bytes.Cut(rest, separator)
 	}
 
-	var host recovery.Host
+	var host hostReport
 	if err := json.NewDecoder(bytes.NewReader(rest)).Decode(&host); err != nil {
 		return err
 	}
-	next, err := readSource(filepath.Join(s.dir, "nodes", n.ID))
+	nextDir := filepath.Join(s.dir, "nodes", n.ID)
+	next, err := readSource(nextDir)
 	if err != nil {
 		return err
 	}
-	n.Host = &host
+	host.noteStartProblem(s.ctx, nextDir, planFile) // the recovery pushes these settings after it has stopped the node
+	n.Host = &host.Host
 	n.Copy = next.compare(installed)
 	return nil
 }

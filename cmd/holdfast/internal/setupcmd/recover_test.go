@@ -1,6 +1,8 @@
 package setupcmd
 
 import (
+	"bytes"
+	"encoding/json"
 	"io"
 	"os"
 	"os/exec"
@@ -12,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
@@ -114,7 +117,8 @@ func TestReleasedRecoveryIsRecognized(t *testing.T) {
 	}
 }
 
-func TestHostReportsAnOpenPort(t *testing.T) {
+// A recovery stops a node before it pushes cluster.yaml, which may have changed since the last push.
+func TestRecoveryFindsAnOpenPortBeforeItsPush(t *testing.T) {
 	s := newScriptSite(t)
 	const dir = "prod/nodes/n1"
 	secure := s.read(dir + "/holdfast.yaml")
@@ -130,8 +134,14 @@ func TestHostReportsAnOpenPort(t *testing.T) {
 		{open, "EnvironmentFiles=/etc/default/holdfast (ignore_errors=no)\n", false},
 	} {
 		s.check(os.WriteFile(dir+"/holdfast.yaml", []byte(c.config), 0o600))
-		got := startProblem(t.Context(), dir, c.unit)
-		if (got != "") != c.refused || (c.refused && !strings.Contains(got, "the peer port")) {
+		report, err := json.Marshal(hostReport{UnitMaySetInsecure: servecmd.UnitMaySetInsecure(c.unit)})
+		s.check(err)
+		n := recovery.Node{ID: "n1"}
+		site := sshSite{ctx: t.Context(), dir: "prod"}
+		s.check(site.readReport(&n, append(bytes.Repeat([]byte(reportMarker+"\n"), len(comparedFiles)+1), report...)))
+
+		got := n.Host.StartProblem
+		if (got != "") != c.refused || (c.refused && !strings.HasPrefix(got, "with cluster.yaml, the peer port")) {
 			t.Errorf("got %q with the unit %q and:\n%s", got, c.unit, c.config)
 		}
 	}
