@@ -52,7 +52,7 @@ test-race: ## the concurrent ones among those, with the race detector
 		$(RACE_TEST) -skip '^Test[A-L]' ./internal/tests/systemtest || failed=1; \
 		wait $$first && [ -z "$$failed" ]
 test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
-NIGHTLY = test-slips test-drill test-conformance-suite test-jobs test-programs test-bench test-scaling test-mutants test-seeds \
+NIGHTLY = test-slips test-releases test-drill test-conformance-suite test-jobs test-programs test-bench test-scaling test-mutants test-seeds \
 	test-recipes test-redis-libraries test-generated-clients test-bun-deno
 test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
 test-all: test test-race test-integration test-nightly ## all four tiers
@@ -121,6 +121,8 @@ test-generated-clients: build ## HTTP clients from openapi-generator, against a 
 	cd deploy && $(INTEGRATION) -tags $(TAGS),integration,nightly -run TestGeneratedClients ./tests
 test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
 	$(INTEGRATION) -run 'TestRecoverySlips|TestScriptAfterMishaps' ./internal/tests/clustertest -all-slips
+test-releases: build ## the upgrade of a stopped cluster from every release
+	$(INTEGRATION) -run TestUpgradeOfAStoppedCluster ./internal/tests/clustertest -all-releases
 test-drill: build ## a drill with a partition, under 200 jobs
 	$(INTEGRATION) -run TestDrillOnHosts ./internal/tests/clustertest -whole-drill
 SELF_TESTS = ^(TestFaultsAreCaught|TestWithoutFaults)$$

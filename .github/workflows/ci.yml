@@ -41,7 +41,7 @@ jobs:
       fail-fast: false
       matrix:
         targets:
-          - test-slips test-drill test-conformance-suite
+          - test-slips test-releases test-drill test-conformance-suite
           - test-bench test-scaling
           - test-mutants
           - test-seeds
