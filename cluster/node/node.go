@@ -1,6 +1,8 @@
 // Package node assembles one whole node from its parts: Raft and the lock table, the client front end, the
 // HTTP API and the admin server. It leaves to its caller all that belongs to a process: settings, ports,
 // signals and exit codes.
+//
+// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
 package node
 
 import (

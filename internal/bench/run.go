@@ -1,7 +1,5 @@
 // Package bench measures the throughput and acquire latency of lock services. "holdfast bench" and the
 // comparison with other systems in deploy/bench share this code.
-//
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
 package bench
 
 import (

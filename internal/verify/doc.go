@@ -2,8 +2,6 @@
 // correct service could have answered that way. It needs no access to the servers and does not depend
 // on package testing: both the fault tests and "holdfast drill" use it.
 //
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
-//
 // [RunWorkload] runs randomized clients of exclusive locks, semaphores and read/write locks, which add
 // their operations to a [Recorder]. [All] checks the resulting [History]:
 //

@@ -1,7 +1,5 @@
 // Package chart draws line charts with a shared horizontal axis as a self-contained SVG file that
 // follows the viewer's light or dark color scheme.
-//
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
 package chart
 
 import (

@@ -3,8 +3,6 @@
 // failing disk. The binary is built once for each state of the working tree, and kept in the directory
 // holdfast-test of the user's cache. HOLDFAST_TEST_BINARY names a prebuilt one instead (see [Binary]).
 //
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
-//
 // Tests control nodes through [Cluster] and [Node], send raw protocol frames through [Conn], and run
 // commands with [Cluster.CLI]. [StartProxied] adds network faults and [Disk] adds storage faults.
 //

@@ -1,8 +1,6 @@
 // Package proxy is a TCP proxy for fault injection. A Proxy sits in front of one server. It can delay or
 // block traffic, cut a connection after a number of bytes, or reject connections. Faults are set per
 // direction and can change at any time.
-//
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
 package proxy
 
 import (

@@ -1,7 +1,5 @@
 // Package command is the holdfast command line. It assembles the commands, which the packages under
 // cmd/holdfast/internal implement, and derives the help and the reference from them.
-//
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
 package command
 
 import (

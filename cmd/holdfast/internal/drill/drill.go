@@ -1,8 +1,6 @@
 // Package drill injects faults into a running cluster under load and reports what clients observed:
 // how long no lock was granted, how many acquires failed, and whether any guarantee was violated.
 //
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
-//
 // It injects faults through shell commands, so it works with any process manager, and it observes
 // them only as a client: a probe shows whether a node leads, follows or is down, and which process
 // answers.

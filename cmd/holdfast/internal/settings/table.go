@@ -1,8 +1,6 @@
 // Package settings turns one table of settings into command-line flags,
 // environment variables, keys of a YAML file, help texts and documentation.
 //
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
-//
 // Each setting is declared once, with its default and its description. The order of
 // precedence is
 //

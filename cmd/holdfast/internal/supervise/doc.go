@@ -3,8 +3,6 @@
 // Package supervise runs a command while a lock is held, and terminates it before the lock can be
 // granted to another client. It implements "holdfast lock".
 //
-// This package is not designed for other programs: do not build on it (see docs/compatibility.md).
-//
 // # Processes
 //
 // The supervisor calls [Run], and renews the lease. Its child, the watchdog ([RunWatchdog]), starts the command's
