@@ -86,14 +86,9 @@ func (t *Table) Holders(key string, after uint64, limit int) Holders {
 	return page
 }
 
-// Occupancy returns a copy of what the grant rule would count for key at the cluster time now.
-func (t *Table) Occupancy(key string, now time.Duration) Occupancy {
-	return t.OccupancyFor(key, now, MaxHolders)
-}
-
-// OccupancyFor is Occupancy for a caller that will remove at most this many holders from the copy. Its cost
-// depends on that number and not on the key's holders.
-func (t *Table) OccupancyFor(key string, now time.Duration, removals int) Occupancy {
+// Occupancy returns a copy of what the grant rule would count for key at the cluster time now. The caller may remove
+// at most removals holders from the copy. The cost depends on that number and not on the key's holders.
+func (t *Table) Occupancy(key string, now time.Duration, removals int) Occupancy {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if grp := t.groups.m[key]; grp != nil {

@@ -165,7 +165,7 @@ func TestCrowdedKeyLookups(t *testing.T) {
 		if draining := step/500%2 == 1; len(all) > 0 && draining == (rnd.IntN(5) > 0) {
 			gone := all[rnd.IntN(len(all))]
 			op = Op{Kind: KindRelease, Key: "k", Token: gone.Token}
-			whole, part := table.Occupancy("k", 0), table.OccupancyFor("k", 0, 1)
+			whole, part := table.Occupancy("k", 0, MaxHolders), table.Occupancy("k", 0, 1)
 			whole.Remove(gone.Limit)
 			if part.Remove(gone.Limit); part.Len() != whole.Len() || part.smallestLimit() != whole.smallestLimit() || len(part.limits) > 2 {
 				t.Fatalf("step %d: the partial occupancy is %+v, the whole %+v", step, part, whole)

@@ -267,7 +267,7 @@ func compareKey(t *testing.T, table *Table, m *model, key string) {
 			t.Fatalf("%+v by token, %+v by owner, want %+v", byToken, byOwner, g)
 		}
 	}
-	occupancy := table.Occupancy(key, m.clock)
+	occupancy := table.Occupancy(key, m.clock, MaxHolders)
 	for _, limit := range []uint32{1, 2, 3, 6, Unlimited} {
 		if occupancy.Admits(limit) != fits(m.counted(key), limit) {
 			t.Fatalf("%s admits limit %d: %v, with the holders %+v", key, limit, occupancy.Admits(limit), want)

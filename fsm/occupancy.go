@@ -10,7 +10,7 @@ import (
 type Occupancy struct {
 	holders int
 	limits  []limitCount // ascending; callers rarely disagree, so there are few
-	partial bool         // limits omits the highest ones; see Table.OccupancyFor
+	partial bool         // limits omits the highest ones; see Table.Occupancy
 }
 
 type limitCount struct {

@@ -111,14 +111,9 @@ type Due struct {
 }
 
 // Due returns up to limit grants whose deadline is at or before the cluster time now, in no particular
-// order. It omits keys for which skip returns true. skip runs under the table's read lock and must not
-// call methods of the table.
-func (t *Table) Due(now time.Duration, limit int, skip func(key string) bool) []Due {
-	return t.DueGrants(now, limit, func(d Due) bool { return skip != nil && skip(d.Key) })
-}
-
-// DueGrants is like Due, but skip decides about each grant instead of each key, and must not be nil.
-func (t *Table) DueGrants(now time.Duration, limit int, skip func(Due) bool) []Due {
+// order. It omits those for which skip, unless it is nil, returns true. skip runs under the table's read
+// lock and must not call methods of the table.
+func (t *Table) Due(now time.Duration, limit int, skip func(Due) bool) []Due {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 
@@ -132,7 +127,7 @@ func (t *Table) DueGrants(now time.Duration, limit int, skip func(Due) bool) []D
 				continue
 			}
 			d := Due{sh.key(i), sh.rows[i].token}
-			if !skip(d) {
+			if skip == nil || !skip(d) {
 				// The key is a substring of the shard's keys, and would keep all of them in memory.
 				due = append(due, Due{strings.Clone(d.Key), d.Token})
 			}

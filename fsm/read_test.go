@@ -29,7 +29,7 @@ func TestDueHonoursLimitAndSkip(t *testing.T) {
 	// Like the leader's expiry loop: fetch a few at a time and skip those in flight.
 	inFlight := map[string]bool{}
 	for {
-		got := table.Due(now, 7, func(key string) bool { return inFlight[key] })
+		got := table.Due(now, 7, func(d Due) bool { return inFlight[d.Key] })
 		if len(got) > 7 {
 			t.Fatalf("%d for a limit of 7", len(got))
 		}
@@ -98,7 +98,7 @@ func TestConcurrentReads(t *testing.T) {
 			table.ClusterID()
 			table.NextDeadline()
 		},
-		func() { table.Due(table.Clock(), 10, func(key string) bool { return key < "key-0000100" }) },
+		func() { table.Due(table.Clock(), 10, func(d Due) bool { return d.Key < "key-0000100" }) },
 		func() {
 			f := table.Freeze()
 			defer f.Release()

@@ -41,7 +41,7 @@ func (q *sequencer) mayHaveRoom(k *keyState, limit uint32) bool {
 		return true
 	}
 
-	holders := q.table.OccupancyFor(k.key, q.clock.cluster, 0)
+	holders := q.table.Occupancy(k.key, q.clock.cluster, 0)
 	k.vacant = holders.Len() == 0
 	return holders.Admits(limit)
 }
@@ -227,7 +227,7 @@ func (q *sequencer) holdersAfter(k *keyState, ending []*fsm.Op) (holders fsm.Occ
 
 	// Read the occupancy first. A holder that an entry in flight removes meanwhile is then counted until
 	// that entry is resolved, instead of being discounted twice.
-	holders = q.table.OccupancyFor(k.key, q.clock.cluster, len(ending))
+	holders = q.table.Occupancy(k.key, q.clock.cluster, len(ending))
 	q.eachRemoved(ending, func(g fsm.Grant) {
 		holders.Remove(g.Limit)
 		ended++

@@ -25,7 +25,7 @@ func (q *sequencer) expire() {
 	}
 
 	// Skip the grants whose expiry is already pending or in flight.
-	due := q.table.DueGrants(q.clock.cluster, limit, func(d fsm.Due) bool { return q.expiryTokens[d.Token] })
+	due := q.table.Due(q.clock.cluster, limit, func(d fsm.Due) bool { return q.expiryTokens[d.Token] })
 	slices.SortFunc(due, func(a, b fsm.Due) int { return cmp.Compare(a.Token, b.Token) }) // the oldest grant first
 	for _, d := range due {
 		g, _ := q.table.LookupToken(d.Key, d.Token)

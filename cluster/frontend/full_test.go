@@ -102,7 +102,7 @@ func TestRefusalsKeepToTheirRate(t *testing.T) {
 			answered := make(chan struct{}, 3*perSecond)
 			for range cap(answered) {
 				_, server := net.Pipe()
-				b.srv.AttachOrRefuse(server, func(io.ReadWriter, string) { answered <- struct{}{} })
+				b.srv.Attach(server, func(io.ReadWriter, string) { answered <- struct{}{} })
 			}
 			synctest.Wait()
 			if len(answered) != perSecond {

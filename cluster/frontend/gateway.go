@@ -24,42 +24,26 @@ var ErrNoReply = errors.New("the session ended without a reply")
 type Conn struct {
 	sess      *session // stands for the connection in the limits and statistics; it has no reader
 	encrypted bool
-	overLimit error   // why the latest identity may not have this session
-	frames    *[]byte // the buffer of each call's input; a pointer keeps Conn comparable
+	overLimit error  // why the latest identity may not have this session
+	frames    []byte // the buffer of each call's input
 }
 
 // attachedConn hides the type of a gateway's socket, which its session must not read or write.
 type attachedConn struct{ net.Conn }
 
-// Attach admits a TCP connection, over which the gateway runs TLS if Config.TLS is set. It returns nil if
-// the server is closing or a session limit is reached; the caller then closes the connection.
-func (s *Server) Attach(raw net.Conn) *Conn {
-	conn := &attachedConn{raw}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closing || s.reserveSlot(conn) != withinLimits {
-		s.stats.rejected.Add(1)
-		return nil
-	}
-	return s.attach(conn)
-}
-
-// AttachOrRefuse is Attach, except that the server closes a connection that it does not admit. Unless it has too many
-// of those, it first calls answer on another goroutine, to read one request and reply with the reason. The server
-// has put TLS and a deadline on that conn.
-func (s *Server) AttachOrRefuse(raw net.Conn, answer func(conn io.ReadWriter, reason string)) *Conn {
+// Attach admits a TCP connection, over which the gateway runs TLS if Config.TLS is set. If the server is closing or a
+// session limit is reached, Attach returns nil and the server closes the connection. Unless it has too many of those,
+// it first calls answer on another goroutine, to read one request and reply with the reason. The server has put TLS
+// and a deadline on that conn.
+func (s *Server) Attach(raw net.Conn, answer func(conn io.ReadWriter, reason string)) *Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.reserveOrRefuse(raw, answer) {
 		return nil
 	}
-	return s.attach(&attachedConn{raw})
-}
 
-// attach registers a connection that has a slot. The caller holds s.mu.
-func (s *Server) attach(conn *attachedConn) *Conn {
 	s.active.Add(1)
-	return &Conn{sess: s.register(conn), encrypted: s.cfg.TLS != nil, frames: new([]byte)}
+	return &Conn{sess: s.register(&attachedConn{raw}), encrypted: s.cfg.TLS != nil}
 }
 
 // Detach must be called once, when the connection is closed and no call is running.
@@ -103,11 +87,11 @@ func (c *Conn) Authenticate(certified, secret string) (identity string, err erro
 func (c *Conn) Call(ctx context.Context, identity, label string, req *wire.Request, deliver func(*wire.Reply) error) error {
 	// The session reads the same frames as one on a socket: a hello with the label, and then the request.
 	hello := wire.Request{Op: wire.OpHello, Version: wire.Version2, Text: []byte(label)}
-	frames, err := wire.AppendRequest((*c.frames)[:0], &hello)
+	frames, err := wire.AppendRequest(c.frames[:0], &hello)
 	if err != nil {
 		return err
 	}
-	*c.frames, err = wire.AppendRequest(frames, req)
+	c.frames, err = wire.AppendRequest(frames, req)
 	if err != nil {
 		return err
 	}
@@ -117,7 +101,7 @@ func (c *Conn) Call(ctx context.Context, identity, label string, req *wire.Reque
 	}
 
 	c.sess.usedAt.Store(int64(c.sess.srv.mono()))
-	conn := &callConn{from: callAddr(c.sess.addr), frames: *c.frames, ctx: ctx, deliver: deliver, err: ErrNoReply}
+	conn := &callConn{from: callAddr(c.sess.addr), frames: c.frames, ctx: ctx, deliver: deliver, err: ErrNoReply}
 	sess := newSession(c.sess.srv, conn)
 	conn.out = sess.out
 	sess.identity = identity

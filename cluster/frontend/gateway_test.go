@@ -24,7 +24,7 @@ func TestReplyBudgetShedsGatewayCallers(t *testing.T) {
 		}
 		caller, socket := net.Pipe()
 		defer caller.Close()
-		conn := b.srv.Attach(socket)
+		conn := b.srv.Attach(socket, refuseHello)
 		var err error
 		go func() {
 			defer conn.Detach()

@@ -71,7 +71,7 @@ func (f *stubFleet) endEvicted() {
 
 func (f *stubFleet) ordinary(*session) {}
 
-func (f *stubFleet) unauthenticated(s *session) { f.srv.unauthenticated.Join(s.conn) }
+func (f *stubFleet) unauthenticated(s *session) { f.srv.unauthenticated.Enter(s.conn) }
 
 func (f *stubFleet) standby(s *session) {
 	hello := wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner}
@@ -139,7 +139,7 @@ func BenchmarkLimitAuthenticate(b *testing.B) {
 		}
 		conn := newStubConn(0)
 		for b.Loop() {
-			f.srv.unauthenticated.Join(conn)
+			f.srv.unauthenticated.Enter(conn)
 			f.srv.unauthenticated.Leave(conn)
 		}
 	})

@@ -85,7 +85,7 @@ func (s *Server) admit(conn net.Conn) {
 func (s *Server) register(conn net.Conn) *session {
 	mayAuthenticate := s.cfg.Access != nil || (s.cfg.TLS != nil && s.cfg.TLS.Asks())
 	if mayAuthenticate {
-		s.unauthenticated.Join(conn)
+		s.unauthenticated.Enter(conn)
 	}
 
 	sess := newSession(s, conn)
@@ -125,7 +125,7 @@ func (s *Server) reserveSlot(conn net.Conn) connLimit {
 	// Count the connections beyond each limit, including this one. A few may stay as spares until they have
 	// authenticated, and then displace a session of another identity or are refused; see joinPools.
 	host := hostOf(conn.RemoteAddr().String())
-	hostExcess := s.hosts.Add(conn, 1) - s.hosts.Max
+	hostExcess := s.hosts.Add(conn, 1) - s.maxPerHost
 	totalExcess := len(s.sessions) + 1 - s.cfg.MaxSessions
 	hasSpare := hostExcess <= s.pools[host].spare() && totalExcess <= s.pools[allHosts].spare()
 
@@ -144,7 +144,7 @@ func (s *Server) reserveSlot(conn net.Conn) connLimit {
 		return withinLimits
 	}
 
-	s.hosts.Leave(conn)
+	s.hosts.Add(conn, -1)
 	s.noteTurnedAway(limit)
 	if s.allowWarning() {
 		s.log.Warn("refused a connection", "from", conn.RemoteAddr(), "limit", flag, "reason", limit.reason(&s.cfg))

@@ -53,16 +53,17 @@ type Server struct {
 	clocks
 	q *sequencer // owned by run
 
-	inbox     chan *inbound
-	urgent    chan struct{} // signalled when the inbox must not wait for the next entry of renewals
-	results   chan commitResult
-	control   chan func()
-	stop      chan struct{} // closed to stop the sequencer
-	stopOnce  sync.Once
-	stopped   chan struct{} // closed when run has returned
-	inbounds  sync.Pool
-	unhandled atomic.Int64 // requests that are submitted and not yet handled
-	hosts     secure.Hosts
+	inbox      chan *inbound
+	urgent     chan struct{} // signalled when the inbox must not wait for the next entry of renewals
+	results    chan commitResult
+	control    chan func()
+	stop       chan struct{} // closed to stop the sequencer
+	stopOnce   sync.Once
+	stopped    chan struct{} // closed when run has returned
+	inbounds   sync.Pool
+	unhandled  atomic.Int64 // requests that are submitted and not yet handled
+	hosts      secure.Hosts
+	maxPerHost int // MaxSessionsPerAddress, or math.MaxInt if that sets no limit
 	// unauthenticated holds the sessions that must authenticate and have not done so yet. They are
 	// evicted first when a session limit is reached.
 	unauthenticated secure.PendingConns
@@ -115,7 +116,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 		standbys:  make(standbyIndex),
 	}
 	s.cluster, _ = log.(Cluster)
-	s.hosts.Max = cmp.Or(cfg.MaxSessionsPerAddress, math.MaxInt) // shedsHost needs the counts
+	s.maxPerHost = cmp.Or(cfg.MaxSessionsPerAddress, math.MaxInt)
 	s.replyBudget.limit = cfg.maxUnread()
 	s.replyBudget.onExceeded = s.shedSlowReaders
 	s.audience.Backlogged = func() bool { return len(s.inbox) > 0 || s.stats.queue.Load() > int64(cfg.MaxBatchOps) }
@@ -338,7 +339,7 @@ func (s *Server) unregister(sess *session) {
 	s.standbys.remove(sess)
 	s.mu.Unlock()
 
-	s.hosts.Leave(sess.conn)
+	s.hosts.Add(sess.conn, -1)
 	s.unauthenticated.Leave(sess.conn)
 	s.stats.sessions.Add(-1)
 }

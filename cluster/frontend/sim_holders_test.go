@@ -109,7 +109,7 @@ func (c *simChecker) checkWaiters(n *simNode) {
 			c.fail("n%d: acquire %d is still queued after its wait", n.id, w.owner)
 		case w.since < n.ledAt && q.mono < n.ledAt+reconnectTime: // it may be waiting for the others
 		case w == w.key.head:
-			if holders := q.table.Occupancy(w.key.key, q.clock.cluster); holders.Admits(w.limit) {
+			if holders := q.table.Occupancy(w.key.key, q.clock.cluster, 0); holders.Admits(w.limit) {
 				c.fail("n%d: acquire %d is first in the queue of %s and fits, but still waits", n.id, w.owner, w.key.key)
 			}
 		}

@@ -146,7 +146,7 @@ func (s *Server) joinPools(sess *session, identity string) (evict func(), err er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if quota := s.cfg.Access.SessionQuota(identity); s.pools[allHosts].byIdentity[identity].size() >= quota {
+	if quota := s.cfg.Access.Quota(identity).Sessions; s.pools[allHosts].byIdentity[identity].size() >= quota {
 		return nil, fmt.Errorf("this client has as many sessions on this node as it may (its quota of %d sessions in --access-file)", quota)
 	}
 	s.pools.remove(sess) // a secret may replace the identity of a certificate
@@ -155,9 +155,9 @@ func (s *Server) joinPools(sess *session, identity string) (evict func(), err er
 	pool := s.pools[allHosts]
 	maxSize := s.cfg.MaxSessions
 	limit := totalLimit
-	if host := s.pools[hostOf(sess.addr)]; host.size >= s.hosts.Max {
+	if host := s.pools[hostOf(sess.addr)]; host.size >= s.maxPerHost {
 		pool = host
-		maxSize = s.hosts.Max
+		maxSize = s.maxPerHost
 		limit = addressLimit
 	}
 
@@ -222,7 +222,7 @@ func (s *Server) Tenants() (list []activity.Tenant) {
 			Grants:   activity.Use{Used: used.Grants, Quota: quota.Grants},
 			Bytes:    activity.Use{Used: used.Bytes, Quota: quota.Bytes},
 			Waiters:  activity.Use{Quota: quota.Waiters},
-			Sessions: activity.Use{Used: sessions, Quota: s.cfg.Access.SessionQuota(identity)},
+			Sessions: activity.Use{Used: sessions, Quota: quota.Sessions},
 		})
 	}
 

@@ -101,10 +101,10 @@ func TestUnauthenticatedSessionsAreEvicted(t *testing.T) {
 func TestRejectedConnectionEvictsNoOtherAddress(t *testing.T) {
 	from := func(host byte) net.Conn { return addrConn{addr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, host)}} }
 	s := &Server{sessions: map[*session]struct{}{{}: {}}, cfg: Config{MaxSessions: 1}, log: slog.New(slog.DiscardHandler)}
-	s.hosts.Max = 1
+	s.maxPerHost = 1
 	s.hosts.Add(from(1), 1)
 	other := from(2)
-	s.unauthenticated.Join(other)
+	s.unauthenticated.Enter(other)
 	if s.reserveSlot(from(1)) != addressLimit || s.unauthenticated.Oldest() != other {
 		t.Error("a session from another address was evicted")
 	}

@@ -2,7 +2,7 @@
 // decides nothing about locks, permissions or capacity. docs/reference/http-api.md is the manual and
 // openapi.json the machine-readable description; tests compare both with the server.
 //
-//	connection -> frontend.Server.AttachOrRefuse (session limits) -> TLS -> net/http
+//	connection -> frontend.Server.Attach (session limits) -> TLS -> net/http
 //	request    -> origin, route, credentials -> fields -> wire.Request -> frontend.Conn.Call
 //	wire.Reply -> status code and JSON -> flushed to the socket
 //

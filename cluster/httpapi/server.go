@@ -133,7 +133,7 @@ func (l listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		attached := l.s.cfg.Clients.AttachOrRefuse(c, l.s.refuse)
+		attached := l.s.cfg.Clients.Attach(c, l.s.refuse)
 		if attached == nil {
 			continue
 		}

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -51,7 +50,7 @@ type rules struct {
 type client struct {
 	keys  [rightCount][]string // prefixes
 	admin bool
-	quota fullQuota
+	quota Quota
 }
 
 // Proof is the SHA-256 hash of a secret. Nodes store only the hash.
@@ -151,7 +150,7 @@ func parseRules(text []byte) (*rules, error) {
 		return nil, errors.New("the file lists no clients; to deny all clients, write \"clients: {}\"")
 	}
 
-	defaultQuota, err := doc.DefaultQuota.over(fullQuota{noQuota, math.MaxInt})
+	defaultQuota, err := doc.DefaultQuota.over(noQuota)
 	if err != nil {
 		return nil, fmt.Errorf("default-quota: %w", err)
 	}

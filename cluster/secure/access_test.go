@@ -155,27 +155,26 @@ func TestHosts(t *testing.T) {
 	at := func(ip string, port int) net.Conn {
 		return fakeConn{addr: &net.TCPAddr{IP: net.ParseIP(ip), Port: port}}
 	}
-	h := Hosts{Max: 2}
+	var h Hosts
 	for i, tc := range []struct {
-		ip string
-		in bool
+		ip   string
+		open int
 	}{
-		{"10.0.0.1", true}, {"10.0.0.1", true}, {"10.0.0.1", false}, {"::ffff:10.0.0.1", false}, {"10.0.0.2", true},
-		{"2001:db8::1", true}, {"2001:db8::1", true}, {"2001:db8::1", false}, {"2001:db8::2", true},
+		{"10.0.0.1", 1}, {"10.0.0.1", 2}, {"::ffff:10.0.0.1", 3}, {"10.0.0.2", 1},
+		{"2001:db8::1", 1}, {"2001:db8::1", 2}, {"2001:db8::2", 1},
 	} {
-		if got := h.Enter(at(tc.ip, i)); got != tc.in {
+		if got := h.Add(at(tc.ip, i), 1); got != tc.open {
 			t.Errorf("%d, %s: %v", i, tc.ip, got)
 		}
 	}
-	h.Leave(at("10.0.0.1", 99))
-	if !h.Enter(at("10.0.0.1", 100)) {
-		t.Error("Leave did not free a slot")
+	if got := h.Add(at("10.0.0.1", 99), -1); got != 2 {
+		t.Errorf("%d connections are left, want 2", got)
 	}
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
 	for range 5 {
-		if !h.Enter(a) {
+		if h.Add(a, 1) != 0 {
 			t.Error("a connection without an address was counted")
 		}
 	}

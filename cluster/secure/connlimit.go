@@ -4,40 +4,14 @@ import (
 	"container/list"
 	"net"
 	"net/netip"
-	"reflect"
-	"slices"
 	"sync"
 )
 
-// Hosts limits the open connections per remote address, so that one machine cannot use up all of a
-// node's connections. Set Max before use; no other initialization is needed.
+// Hosts counts the open connections per remote address, for limits that keep one machine from using up all of a
+// node's connections. The zero value is ready.
 type Hosts struct {
-	Max int // connections per address; 0 means unlimited
-
 	mu   sync.Mutex
 	open map[netip.Addr]int
-}
-
-// Enter counts a new connection. It returns false, without counting it, if its address is at the
-// limit.
-func (h *Hosts) Enter(c net.Conn) bool {
-	if h.Max <= 0 {
-		return true
-	}
-
-	open := h.Add(c, 1)
-	if open > h.Max {
-		h.Add(c, -1)
-		return false
-	}
-	return true
-}
-
-// Leave releases a connection that Enter admitted.
-func (h *Hosts) Leave(c net.Conn) {
-	if h.Max > 0 {
-		h.Add(c, -1)
-	}
 }
 
 // Add adds n to the count for c's remote address and returns the new count. It returns 0 for a
@@ -66,12 +40,12 @@ func (h *Hosts) Add(c net.Conn, n int) int {
 // there are too many, the caller evicts the oldest. A prompt client thus gets through however many
 // idle connections are opened.
 //
-// A whole fleet can be pending, so every method takes constant time for comparable connections.
+// A whole fleet can be pending, so every method takes constant time.
 type PendingConns struct {
 	mu      sync.Mutex
-	all     list.List                   // of *pendingConn, oldest first
-	byHost  map[netip.Addr]*list.List   // the same for each address
-	entries map[net.Conn][]*pendingConn // by keyOf; one for each time that the connection was added
+	all     list.List                 // of *pendingConn, oldest first
+	byHost  map[netip.Addr]*list.List // the same for each address
+	entries map[net.Conn]*pendingConn
 }
 
 // pendingConn is a connection's entry in the lists of PendingConns.
@@ -81,23 +55,19 @@ type pendingConn struct {
 	inAll, inHost *list.Element
 }
 
-// keyOf returns c, or nil if c is not comparable and would cause a panic as a map key.
-func keyOf(c net.Conn) net.Conn {
-	if !reflect.ValueOf(c).Comparable() {
-		return nil
-	}
-	return c
-}
-
-// Enter adds c. It returns the total number of connections and the number from c's address.
+// Enter adds c as the newest connection, or moves it there. It returns the total number of connections and the number
+// from c's address.
 func (p *PendingConns) Enter(c net.Conn) (all, sameHost int) {
 	host, isTCP := hostOf(c)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if p.entries == nil {
-		p.entries = make(map[net.Conn][]*pendingConn)
+		p.entries = make(map[net.Conn]*pendingConn)
 		p.byHost = make(map[netip.Addr]*list.List)
+	}
+	if earlier := p.entries[c]; earlier != nil {
+		p.remove(earlier)
 	}
 	ofHost := p.byHost[host]
 	if ofHost == nil {
@@ -108,8 +78,7 @@ func (p *PendingConns) Enter(c net.Conn) (all, sameHost int) {
 	entry := &pendingConn{conn: c, host: host}
 	entry.inAll = p.all.PushBack(entry)
 	entry.inHost = ofHost.PushBack(entry)
-	key := keyOf(c)
-	p.entries[key] = append(p.entries[key], entry)
+	p.entries[c] = entry
 
 	// Connections without a TCP address share the list of the zero address, but do not count as one host.
 	if isTCP {
@@ -118,18 +87,12 @@ func (p *PendingConns) Enter(c net.Conn) (all, sameHost int) {
 	return p.all.Len(), sameHost
 }
 
-// Join is Enter without the counts.
-func (p *PendingConns) Join(c net.Conn) { p.Enter(c) }
-
 // Leave removes c if it is present.
 func (p *PendingConns) Leave(c net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, entry := range p.entries[keyOf(c)] {
-		if entry.conn == c {
-			p.remove(entry)
-			return
-		}
+	if entry := p.entries[c]; entry != nil {
+		p.remove(entry)
 	}
 }
 
@@ -158,12 +121,7 @@ func (p *PendingConns) takeFirst(conns *list.List) net.Conn {
 }
 
 func (p *PendingConns) remove(entry *pendingConn) {
-	key := keyOf(entry.conn)
-	p.entries[key] = slices.DeleteFunc(p.entries[key], func(other *pendingConn) bool { return other == entry })
-	if len(p.entries[key]) == 0 {
-		delete(p.entries, key)
-	}
-
+	delete(p.entries, entry.conn)
 	p.all.Remove(entry.inAll)
 	ofHost := p.byHost[entry.host]
 	ofHost.Remove(entry.inHost)

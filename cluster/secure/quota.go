@@ -15,39 +15,24 @@ import (
 
 // Quota limits what one identity may take up. A field without a limit has its type's highest value.
 type Quota struct {
-	Grants  int
-	Bytes   int // of its grants, waiters and watchers
-	Waiters int
-	Lease   time.Duration // the longest lease or delayed release
+	Grants   int
+	Bytes    int // of its grants, waiters and watchers
+	Waiters  int
+	Lease    time.Duration // the longest lease or delayed release
+	Sessions int           // on each node
 }
 
-var noQuota = Quota{Grants: math.MaxInt, Bytes: math.MaxInt, Waiters: math.MaxInt, Lease: math.MaxInt64}
+var noQuota = Quota{Grants: math.MaxInt, Bytes: math.MaxInt, Waiters: math.MaxInt, Lease: math.MaxInt64, Sessions: math.MaxInt}
 
 // Quota returns the limits of an identity. There are none without an access file, or for an identity that
 // it does not list, which may do nothing anyway.
 func (a *Access) Quota(identity string) Quota {
 	if a != nil {
 		if c := a.rules.Load().clients[identity]; c != nil {
-			return c.quota.Quota
+			return c.quota
 		}
 	}
 	return noQuota
-}
-
-// fullQuota adds the limits for which Quota, a released type, has no field.
-type fullQuota struct {
-	Quota
-	sessions int // on each node
-}
-
-// SessionQuota returns how many sessions an identity may have on each node, or math.MaxInt if there is no limit.
-func (a *Access) SessionQuota(identity string) int {
-	if a != nil {
-		if c := a.rules.Load().clients[identity]; c != nil {
-			return c.quota.sessions
-		}
-	}
-	return math.MaxInt
 }
 
 // quotaDoc is the YAML schema of a quota. A key that is left out inherits its value.
@@ -60,12 +45,12 @@ type quotaDoc struct {
 }
 
 // over returns q with the limits that d sets.
-func (d *quotaDoc) over(q fullQuota) (fullQuota, error) {
+func (d *quotaDoc) over(q Quota) (Quota, error) {
 	for _, err := range []error{
 		parseLimit(&q.Grants, noQuota.Grants, &d.Grants, parseCount, "grants must be a number such as 10000"),
 		parseLimit(&q.Bytes, noQuota.Bytes, &d.Bytes, bytesize.Parse, "bytes must be a size such as 16MiB"),
 		parseLimit(&q.Waiters, noQuota.Waiters, &d.Waiters, parseCount, "waiters must be a number such as 1000"),
-		parseLimit(&q.sessions, math.MaxInt, &d.Sessions, parseCount, "sessions must be a number such as 500"),
+		parseLimit(&q.Sessions, noQuota.Sessions, &d.Sessions, parseCount, "sessions must be a number such as 500"),
 		parseLimit(&q.Lease, noQuota.Lease, &d.Lease, parseLease, "lease must be a duration of 1s or more, such as 10m"),
 	} {
 		if err != nil {

@@ -14,15 +14,15 @@ default-quota: {grants: &n 10_000, bytes: 16 MiB, lease: 10m}
 clients:
   plain: {acquire: a/}
   big: {quota: {grants: 1e+06, bytes: Unlimited, waiters: *n}}
-  brief: {quota: {waiters: 0, lease: 30}}
+  brief: {quota: {waiters: 0, lease: 30, sessions: 5}}
 `)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for identity, want := range map[string]Quota{
-		"plain": {10_000, 16 << 20, math.MaxInt, 10 * time.Minute},
-		"big":   {1_000_000, math.MaxInt, 10_000, 10 * time.Minute},
-		"brief": {10_000, 16 << 20, 0, 30 * time.Second},
+		"plain": {10_000, 16 << 20, math.MaxInt, 10 * time.Minute, math.MaxInt},
+		"big":   {1_000_000, math.MaxInt, 10_000, 10 * time.Minute, math.MaxInt},
+		"brief": {10_000, 16 << 20, 0, 30 * time.Second, 5},
 	} {
 		if got := a.Quota(identity); got != want {
 			t.Errorf("%s: %+v, want %+v", identity, got, want)

@@ -46,7 +46,7 @@ func digest(r *rules) string {
 	for name, c := range r.clients {
 		q := c.quota
 		lines = append(lines, fmt.Sprintf("%q {[[] [] []] %t {{%d %d %d %d} %d}}",
-			name, c.admin, q.Grants, q.Bytes, q.Waiters, q.Lease.Nanoseconds(), q.sessions))
+			name, c.admin, q.Grants, q.Bytes, q.Waiters, q.Lease.Nanoseconds(), q.Sessions))
 		for i, right := range []Right{Acquire, Query, Break} {
 			lines = append(lines, fmt.Sprintf("%q %d %q", name, i, shortestPrefixes(c.keys[right])))
 		}

@@ -7,11 +7,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// Holdfast returns Lockers that use a holdfast cluster through the Go client.
-func Holdfast(cl *client.Client) func(int) Locker { return HoldfastWith(cl) }
-
-// HoldfastWith is Holdfast with options for every acquire, such as a limit.
-func HoldfastWith(cl *client.Client, opts ...client.AcquireOption) func(int) Locker {
+// Holdfast returns Lockers that use a holdfast cluster through the Go client. opts apply to every acquire.
+func Holdfast(cl *client.Client, opts ...client.AcquireOption) func(int) Locker {
 	opts = append([]client.AcquireOption{client.WithWait(client.MaxWait)}, opts...)
 	return func(int) Locker {
 		h := &holdfast{cl: cl, opts: opts}

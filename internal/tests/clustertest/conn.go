@@ -35,12 +35,6 @@ func (r Reply) String() string { return fmt.Sprintf("%c %d", r.Op, r.Owner) }
 // replyWait is the timeout for a reply that should be immediate.
 const replyWait = 10 * time.Second
 
-// Dial opens a session.
-func Dial(t testing.TB, addr string) *Conn {
-	t.Helper()
-	return mustDial(t, addr, nil)
-}
-
 func mustDial(t testing.TB, addr string, cfg *tls.Config) *Conn {
 	t.Helper()
 	c, err := dial(t, addr, cfg)

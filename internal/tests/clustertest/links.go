@@ -65,9 +65,6 @@ func (n *Node) peerAddr() string {
 	return n.via.peer.Addr()
 }
 
-// ClientProxy returns the proxy in front of the node's client port.
-func (n *Node) ClientProxy() *proxy.Proxy { return n.via.client }
-
 // ClientLink returns the link that carries the node's client connections.
 func (n *Node) ClientLink() *proxy.Link { return n.via.client.Link("") }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -89,11 +90,11 @@ func TestClusterNameWithOldNodes(t *testing.T) {
 		code  int
 		text  string
 	}{
-		{"--admin-endpoints " + staging.admin + " --cluster-name prod", ExitRefused, "belongs to cluster staging"},
-		{"--admin-endpoints " + staging.admin + "," + prod.admin, ExitRefused, "list only one cluster in --admin-endpoints, or select it"},
-		{"--admin-endpoints " + twin.admin + "," + prod.admin + " --cluster-name prod", ExitRefused, "list only one cluster in --admin-endpoints; if these nodes should be one"},
-		{"--admin-endpoints " + staging.admin + "," + prod.admin + " --cluster-name prod", ExitOK, "done (cluster prod)\n"},
-		{"--admin-endpoints " + prod.admin + " -o json", ExitOK, `"cluster": "prod"`},
+		{"--admin-endpoints " + staging.admin + " --cluster-name prod", exit.Refused, "belongs to cluster staging"},
+		{"--admin-endpoints " + staging.admin + "," + prod.admin, exit.Refused, "list only one cluster in --admin-endpoints, or select it"},
+		{"--admin-endpoints " + twin.admin + "," + prod.admin + " --cluster-name prod", exit.Refused, "list only one cluster in --admin-endpoints; if these nodes should be one"},
+		{"--admin-endpoints " + staging.admin + "," + prod.admin + " --cluster-name prod", exit.OK, "done (cluster prod)\n"},
+		{"--admin-endpoints " + prod.admin + " -o json", exit.OK, `"cluster": "prod"`},
 	} {
 		if code, out, errs := runAdmin(t, "leader transfer "+c.flags); code != c.code || !strings.Contains(out+errs, c.text) {
 			t.Errorf("%s: exit code %d, %q; want %d, %q", c.flags, code, out+errs, c.code, c.text)
@@ -160,7 +161,7 @@ func TestJoinAcceptsEveryAddressForm(t *testing.T) {
 			var out bytes.Buffer
 			args := strings.Fields("member " + verb + " n4 " + addr + " --admin-endpoints " + srv.URL)
 			code := Run(t.Context(), args, nil, Streams{Out: &out, Err: &out})
-			if code != ExitOK || !strings.HasPrefix(out.String(), done) {
+			if code != exit.OK || !strings.HasPrefix(out.String(), done) {
 				t.Fatalf("%s %q: exit code %d: %s", verb, addr, code, &out)
 			}
 			if got := <-sent; got != want {

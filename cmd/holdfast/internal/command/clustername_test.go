@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -62,12 +63,12 @@ func TestClusterNameWithVersion1Leader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for command, want := range map[string]int{
-				"lock k --wait 0s": ExitTimeout, "acquire k --lease 15s --wait 0s": ExitTimeout, "keep k 1": ExitNotHeld, "release k 1": ExitNotHeld,
-				"query k": ExitNotHeld, "bench --clients 1 --warmup 0s": ExitRefused,
+				"lock k --wait 0s": exit.Timeout, "acquire k --lease 15s --wait 0s": exit.Timeout, "keep k 1": exit.NotHeld, "release k 1": exit.NotHeld,
+				"query k": exit.NotHeld, "bench --clients 1 --warmup 0s": exit.Refused,
 			} {
 				if c.refusal != "" {
-					want = ExitRefused
-				} else if want == ExitRefused {
+					want = exit.Refused
+				} else if want == exit.Refused {
 					continue // a run takes too long
 				}
 				var requests atomic.Int64

@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 )
 
 // Every setting of these commands that takes a file or an address is tried, so that a new one is covered too.
 func TestErrorsOmitPastedSecrets(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if code, _, stderr := runAdmin(t, "certs . --peers n1=127.0.0.1"); code != ExitOK {
+	if code, _, stderr := runAdmin(t, "certs . --peers n1=127.0.0.1"); code != exit.OK {
 		t.Fatal(stderr)
 	}
 	environ := []string{
@@ -63,7 +64,7 @@ func TestErrorsOmitPastedSecrets(t *testing.T) {
 				args := append(strings.Fields(line), "--"+setting.Name+"="+value)
 				code := Run(t.Context(), args, environ, Streams{Out: &out, Err: &out})
 				leaks := strings.Contains(out.String(), secret) || strings.Contains(out.String(), "SECRET")
-				if code == ExitOK || leaks || !strings.Contains(out.String(), want) {
+				if code == exit.OK || leaks || !strings.Contains(out.String(), want) {
 					t.Errorf("%q: exit code %d: %s", args, code, &out)
 				}
 			}
@@ -76,7 +77,7 @@ func TestErrorsOmitPasswordsInNodeAddresses(t *testing.T) {
 	for _, start := range []string{"certs certs --peers ", "setup prod --peers n1=", "drill --nodes n1="} {
 		for _, address := range []string{"user:PASSWORD@127.0.0.1", "tcp://user:PASSWORDx=@127.0.0.1:1", "user:PASSWORD,x@127.0.0.1"} {
 			code, _, stderr := runAdmin(t, start+address)
-			if code != ExitUsage || strings.Contains(stderr, "PASSWORD") || !strings.Contains(stderr, "...@") {
+			if code != exit.Usage || strings.Contains(stderr, "PASSWORD") || !strings.Contains(stderr, "...@") {
 				t.Errorf("%s: exit code %d: %s", start+address, code, stderr)
 			}
 		}

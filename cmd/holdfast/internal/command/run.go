@@ -17,24 +17,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 )
 
-// Exit codes. Those from 64 to 78 loosely follow sysexits.h.
-const (
-	ExitOK            = exit.OK
-	ExitNotHeld       = exit.NotHeld
-	ExitUsage         = exit.Usage
-	ExitUnavailable   = exit.Unavailable
-	ExitFailed        = exit.Failed
-	ExitBusy          = exit.Busy
-	ExitLost          = exit.Lost
-	ExitTimeout       = exit.Timeout
-	ExitIndeterminate = exit.Indeterminate
-	ExitRefused       = exit.Refused
-	ExitConfig        = exit.Config
-	ExitCannotRun     = exit.CannotRun
-	ExitNotFound      = exit.NotFound
-	ExitSignal        = exit.Signal // plus the signal's number
-)
-
 // Streams are a command's standard input, output and error. Tests substitute their own.
 type Streams struct {
 	In       *os.File

@@ -48,12 +48,9 @@ func TestSecurityDocument(t *testing.T) {
 
 func TestExampleQuotaOverridesTheDefault(t *testing.T) {
 	access := exampleAccess(t, "security.md", "default-quota:")
-	want := secure.Quota{Grants: 200000, Bytes: 64 << 20, Waiters: 1000, Lease: math.MaxInt64}
+	want := secure.Quota{Grants: 200000, Bytes: 64 << 20, Waiters: 1000, Lease: math.MaxInt64, Sessions: 500}
 	if got := access.Quota("billing"); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
-	}
-	if got := access.SessionQuota("billing"); got != 500 {
-		t.Errorf("got %d sessions, want 500", got)
 	}
 }
 

@@ -206,7 +206,7 @@ func connectCallers(ctx context.Context, c *benchConfig) (locker func(int) bench
 		return c.dialer.Dial(ctx, client.WithSessions(c.sessions/n))
 	})
 	opts, _ := c.kind()
-	return func(i int) bench.Locker { return bench.HoldfastWith(clients[i%n], opts...)(i) }, closeAll, err
+	return func(i int) bench.Locker { return bench.Holdfast(clients[i%n], opts...)(i) }, closeAll, err
 }
 
 func runBench(ctx context.Context, env *cli.Env, cfg benchConfig, out *cli.Output) error {

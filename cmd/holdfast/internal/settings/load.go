@@ -18,11 +18,7 @@ import (
 // Sources lists where values come from besides the flags.
 type Sources struct {
 	Environ []string // "NAME=value", as returned by os.Environ
-	// Known lists further HOLDFAST_* names that are not mistakes.
-	//
-	// Deprecated: Load ignores every variable that is not a setting. Pass such names to UnknownVariables.
-	Known []string
-	File  string // path of the YAML file; empty for none
+	File    string   // path of the YAML file; empty for none
 }
 
 // Load applies the file and the environment, with flags taking precedence. It returns the first invalid
