@@ -33,9 +33,6 @@ type view struct {
 	members string
 }
 
-// voterLister is an optional part of a Log.
-type voterLister interface{ VoterClientAddrs() string }
-
 func (v view) hasLeader() bool { return v.leads || v.leader != "" }
 
 func (v view) sameLeader(w view) bool {
@@ -176,12 +173,7 @@ func (q *sequencer) currentView() view {
 	if !q.leading {
 		return view{epoch: q.table.Epoch(), leader: q.replicated.LeaderClientAddr(), spread: q.spread()}
 	}
-
-	v := view{epoch: q.epoch, leads: true, spread: q.spread()}
-	if voters, ok := q.replicated.(voterLister); ok {
-		v.members = voters.VoterClientAddrs()
-	}
-	return v
+	return view{epoch: q.epoch, leads: true, spread: q.spread(), members: q.replicated.VoterClientAddrs()}
 }
 
 // announce sends the announcements that are due. A session without a free slot is busy, and learns from its replies.
@@ -205,7 +197,7 @@ func (q *sequencer) replyView(s *session, owner uint64, v view) {
 	v.leads = v.leads && !s.graceStarted() // a session that is closing takes no more requests
 	r := wire.Reply{
 		Op: wire.OpView, Owner: owner, Epoch: v.epoch, Node: q.node, SpreadMS: uint32(v.spread.Milliseconds()),
-		Version: q.cluster.OldestProtocol(), Text: []byte(v.leader),
+		Version: q.replicated.OldestProtocol(), Text: []byte(v.leader),
 	}
 	if v.leads {
 		r.Role = wire.RoleLeader

@@ -26,10 +26,7 @@ func (s *Server) BreakGracefully(
 
 // addGracefulBreak adds a graceful break to a batch.
 func (q *sequencer) addGracefulBreak(b *breaks, ref grantRef, by string) {
-	err := errors.New("this server has no delayed releases")
-	if q.cluster != nil {
-		err = q.cluster.CheckExtendedOps()
-	}
+	err := q.replicated.CheckExtendedOps()
 	if err != nil {
 		b.resolve(fsm.Grant{}, fmt.Errorf("%w: %w", errors.ErrUnsupported, err))
 		return

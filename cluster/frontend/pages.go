@@ -118,26 +118,17 @@ func (q *sequencer) replyPage(s *session, owner uint64, page pageID, lane *pageL
 	q.reply(s, &reply, grantRef{})
 }
 
-// grantAges is an optional part of a Log, which package node adds.
-type grantAges interface {
-	GrantAge(token uint64) (age time.Duration, exact bool)
-}
-
 // buildPage returns the reply to a holders request, without its owner and the number of waiters.
 func (q *sequencer) buildPage(page pageID) wire.Reply {
 	h := q.table.Holders(page.key, page.after, pageHolders)
-	ages, _ := q.replicated.(grantAges)
 	list := make([]wire.Holder, len(h.Grants))
 	for i := range h.Grants {
 		g := &h.Grants[i]
+		age, exact := q.replicated.GrantAge(g.Token)
 		list[i] = wire.Holder{Token: g.Token, Owner: g.Owner, Slot: g.Slot, Limit: g.Limit,
 			RemainingMS: q.remainingMS(g), Released: g.Released, Label: g.Label, Value: g.Value,
-			LeaseVersion: leaseVersion(g), NeverRenewed: neverRenewed(g), Regrantable: regrantable(g)}
-		if ages != nil {
-			age, exact := ages.GrantAge(g.Token)
-			list[i].AgeMS = age.Milliseconds()
-			list[i].AgeExact = exact
-		}
+			LeaseVersion: leaseVersion(g), NeverRenewed: neverRenewed(g), Regrantable: regrantable(g),
+			AgeMS: age.Milliseconds(), AgeExact: exact}
 	}
 
 	text, n := wire.AppendPage(nil, list)

@@ -17,7 +17,6 @@ import (
 type sequencer struct {
 	cfg        Config
 	replicated Log
-	cluster    Cluster // nil if the server speaks only version 1
 	table      *fsm.Table
 	stats      *counters
 	log        *slog.Logger
@@ -160,11 +159,9 @@ func (e *entry) returningClients() (n int) {
 }
 
 func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, onResult func(*entry, fsm.Result, error)) *sequencer {
-	cluster, _ := log.(Cluster)
 	return &sequencer{
 		cfg:        cfg.withDefaults(),
 		replicated: log,
-		cluster:    cluster,
 		table:      table,
 		stats:      stats,
 		log:        cfg.Logger,

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
-// Log is the front end's view of the replicated log. *cluster.Node implements it. All methods may be
-// called from any goroutine.
+// Log is the front end's view of the replicated log. Package node implements it. All methods may be
+// called from any goroutine, and must not block.
 type Log interface {
 	// Propose appends one encoded entry without waiting for it to commit. done is called exactly once,
 	// from another goroutine and never from within Propose. Its error is nil if the entry was committed
@@ -30,6 +30,18 @@ type Log interface {
 	LeaderClientAddr() string
 	// Resign gives up leadership if this node is the leader.
 	Resign(why string)
+
+	// VoterClientAddrs returns the voters' client addresses, which a leader passes on to its clients.
+	VoterClientAddrs() string
+	// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined.
+	ClusterIdentity() (name string, id [16]byte)
+	// OldestProtocol returns the lowest version of the client protocol that a member is known to speak.
+	OldestProtocol() uint8
+	// CheckExtendedOps returns nil if every member can apply extended operations (see fsm.Op.Extended).
+	// Otherwise its error tells the client's operator which member to upgrade.
+	CheckExtendedOps() error
+	// GrantAge returns how long the grant with this token has been held, or a lower bound if exact is false.
+	GrantAge(token uint64) (age time.Duration, exact bool)
 }
 
 // inboxSize is the capacity of the channel from the sessions to the sequencer. When it is full, sessions
@@ -44,12 +56,12 @@ const (
 // Server accepts client sessions. It serves their requests while this node is the leader and answers
 // Moved otherwise. Create it with New.
 type Server struct {
-	cfg      Config
-	cluster  Cluster // nil if the server speaks only version 1
-	log      *slog.Logger
-	stats    counters
-	clients  activity.Clients
-	audience audience.Tracker
+	cfg        Config
+	replicated Log
+	log        *slog.Logger
+	stats      counters
+	clients    activity.Clients
+	audience   audience.Tracker
 	clocks
 	q *sequencer // owned by run
 
@@ -101,21 +113,21 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	}
 
 	s := &Server{
-		cfg:       cfg,
-		log:       cfg.Logger,
-		clocks:    clocks{start: time.Now(), raw: withFallback(cfg.rawClock, cfg.Logger)},
-		inbox:     make(chan *inbound, inboxSize),
-		urgent:    make(chan struct{}, 1),
-		results:   make(chan commitResult),
-		control:   make(chan func()),
-		stop:      make(chan struct{}),
-		stopped:   make(chan struct{}),
-		listeners: make(map[net.Listener]struct{}),
-		sessions:  make(map[*session]struct{}),
-		pools:     make(sessionPools),
-		standbys:  make(standbyIndex),
+		cfg:        cfg,
+		replicated: log,
+		log:        cfg.Logger,
+		clocks:     clocks{start: time.Now(), raw: withFallback(cfg.rawClock, cfg.Logger)},
+		inbox:      make(chan *inbound, inboxSize),
+		urgent:     make(chan struct{}, 1),
+		results:    make(chan commitResult),
+		control:    make(chan func()),
+		stop:       make(chan struct{}),
+		stopped:    make(chan struct{}),
+		listeners:  make(map[net.Listener]struct{}),
+		sessions:   make(map[*session]struct{}),
+		pools:      make(sessionPools),
+		standbys:   make(standbyIndex),
 	}
-	s.cluster, _ = log.(Cluster)
 	s.maxPerHost = cmp.Or(cfg.MaxSessionsPerAddress, math.MaxInt)
 	s.replyBudget.limit = cfg.maxUnread()
 	s.replyBudget.onExceeded = s.shedSlowReaders

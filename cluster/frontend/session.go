@@ -127,12 +127,7 @@ func newSession(srv *Server, conn net.Conn) *session {
 	s := &session{srv: srv, conn: conn, addr: conn.RemoteAddr().String()}
 	s.tls, _ = conn.(*nonblock.TLS)
 	s.out = newOutbox(conn, srv.cfg.WriteBufferBytes, srv.cfg.WriteTimeout, &srv.replyBudget, s.releaseSlots, s.abort)
-
-	newReader := wire.NewRequestReader
-	if srv.cluster != nil {
-		newReader = wire.NewRequestReader2
-	}
-	s.read = newReader(sessionReader{s})
+	s.read = wire.NewRequestReader2(sessionReader{s})
 
 	s.maxInflight = srv.cfg.MaxInflightPerSession
 	s.flowCond.L = &s.flowMu
@@ -299,7 +294,7 @@ func (s *session) handleHandshake(req *wire.Request) error {
 
 	reply := &wire.Reply{Op: wire.OpHelloOK, Version: wire.Version, Owner: req.Owner}
 	if req.Version == wire.Version2 {
-		reply = welcome(s.srv.cluster, req.Owner)
+		reply = welcome(s.srv.replicated, req.Owner)
 		s.version2 = true
 		if req.Owner == wire.StandbyOwner {
 			s.srv.subscribe(s)

@@ -253,13 +253,19 @@ func (n *simNode) LeaderClientAddr() string {
 	return n.table.Leader().ClientAddr
 }
 
-// ClusterIdentity implements Cluster.
+// ClusterIdentity implements Log.
 func (n *simNode) ClusterIdentity() (string, [16]byte) { return "sim", [16]byte{1} }
 
-// OldestProtocol implements Cluster.
+// VoterClientAddrs implements Log.
+func (n *simNode) VoterClientAddrs() string { return "" }
+
+// GrantAge implements Log.
+func (n *simNode) GrantAge(uint64) (time.Duration, bool) { return 0, false }
+
+// OldestProtocol implements Log.
 func (n *simNode) OldestProtocol() uint8 { return wire.Version2 }
 
-// CheckExtendedOps implements Cluster.
+// CheckExtendedOps implements Log.
 func (n *simNode) CheckExtendedOps() error {
 	if !n.w.odds.upgraded {
 		return errors.New("a member is too old")

@@ -8,23 +8,10 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// Cluster describes the cluster behind a [Log]. A server speaks version 2 of the client protocol only if
-// its Log also implements Cluster, as *cluster.Node does. The methods may be called from any goroutine and
-// must not block.
-type Cluster interface {
-	// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined.
-	ClusterIdentity() (name string, id [16]byte)
-	// OldestProtocol returns the lowest version of the client protocol that a member is known to speak.
-	OldestProtocol() uint8
-	// CheckExtendedOps returns nil if every member can apply extended operations (see fsm.Op.Extended).
-	// Otherwise its error tells the client's operator which member to upgrade.
-	CheckExtendedOps() error
-}
-
 // welcome returns the reply to a version 2 hello.
-func welcome(c Cluster, owner uint64) *wire.Reply {
-	name, id := c.ClusterIdentity()
-	return &wire.Reply{Op: wire.OpWelcome, Owner: owner, ClusterID: id, Version: c.OldestProtocol(), Text: []byte(name)}
+func welcome(log Log, owner uint64) *wire.Reply {
+	name, id := log.ClusterIdentity()
+	return &wire.Reply{Op: wire.OpWelcome, Owner: owner, ClusterID: id, Version: log.OldestProtocol(), Text: []byte(name)}
 }
 
 // permits reports whether this cluster can execute op for a client. If not, it refuses the request.
@@ -38,7 +25,7 @@ func (q *sequencer) permits(s *session, owner uint64, op *fsm.Op) bool {
 	case op.Delay > q.cfg.MaxLease:
 		q.refuse(s, owner, wire.CodeBadDelay, fmt.Sprintf("the delay of a release must be at most %s, the server's --max-lease", q.cfg.MaxLease))
 	default:
-		err := q.cluster.CheckExtendedOps()
+		err := q.replicated.CheckExtendedOps()
 		if err == nil {
 			return true
 		}

@@ -53,11 +53,10 @@ func (n *memNode) with(f func()) {
 	f()
 }
 
-func (n *memNode) Status() (s cluster.Status)          { n.with(func() { s = n.status }); return s }
-func (n *memNode) CheckExtendedOps() (err error)       { n.with(func() { err = n.tooOld }); return err }
-func (n *memNode) LeaderClientAddr() string            { return n.Status().LeaderClientAddr }
-func (n *memNode) OldestProtocol() uint8               { return 2 }
-func (n *memNode) ClusterIdentity() (string, [16]byte) { return "test", [16]byte{1} }
+func (n *memNode) Status() (s cluster.Status)    { n.with(func() { s = n.status }); return s }
+func (n *memNode) CheckExtendedOps() (err error) { n.with(func() { err = n.tooOld }); return err }
+func (n *memNode) LeaderClientAddr() string      { return n.Status().LeaderClientAddr }
+func (n *memNode) Leading() bool                 { return n.Status().Role == cluster.RoleLeader }
 
 // site is a leader's HTTP API and client port on the network of a bubble.
 type site struct {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"net"
 	"time"
-
-	"github.com/holdfast-lock/holdfast/cluster"
 )
 
 // A TCP load balancer chooses a node once per connection, so a pooled connection would stay on a former leader
@@ -14,14 +12,6 @@ import (
 
 // idleCheckInterval is shorter than the time that a balancer's health checks need to find the new leader.
 const idleCheckInterval = 100 * time.Millisecond
-
-// leading runs for every request, so it avoids building a whole status if it can.
-func (s *Server) leading() bool {
-	if node, ok := s.cfg.Node.(interface{ Leading() bool }); ok {
-		return node.Leading()
-	}
-	return s.cfg.Node.Status().Role == cluster.RoleLeader
-}
 
 // closeIdleUnlessLeading runs until ctx is done. A request that crosses the close looks like any other
 // connection failure to its sender.
@@ -34,7 +24,7 @@ func (s *Server) closeIdleUnlessLeading(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if s.leading() {
+		if s.cfg.Node.Leading() {
 			continue
 		}
 		for c, conn := range s.conns.Range {

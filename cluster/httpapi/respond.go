@@ -100,7 +100,7 @@ func (x *exchange) respond(status int, result string, body any) error {
 	h := x.w.Header()
 	setJSONHeaders(h)
 	h.Set("Content-Length", strconv.Itoa(buf.Len()))
-	if status == notLeader.status || status == noLeader.status || !x.s.leading() {
+	if status == notLeader.status || status == noLeader.status || !x.s.cfg.Node.Leading() {
 		h.Set("Connection", "close") // see keepalive.go
 	}
 	control := http.NewResponseController(x.w)

@@ -80,7 +80,7 @@ func holders(f *fields) *wire.Request {
 }
 
 func leader(x *exchange) {
-	serving := x.s.leading()
+	serving := x.s.cfg.Node.Leading()
 	status, body := web.Leader(serving)
 	result := resultOK
 	if !serving {

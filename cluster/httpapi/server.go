@@ -24,12 +24,14 @@ import (
 // Node is the server's view of the Raft node. *cluster.Node implements it.
 type Node interface {
 	Status() cluster.Status
+	// Leading reports whether the role in Status is the leader's. It runs for every request, and must be cheap.
+	Leading() bool
 }
 
 // Config configures a Server. All fields are required.
 type Config struct {
 	Node Node
-	// Clients executes the requests. Its log must implement frontend.Cluster.
+	// Clients executes the requests.
 	Clients *frontend.Server
 	// Limits is the configuration of Clients, from which the server takes TLS, timeouts and the logger.
 	Limits frontend.Config

@@ -54,7 +54,7 @@ func (x *exchange) startWaiting(req *wire.Request) {
 	if req.Op == wire.OpAcquireExt {
 		req.WaitedMS = uint32(w.earlier.Milliseconds())
 	}
-	if x.s.leading() {
+	if x.s.cfg.Node.Leading() {
 		w.since = time.Now()
 	}
 }
