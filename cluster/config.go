@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/history"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 )
 
 // Peer is one entry of the static peer list. Every node of a cluster is given the same list.
@@ -98,7 +97,7 @@ type Config struct {
 
 	Logger *slog.Logger // nil = slog.Default()
 
-	machine seam.Machine // zero outside tests
+	Machine Machine // zero outside tests
 }
 
 // maxPeers bounds the peer list.

@@ -63,7 +63,7 @@
 //	ping.go              the messages of the peer monitor and the health meter
 //	foreignpeer.go       describes a peer of another cluster to the operator
 //	noleader.go          explains why there is no leader
-//	seam.go              virtual disks and CPUs for tests
+//	machine.go           virtual disks and CPUs for tests
 //	wallclock.go         the time of day, which tests can skew
 //
 // # Identity

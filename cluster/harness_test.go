@@ -247,8 +247,8 @@ func (tn *testNode) start() *testNode {
 func (tn *testNode) tryStart() error {
 	cfg := tn.cfg
 	cfg.PeerListener = tn.listen()
-	cfg.machine.Dial = bubble.Network(tn.t).Host(tn.host()).Dial
-	cfg.machine.Disk = func(fsync bool) {
+	cfg.Machine.Dial = bubble.Network(tn.t).Host(tn.host()).Dial
+	cfg.Machine.Disk = func(fsync bool) {
 		if fsync {
 			time.Sleep(diskLatency)
 		}

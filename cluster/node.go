@@ -220,7 +220,7 @@ func (n *Node) openTransport(ln net.Listener) {
 	}
 
 	n.dialer = tcp.NewDialer(dnsFallbackDelay)
-	if dial := n.cfg.machine.Dial; dial != nil {
+	if dial := n.cfg.Machine.Dial; dial != nil {
 		n.dialer.Connect = dial
 		n.dialer.Resolve = noResolver
 	}

@@ -10,17 +10,11 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 )
 
-func init() {
-	seam.Rebuild = func(config, manifest, table any, pause time.Duration) error {
-		return rebuild(config.(Config), manifest.(backup.Manifest), table.(*fsm.Table), pause)
-	}
-}
-
-// rebuild is documented at seam.Rebuild.
-func rebuild(cfg Config, m backup.Manifest, saved *fsm.Table, pause time.Duration) error {
+// Rebuild writes a backup as the new data directory of a single-node cluster. It uses DataDir, NodeID, AdvertisePeerAddr
+// and LogStore of cfg. The cluster starts with the pause, unless that is 0.
+func Rebuild(cfg Config, m backup.Manifest, saved *fsm.Table, pause time.Duration) error {
 	table, err := restoreOffline(m, saved, pause)
 	if err != nil {
 		return err

@@ -28,10 +28,10 @@ func TestRebuiltDirectory(t *testing.T) {
 				time.Sleep(time.Second)
 				cfg.DataDir = filepath.Join(cfg.DataDir, "rebuilt")
 				cfg.LogStore = store
-				if err := rebuild(cfg, m, table, 0); err != nil {
+				if err := Rebuild(cfg, m, table, 0); err != nil {
 					t.Fatal(err)
 				}
-				if err := rebuild(cfg, m, table, 0); err == nil {
+				if err := Rebuild(cfg, m, table, 0); err == nil {
 					t.Error("overwrote a directory")
 				}
 
@@ -57,7 +57,7 @@ func TestRebuildKeepsTheLongestLease(t *testing.T) {
 	t.Parallel()
 	table := savedWith(t, fsm.Op{Kind: fsm.KindGrant, Key: "k", Lease: time.Hour}, fsm.Op{Kind: fsm.KindRelease, Key: "k", Token: 501})
 	cfg := Config{DataDir: filepath.Join(t.TempDir(), "rebuilt"), NodeID: "n1", AdvertisePeerAddr: "n1:7421", LogStore: LogStoreWAL}
-	if err := rebuild(cfg, backup.Manifest{Cluster: "test"}, table, 2*time.Hour); err != nil {
+	if err := Rebuild(cfg, backup.Manifest{Cluster: "test"}, table, 2*time.Hour); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := PreviewRecovery(cfg.DataDir); err != nil || got.Locks != 0 || got.LongestLease != time.Hour || got.PauseLeft != 2*time.Hour {

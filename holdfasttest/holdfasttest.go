@@ -28,7 +28,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/seam"
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
 )
 
 // Node is a running single-node cluster. It is safe for concurrent use.
@@ -145,7 +145,7 @@ func (n *Node) notify(ctx context.Context, token uint64) error {
 	clients := slices.Clone(n.clients)
 	n.mu.Unlock()
 	for _, cl := range clients {
-		if lock := seam.HeldLock(cl, token).(*client.Lock); lock != nil {
+		if lock := clienthook.HeldLock(cl, token).(*client.Lock); lock != nil {
 			if err := lock.Keep(ctx); lock.Err() == nil {
 				return fmt.Errorf("notify the holder: %w", err)
 			}

@@ -81,11 +81,20 @@ type Config struct {
 	// Logger receives the server's log output; nil discards it.
 	Logger *slog.Logger
 
-	rawClock     func() (time.Duration, error) // nil in tests that run in virtual time
-	wallClock    func() time.Time              // replaced in tests
-	liveMemory   func(fresh bool) int          // replaced in tests
-	noPollers    bool                          // set in tests that run in virtual time, which epoll would stop
-	overloadedAt func() time.Time              // of the handshake gate; that of TLS unless a test models the handshakes
+	// OverloadedAt returns when a handshake gate before the listener was last overloaded. It is for tests that model the
+	// handshakes: with TLS, the server asks that port's gate instead.
+	OverloadedAt func() time.Time
+
+	rawClock   func() (time.Duration, error) // nil in tests that run in virtual time
+	wallClock  func() time.Time              // replaced in tests
+	liveMemory func(fresh bool) int          // replaced in tests
+	noPollers  bool                          // set in tests that run in virtual time, which epoll would stop
+}
+
+// UseVirtualTime makes the server use neither the kernel's raw clock nor epoll, which testing/synctest does not control.
+func (c *Config) UseVirtualTime() {
+	c.rawClock = nil
+	c.noPollers = true
 }
 
 // replyReserve is the write buffer needed per in-flight request. It exceeds the size of any reply that

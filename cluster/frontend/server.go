@@ -143,10 +143,10 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	})
 	if cfg.TLS != nil {
 		cfg.TLS.SetConnectionLimit(cfg.MaxSessions)
-		cfg.overloadedAt = cfg.TLS.OverloadedAt
+		cfg.OverloadedAt = cfg.TLS.OverloadedAt
 	}
-	if cfg.overloadedAt != nil {
-		s.q.reconnect.overloadedAt = func() time.Duration { return cfg.overloadedAt().Sub(s.start) }
+	if cfg.OverloadedAt != nil {
+		s.q.reconnect.overloadedAt = func() time.Duration { return cfg.OverloadedAt().Sub(s.start) }
 	}
 	if cfg.Access != nil {
 		cfg.Access.OnChange(s.enforceRules)

@@ -23,7 +23,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 	"github.com/holdfast-lock/holdfast/internal/testutil/logtest"
 )
@@ -75,7 +74,7 @@ type site struct {
 func newSite(t *testing.T, configure ...func(*frontend.Config)) *site {
 	t.Helper()
 	cfg := frontend.DefaultConfig()
-	seam.VirtualFrontEnd(&cfg)
+	cfg.UseVirtualTime()
 	for _, f := range configure {
 		f(&cfg)
 	}

@@ -491,3 +491,13 @@ func (p *Port) Identity(state *tls.ConnectionState) (string, error) {
 	p.noteClient(p.clientExpiry(state.PeerCertificates[0]))
 	return NameOf(state.PeerCertificates[0])
 }
+
+// SimulateHandshakeCost is for tests in virtual time, and must be called before the first connection. The port then
+// computes one handshake at a time, however many cores the machine has, and calls compute during each.
+func (p *Port) SimulateHandshakeCost(compute func()) {
+	p.gate = handshake.NewGate(p.reloader.Log, 1)
+	p.current.Load().config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		compute()
+		return nil, nil // selects the port's own certificate
+	}
+}

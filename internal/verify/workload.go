@@ -6,8 +6,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-
-	"github.com/holdfast-lock/holdfast/internal/seam"
 )
 
 // Workload configures RunWorkload. Endpoints, Recorder and Resource are required, and keys for each kind
@@ -38,18 +36,12 @@ type Workload struct {
 	Semaphores []string
 	ReadWrite  []string
 
-	// HTTPClients is the number of clients that use the HTTP API at HTTPEndpoints (host:port, without TLS
-	// and without Dial). They contend for Keys and, if there are Sharers, act as those too.
+	// HTTPClients is the number of clients that use the HTTP API at HTTPEndpoints (host:port, without TLS).
+	// They contend for Keys and, if there are Sharers, act as those too.
 	HTTPClients   int
 	HTTPEndpoints []string
-
-	dialHTTP func(ctx context.Context, addr string) (net.Conn, error) // replaced by tests
-}
-
-func init() {
-	seam.WorkloadHTTPDial = func(w any, dial func(context.Context, string) (net.Conn, error)) {
-		w.(*Workload).dialHTTP = dial
-	}
+	// DialHTTP opens their connections. The default is plain TCP.
+	DialHTTP func(ctx context.Context, addr string) (net.Conn, error)
 }
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
@@ -79,8 +71,8 @@ func RunWorkload(ctx context.Context, cfg Workload) {
 	if cfg.Dial == nil {
 		cfg.Dial = dialTCP
 	}
-	if cfg.dialHTTP == nil {
-		cfg.dialHTTP = dialTCP
+	if cfg.DialHTTP == nil {
+		cfg.DialHTTP = dialTCP
 	}
 
 	var wg sync.WaitGroup

@@ -42,7 +42,7 @@ func (c *httpCaller) connect(ctx context.Context) bool {
 	if c.target == "" {
 		c.target = pick(c.rng, c.cfg.HTTPEndpoints)
 	}
-	conn, err := c.cfg.dialHTTP(ctx, c.target)
+	conn, err := c.cfg.DialHTTP(ctx, c.target)
 	if err != nil {
 		c.target = ""
 		return false

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -51,7 +50,7 @@ func dial(t testing.TB, addr string, cfg *tls.Config) (*Conn, error) {
 		return nil, err
 	}
 	if cfg == nil {
-		return newConn(t, nc, false), nil
+		return NewConn(t, nc, false), nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), replyWait)
 	defer cancel()
@@ -60,7 +59,7 @@ func dial(t testing.TB, addr string, cfg *tls.Config) (*Conn, error) {
 		_ = nc.Close()
 		return nil, fmt.Errorf("TLS handshake with %s: %w", addr, err)
 	}
-	return newConn(t, secured, false), nil
+	return NewConn(t, secured, false), nil
 }
 
 // socket returns the TCP connection that carries the session.
@@ -71,16 +70,13 @@ func (c *Conn) socket() *net.TCPConn {
 	return c.Conn.(*net.TCPConn)
 }
 
-func newConn(t testing.TB, nc net.Conn, version2 bool) *Conn {
+// NewConn returns a session on nc, which is closed when the test ends. version2 selects the replies that it accepts.
+func NewConn(t testing.TB, nc net.Conn, version2 bool) *Conn {
 	t.Cleanup(func() { _ = nc.Close() })
 	if version2 {
 		return &Conn{Conn: nc, t: t, r: wire.NewReplyReader2(nc)}
 	}
 	return &Conn{Conn: nc, t: t, r: wire.NewReplyReader(nc)}
-}
-
-func init() {
-	seam.RawSession = func(t any, nc net.Conn, version2 bool) any { return newConn(t.(testing.TB), nc, version2) }
 }
 
 // NewOwner returns a unique owner number.

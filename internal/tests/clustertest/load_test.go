@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	"github.com/holdfast-lock/holdfast/internal/verify"
 )
@@ -37,7 +36,7 @@ func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int,
 	}
 	if c.clientTLS != nil {
 		cfg.Dial = tlsDialer(c.clientTLS, time.Second) // the workload's default; a frozen node completes no handshake
-		seam.WorkloadHTTPDial(&cfg, cfg.Dial)
+		cfg.DialHTTP = cfg.Dial
 	}
 	for i := range keys {
 		cfg.Keys = append(cfg.Keys, fmt.Sprint("key", i))

@@ -43,7 +43,7 @@ var leaseMutants = []mutant{
 		"clock.hold(p.to)", "",
 		"./cluster/frontend", "TestReconnectPause"},
 	{"the front end does not learn of the gate's overload", "cluster/frontend/server.go",
-		"if cfg.overloadedAt != nil {", "if false {",
+		"if cfg.OverloadedAt != nil {", "if false {",
 		"./internal/tests/systemtest", "TestLargeFleet/restart"},
 	// A fleet of 100,000 dials three times as often.
 	{"the handshake queue ignores the session limit", "cluster/frontend/server.go",

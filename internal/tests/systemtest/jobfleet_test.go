@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/node"
-	"github.com/holdfast-lock/holdfast/internal/seam"
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -75,7 +75,7 @@ func startFleetJob(cl *client.Client, key string, lease time.Duration) (fleetJob
 			close(ending)
 			<-done // an error means that the job has lost its lock
 		}
-		return fleetJob{seam.HeldLock(cl, client.Token(signal)).(*client.Lock), signal, end}, nil
+		return fleetJob{clienthook.HeldLock(cl, client.Token(signal)).(*client.Lock), signal, end}, nil
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/internal/seam"
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 	"github.com/holdfast-lock/holdfast/wire"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
@@ -135,7 +135,7 @@ func (w *accessNetwork) open(ctx context.Context, via topology, position int) (*
 	case twoRoundRobin:
 		endpoints = append(endpoints, "balancer:2")
 	}
-	return client.Open(ctx, endpoints, w.c.Options(seam.ClientNetwork(dialer).(client.Option))...)
+	return client.Open(ctx, endpoints, w.c.Options(clienthook.WithNetwork(dialer).(client.Option))...)
 }
 
 // An accessConn is a client's connection through an accessNetwork.

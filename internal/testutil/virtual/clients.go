@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/internal/seam"
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 	"github.com/holdfast-lock/holdfast/internal/verify"
@@ -32,7 +32,7 @@ func (c *Cluster) Endpoints() (list []string) {
 // Options returns the options that a Go client needs in this cluster, followed by the given ones.
 func (c *Cluster) Options(more ...client.Option) []client.Option {
 	options := []client.Option{
-		seam.ClientClock(func() time.Duration { return time.Since(bubble.Start) + time.Hour }).(client.Option),
+		clienthook.WithClock(func() time.Duration { return time.Since(bubble.Start) + time.Hour }).(client.Option),
 		client.WithDialer(c.Net.Host(ClientHost).Dial),
 		client.WithLogger(nil), // or each job that outlives its lock on purpose would print warnings
 	}
@@ -79,7 +79,7 @@ func (c *Cluster) Dial(ctx context.Context, addr string) (net.Conn, error) {
 // caller adds the other clients and the keys, for example with loadtest.Mixed.
 func (c *Cluster) Workload(seed uint64) verify.Workload {
 	w := verify.Workload{Endpoints: c.Endpoints(), Names: map[string]string{}, Seed: seed, Dial: c.Dial, HTTPClients: 4}
-	seam.WorkloadHTTPDial(&w, c.Dial)
+	w.DialHTTP = c.Dial
 	for _, n := range c.Nodes {
 		w.HTTPEndpoints = append(w.HTTPEndpoints, n.HTTP)
 		w.Names[n.Client], w.Names[n.HTTP] = n.ID, n.ID
@@ -105,5 +105,5 @@ func (n *Node) session(version2 bool) *clustertest.Conn {
 	n.c.t.Helper()
 	conn, err := n.c.Dial(context.Background(), n.Client)
 	check(n.c.t, err)
-	return seam.RawSession(n.c.t, conn, version2).(*clustertest.Conn)
+	return clustertest.NewConn(n.c.t, conn, version2)
 }

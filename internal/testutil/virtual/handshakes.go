@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/internal/handshake"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
@@ -50,10 +50,10 @@ func (c *Cluster) Traffic() Traffic {
 }
 
 // listener puts a new gate in front of a node's client port, and connects it to the given front end configuration.
-func (h *handshakes) listener(n *Node, ln net.Listener, frontEnd any) net.Listener {
+func (h *handshakes) listener(n *Node, ln net.Listener, frontEnd *frontend.Config) net.Listener {
 	gate := handshake.NewGate(n.Config.FrontEnd.Logger, h.Cores)
 	gate.SetConnectionLimit(n.Config.FrontEnd.MaxSessions)
-	seam.FrontEndGate(frontEnd, gate.OverloadedAt)
+	frontEnd.OverloadedAt = gate.OverloadedAt
 	cores := h.core
 	if !h.SharedCore {
 		cores = make(chan struct{}, h.Cores)

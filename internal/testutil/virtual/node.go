@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/node"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 )
@@ -63,7 +62,7 @@ func newNode(c *Cluster, id string) *Node {
 
 func (n *Node) configure(dir string, peers []cluster.Peer) {
 	n.Config = node.Config{Cluster: cluster.DefaultConfig(), FrontEnd: frontend.DefaultConfig(), SamplePeriod: samplePeriod}
-	seam.VirtualFrontEnd(&n.Config.FrontEnd)
+	n.Config.FrontEnd.UseVirtualTime()
 	member := &n.Config.Cluster
 	member.NodeID, member.ClusterName, member.DataDir, member.Peers = n.ID, n.c.Name, dir, peers
 	member.AdvertiseClientAddr, member.AdvertiseAdminAddr, member.AdvertiseHTTPAddr = n.Client, n.Admin, n.HTTP
@@ -89,7 +88,7 @@ func (n *Node) Start() {
 	}
 	cfg := n.Config
 	cfg.Cluster.PeerListener = listen(n.Peer)
-	seam.VirtualNode(&cfg.Cluster, seam.Machine{Dial: p.host.Dial, CPU: &n.cpu, Disk: func(fsync bool) {
+	cfg.Cluster.Machine = cluster.Machine{Dial: p.host.Dial, CPU: &n.cpu, Disk: func(fsync bool) {
 		if fsync {
 			paused := max(time.Until(time.Unix(0, n.diskResumes.Load())), 0)
 			select {
@@ -97,7 +96,7 @@ func (n *Node) Start() {
 			case <-p.ending:
 			}
 		}
-	}})
+	}}
 	ln := node.Listeners{Client: listen(n.Client), Admin: listen(n.Admin)}
 	if n.c.handshakes != nil {
 		ln.Client = n.c.handshakes.listener(n, ln.Client, &cfg.FrontEnd)

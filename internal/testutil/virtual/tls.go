@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -55,10 +54,7 @@ func (p *pki) secure(n *Node) {
 	}
 	cfg.FrontEnd.TLS, cfg.Cluster.PeerTLS = port("client", secure.Required), port("peer", secure.Required)
 	cfg.Admin.TLS = port("admin", secure.IfGiven)
-	seam.VirtualPort(cfg.FrontEnd.TLS).GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		sleep.For(p.t.Context(), time.Duration(n.handshake.Load()))
-		return nil, nil // selects the port's own certificate
-	}
+	cfg.FrontEnd.TLS.SimulateHandshakeCost(func() { sleep.For(p.t.Context(), time.Duration(n.handshake.Load())) })
 }
 
 // SetHandshakeTime sets how long the node computes for each further TLS handshake on its client and HTTP ports, also

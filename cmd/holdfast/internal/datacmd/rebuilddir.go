@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -46,7 +45,7 @@ func newRebuildDir(env *cli.Env) *cobra.Command {
 			return err
 		}
 		syscall.Umask(0o077) // same as serve
-		return seam.Rebuild(cfg, m, table, pause.length(cluster.Recovered{LongestLease: m.LongestLease(), PauseLeft: m.PauseLeft()}))
+		return cluster.Rebuild(cfg, m, table, pause.length(cluster.Recovered{LongestLease: m.LongestLease(), PauseLeft: m.PauseLeft()}))
 	}
 	return cmd
 }

@@ -7,11 +7,19 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/health"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 )
 
-func init() {
-	seam.VirtualNode = func(config any, m seam.Machine) { config.(*Config).machine = m }
+// Machine is the network, the disk and the CPU of a node that runs in virtual time. The listener for peers is
+// Config.PeerListener.
+type Machine struct {
+	// Dial connects to a peer. nil means the real network.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Disk, if not nil, is called before each storage operation, with no mutex held. It may sleep or block,
+	// and stopping the node waits for it. fsync reports whether the operation waits for durability; it is
+	// then called once per fsync.
+	Disk func(fsync bool)
+	// CPU, if not nil, reports the node's CPU time so far and the cores that it could use.
+	CPU health.CPU
 }
 
 // noResolver keeps the names of a virtual network, whose Dial resolves them, from the real DNS.
@@ -19,7 +27,7 @@ func noResolver(context.Context, string) ([]net.IPAddr, error) { return nil, err
 
 // cpu returns the CPU of the virtual machine, or else of this process.
 func (n *Node) cpu() health.CPU {
-	if cpu := n.cfg.machine.CPU; cpu != nil {
+	if cpu := n.cfg.Machine.CPU; cpu != nil {
 		return cpu
 	}
 	return health.Process{}
@@ -27,7 +35,7 @@ func (n *Node) cpu() health.CPU {
 
 // storageHook returns the hook that tests have set, preceded by the wait for a virtual disk if there is one.
 func (n *Node) storageHook() storage.Hook {
-	disk := n.cfg.machine.Disk
+	disk := n.cfg.Machine.Disk
 	next := n.opt.hook
 	if disk == nil {
 		return next

@@ -1,0 +1,24 @@
+package client
+
+import (
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
+)
+
+func init() {
+	clienthook.WithClock = func(now func() time.Duration) any { return withClock(now) }
+	clienthook.WithNetwork = func(dialer *tcp.Dialer) any {
+		return Option(func(c *config) {
+			c.dial = nil
+			c.dialer = dialer
+		})
+	}
+	clienthook.HeldLock = func(client any, token uint64) any {
+		c := client.(*Client)
+		c.lock()
+		defer c.unlock()
+		return c.locks[token]
+	}
+}
