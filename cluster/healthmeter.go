@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/health"
 	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
-	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -65,9 +63,8 @@ type measurement struct {
 	cancel context.CancelFunc
 	voters map[string]raft.Server // the others, by node ID
 
-	mu            sync.Mutex
-	reports       map[string]receivedReport // guarded by mu
-	hasOlderVoter bool                      // guarded by mu; a voter runs a release that cannot measure
+	mu      sync.Mutex
+	reports map[string]receivedReport // guarded by mu
 }
 
 type receivedReport struct {
@@ -96,7 +93,6 @@ func (h *healthMeter) start(ctx context.Context, req pingRequest) *measurement {
 
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			m.hasOlderVoter = m.hasOlderVoter || errors.Is(err, transport.ErrNoPings)
 			if resp.Report != nil {
 				m.reports[peer.ID] = receivedReport{*resp.Report, time.Now()}
 			}
@@ -117,8 +113,7 @@ func (h *healthMeter) ownReport(m *measurement) health.Report {
 	return r
 }
 
-// Round ends a window of the leader's measurement. A voter of an older release cannot measure, but might be the
-// leader's fastest follower. If there is one, the round therefore has no followers' reports, and no handover happens.
+// Round ends a window of the leader's measurement.
 func (m *measurement) Round() health.Round {
 	round := health.Round{Voters: len(m.voters) + 1, Reports: map[string]health.Report{}}
 	round.Reports[m.meter.n.cfg.NodeID] = m.meter.ownReport(m)
@@ -126,7 +121,7 @@ func (m *measurement) Round() health.Round {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for node, r := range m.reports {
-		if !m.hasOlderVoter && time.Since(r.at) < reportLifetime {
+		if time.Since(r.at) < reportLifetime {
 			round.Reports[node] = r.Report
 		}
 	}

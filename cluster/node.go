@@ -111,7 +111,6 @@ type options struct {
 	handler func(transport.Handler) transport.Handler // wraps the handler of peer requests
 
 	protocol uint8 // reported to peers instead of the real version, unless 0
-	noPings  bool  // like a release that cannot measure its health
 }
 
 // Open validates the configuration, opens or creates the data directory, and listens on the peer port. The
@@ -141,7 +140,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		opt: opt, notify: make(chan bool, 64),
 	}
 	n.identity = replica.NewIdentityWriter(&n.replica)
-	n.runID = rand.Uint64() | 1 // the low bit keeps it from being peers.NoRunID
+	n.runID = rand.Uint64()
 	n.health = &healthMeter{n: n}
 	n.watchdog = replica.NewWatchdog(&n.replica)
 	n.joiner = &joiner{n: n}
@@ -179,7 +178,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	report := peers.Report{Version: cmp.Or(opt.protocol, peers.ProtocolPause), HTTPAddr: cfg.AdvertiseHTTPAddr, TakesWaited: true}
+	report := peers.Report{Version: cmp.Or(opt.protocol, peers.ProtocolPause), HTTPAddr: cfg.AdvertiseHTTPAddr}
 	n.protocols = peers.NewProtocols(n.replica.Self(), report, n.table, n.replica.Servers)
 
 	if ln == nil {
@@ -214,10 +213,6 @@ func (n *Node) openTransport(ln net.Listener) {
 	if n.opt.handler != nil {
 		handler = n.opt.handler(handler)
 	}
-	ping := peerHandler{n}.Ping
-	if n.opt.noPings {
-		ping = nil
-	}
 
 	n.dialer = tcp.NewDialer(dnsFallbackDelay)
 	if dial := n.cfg.Machine.Dial; dial != nil {
@@ -229,7 +224,7 @@ func (n *Node) openTransport(ln net.Listener) {
 		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr, Namespace: n.cfg.PeerNamespace,
 		Protocol: n.protocols.Of(n.id.Self.ID()).Version, HTTPAddr: n.cfg.AdvertiseHTTPAddr, Peers: n.cfg.peerAddrs(),
 		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
-		Handler: handler, Ping: ping, Logger: n.log,
+		Handler: handler, Ping: peerHandler{n}.Ping, Logger: n.log,
 	})
 
 	timeouts := transport.Timeouts{Heartbeat: n.cfg.HeartbeatTimeout, RPC: n.cfg.PeerTimeout}

@@ -24,7 +24,7 @@ func (h peerHandler) Probe() transport.ProbeResponse {
 	resp := transport.ProbeResponse{
 		Run: n.runID, Founders: n.cfg.initialMembers(), Role: string(RoleStopped),
 		ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr, Version: n.cfg.Version,
-		HTTPAddr: n.cfg.AdvertiseHTTPAddr, TakesWaited: true,
+		HTTPAddr: n.cfg.AdvertiseHTTPAddr,
 	}
 	resp.State = n.monitor.ownState()
 	resp.Slow = n.handovers.IsLastChoice(resp.State.Fsync)
@@ -117,8 +117,8 @@ func (h peerHandler) Reported(peer serverid.Name, protocol uint8) {
 	h.n.protocols.Record(peer.ID(), protocol)
 }
 
-func (h peerHandler) Advertised(peer serverid.Name, addr string, takesWaited bool) {
-	h.n.protocols.RecordHTTPAPI(peer.ID(), addr, takesWaited)
+func (h peerHandler) Advertised(peer serverid.Name, addr string) {
+	h.n.protocols.RecordHTTPAddr(peer.ID(), addr)
 }
 
 // Hosts returns a node's hosts in the peer list and the latest configuration, and those in the configurations

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -45,7 +44,7 @@ type link struct {
 	recheck bool          // the next ping sets pingRequest.Recheck
 	leading *leaderClaim  // from its last answer; nil unless the voter claimed to lead
 
-	clientAddr string // from its last answer; empty for a release that sends none
+	clientAddr string // from its last answer
 }
 
 // run keeps the links in step with the configuration, and this node's own state current.
@@ -165,9 +164,8 @@ func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 	l.recheck = false
 	m.mu.Unlock()
 
-	// An older release refuses pings, but its refusal shows that the link works.
 	var resp pingResponse
-	if err := pinger.Ping(req, &resp); err != nil && !errors.Is(err, transport.ErrNoPings) {
+	if err := pinger.Ping(req, &resp); err != nil {
 		return
 	}
 
@@ -209,16 +207,13 @@ func (m *peerMonitor) unappliedLeader() (node string, claim *leaderClaim) {
 	return node, claim
 }
 
-// record keeps the state from a voter's answer to a ping or a probe. state is nil for an older release.
+// record keeps the state from a voter's answer to a ping or a probe.
 func (m *peerMonitor) record(from raft.ServerID, state *quorum.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if l := m.links[from]; l != nil {
-		l.State = quorum.State{}
-		l.Reports = state != nil
-		if l.Reports {
-			l.State = *state
-		}
+	if l := m.links[from]; l != nil && state != nil {
+		l.State = *state
+		l.Reports = true
 	}
 }
 

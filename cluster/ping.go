@@ -20,7 +20,7 @@ type pingRequest struct {
 	State   bool          `json:"state,omitempty"`   // asks for the receiver's state
 	Recheck bool          `json:"recheck,omitempty"` // the sender has started or wants to stop: test all links now
 	Epoch   uint64        `json:"epoch,omitempty"`   // the sender leads, and asks for the clients that cannot reach it
-	From    raft.ServerID `json:"from,omitempty"`    // the sender; empty up to release 0.8, and see awaitsDNS
+	From    raft.ServerID `json:"from,omitempty"`    // the sender; may be empty, see awaitsDNS
 	Padding string        `json:"padding,omitempty"` // see fullPacket
 }
 

@@ -52,7 +52,6 @@ type Status struct {
 	LeaderID                             string // node id of the leader, empty if unknown
 	LeaderClientAddr, LeaderAdminAddr    string // from the leader's Takeover, or before that from its answer to a ping
 	LeaderHTTPAddr                       string // from a probe; empty if the leader does not serve the HTTP API
-	LeaderTakesWaited                    bool   // its HTTP API accepts waited_ms in a redirect, which older releases refuse
 	AppliedIndex, CommitIndex, LastIndex uint64
 	Epoch                                uint64        // index of the current Takeover
 	Clock                                time.Duration // cluster time
@@ -126,9 +125,7 @@ func (n *Node) Status() Status {
 			takeover := n.currentTakeover(r, name.Node)
 			s.LeaderClientAddr = takeover.ClientAddr
 			s.LeaderAdminAddr = takeover.AdminAddr
-			api := n.protocols.Of(id)
-			s.LeaderHTTPAddr = api.HTTPAddr
-			s.LeaderTakesWaited = api.TakesWaited
+			s.LeaderHTTPAddr = n.protocols.Of(id).HTTPAddr
 		}
 	}
 
@@ -139,7 +136,6 @@ func (n *Node) Status() Status {
 		s.LeaderClientAddr = claim.ClientAddr
 		s.LeaderAdminAddr = claim.AdminAddr
 		s.LeaderHTTPAddr = claim.HTTPAddr
-		s.LeaderTakesWaited = claim.HTTPAddr != "" // every release that makes claims accepts waited_ms
 	}
 
 	switch last := n.replica.LastContact(r); {

@@ -35,8 +35,8 @@ func (t *Table) commitStaged(staged []grantRecord, keepTokens bool) Outcome {
 		at, old := t.findToken(g.key, g.token)
 		return at.occupied() && old.shared() && old.owner == g.owner
 	})
-	// The order decides the new tokens. Until the table is extended, a replica may run an older release, which
-	// does not sort.
+	// The order decides the new tokens. Release 0.1 did not sort, and a log that it has applied must give the same
+	// tokens again. It cannot have applied the log of an extended table.
 	if s.extended() {
 		sortByToken(staged)
 	}

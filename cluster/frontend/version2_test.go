@@ -14,7 +14,13 @@ import (
 )
 
 func (l *memLog) ClusterIdentity() (string, [16]byte) { return "prod", [16]byte{7} }
-func (l *memLog) OldestProtocol() uint8               { return wire.Version2 }
+
+func (l *memLog) OldestProtocol() uint8 {
+	if l.CheckExtendedOps() != nil {
+		return wire.Version
+	}
+	return wire.Version2
+}
 
 func (l *memLog) CheckExtendedOps() error {
 	l.mu.Lock()
@@ -261,6 +267,44 @@ func TestExtendedOpsNeedEveryMember(t *testing.T) {
 		p.next(wire.OpReleased, 6)
 		if b.table.Extended() {
 			t.Fatal("an extended operation was written")
+		}
+	})
+}
+
+// Only the requests that need a new kind of log entry wait for the last member.
+func TestVersion2RequestsBesideAnOlderMember(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		b.log.setTooOld(errors.New("upgrade n3"))
+		p := b.dial()
+		p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: 1})
+		if r := p.next(wire.OpWelcome, 1); r.Version != wire.Version {
+			t.Errorf("the welcome names version %d as the cluster's lowest", r.Version)
+		}
+
+		key := []byte("k")
+		for name, req := range map[string]wire.Request{
+			"milliseconds": {Op: wire.OpAcquireExt, Owner: 2, Limit: 1, LeaseMS: 1500, Text: key},
+			"a value":      {Op: wire.OpAcquireExt, Owner: 2, Limit: 1, LeaseMS: 10_000, Value: []byte("v"), Text: key},
+		} {
+			t.Log("an acquire with", name)
+			p.send(req)
+			p.wantRefused(2, wire.CodeUnsupported, "upgrade n3")
+		}
+
+		p.send(acquireExt(3, "k", 1, 0))
+		first := p.next(wire.OpGranted, 3).Token
+		p.send(wire.Request{Op: wire.OpKeepExt, Owner: 4, Token: first, LeaseMS: 255_000, Text: key})
+		p.next(wire.OpKept, 4)
+		p.send(wire.Request{Op: wire.OpHolders, Owner: 5, Text: key})
+		p.next(wire.OpPage, 5)
+
+		waiter := b.dial2()
+		waiter.send(wire.Request{Op: wire.OpAcquireExt, Owner: 6, Limit: 1, LeaseMS: 200_000, WaitMS: wire.MaxWaitMS, WaitedMS: 5, Text: key})
+		p.send(releaseAfter(7, "k", first, 0))
+		p.next(wire.OpReleased, 7)
+		waiter.next(wire.OpGranted, 6)
+		if b.table.Extended() {
+			t.Error("an extended operation was written")
 		}
 	})
 }

@@ -22,9 +22,7 @@ func (x *exchange) redirect(live bool) {
 	default:
 		query := x.r.URL.Query()
 		query.Set(clusterIDParameter, status.ClusterID)
-		if status.LeaderTakesWaited {
-			x.waiting.addTo(query)
-		}
+		x.waiting.addTo(query)
 		to := url.URL{Scheme: "http", Host: status.LeaderHTTPAddr, Path: x.route.path, RawQuery: query.Encode()}
 		if x.r.TLS != nil {
 			to.Scheme = "https"

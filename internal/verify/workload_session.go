@@ -24,9 +24,6 @@ type session struct {
 	done     chan struct{}   // closed by close
 }
 
-// errVersion1 means that a node has refused the hello of protocol version 2.
-var errVersion1 = errors.New("the node speaks only protocol version 1")
-
 // openSession connects to a node, and sends the hello and the secret if they are needed.
 func openSession(ctx context.Context, cfg *Workload, addr string, version2 bool) (*session, error) {
 	conn, err := cfg.Dial(ctx, addr)
@@ -67,8 +64,6 @@ func (s *session) handshake(req wire.Request, accepted wire.Op) error {
 		switch {
 		case !open:
 			return io.ErrUnexpectedEOF
-		case rep.Op == wire.OpRefused && rep.Code == wire.CodeBadVersion:
-			return errVersion1
 		case rep.Op != accepted || !s.match(&rep):
 			return fmt.Errorf("reply %c %q to request %c", rep.Op, rep.Text, req.Op)
 		}

@@ -2,7 +2,6 @@ package verify
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"time"
 
@@ -36,9 +35,6 @@ func (c *wireCaller) connect(ctx context.Context) bool {
 
 	var err error
 	c.sess, err = openSession(ctx, c.cfg, c.target, c.version2)
-	if errors.Is(err, errVersion1) {
-		c.sess, err = openSession(ctx, c.cfg, c.target, false)
-	}
 	if err != nil {
 		c.target = ""
 	}

@@ -1,6 +1,6 @@
 // Package audience finds out whether a leader has lost its clients.
 //
-// A client that cannot reach the leader keeps asking the followers, in every release. Followers report the clients
+// A client that cannot reach the leader keeps asking the followers. Followers report the clients
 // that came back after a redirect, and the leader compares them with those that it has heard itself. Either fact alone
 // means nothing: a leader may be idle, and one client may be cut off or ignore redirects.
 package audience
@@ -32,7 +32,7 @@ const (
 	// spareClients is how many more clients than sessions a Tracker holds, which bounds its memory. It is the room for
 	// clients that have left.
 	spareClients = 1 << 16
-	// sampleSize bounds a report. A leader of any release takes a report of this size for a sample.
+	// sampleSize bounds a report. A leader takes a report of this size for a sample.
 	sampleSize = 256
 )
 

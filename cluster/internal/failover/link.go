@@ -16,7 +16,7 @@ type Link struct {
 
 	Answered time.Time // the last ping; at first, when the link was created
 	State    quorum.State
-	Reports  bool // its release sends a State
+	Reports  bool // it has sent a State
 	Stranded audience.Stranded
 	Epoch    uint64 // to which Stranded refers
 }

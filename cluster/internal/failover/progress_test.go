@@ -18,7 +18,7 @@ func ownPause(s *Sample, _ *Follower)      { s.Paused = true }
 func othersPause(_ *Sample, f *Follower)   { f.State.Pause = time.Minute }
 func othersUnready(_ *Sample, f *Follower) { f.State.Unready = true }
 func othersApart(_ *Sample, f *Follower)   { delete(f.State.Links, "third") }
-func olderRelease(_ *Sample, f *Follower)  { f.Link = Link{Answered: f.Answered} }
+func noReportYet(_ *Sample, f *Follower)   { f.Link = Link{Answered: f.Answered} }
 func noHeartbeats(_ *Sample, f *Follower)  { f.Reachable = false }
 func stranded(_ *Sample, f *Follower)      { f.Stranded = audience.Stranded{1: time.Second} }
 func newEpoch(s *Sample, _ *Follower)      { s.Epoch = 1 }
@@ -131,7 +131,7 @@ func TestRuleStalled(t *testing.T) {
 		l.stays(long, pending, othersApart)
 		l.stays(long, pending, noHeartbeats)
 		l.stays(long, hungDisk, othersFsync(time.Second))
-		l.stays(long, pending, hungDisk, olderRelease)
+		l.stays(long, pending, hungDisk, noReportYet)
 	})
 	watchProgress(t, "chooses the longest log", func(l watchedLeader) {
 		v := l.goesAfter(MaxStall, pending, only("n3", func(_ *Sample, f *Follower) { f.Match++ }))
@@ -139,8 +139,8 @@ func TestRuleStalled(t *testing.T) {
 			l.t.Errorf("the successor is %s", v.to.Node)
 		}
 	})
-	watchProgress(t, "an older release may succeed", func(l watchedLeader) {
-		l.goesAfter(MaxStall, pending, olderRelease)
+	watchProgress(t, "a voter that has not reported yet may succeed", func(l watchedLeader) {
+		l.goesAfter(MaxStall, pending, noReportYet)
 	})
 	watchProgress(t, "a hung disk overrides pauses", func(l watchedLeader) {
 		l.goesAfter(MaxStall, hungDisk, othersPause)

@@ -80,7 +80,7 @@ func (s Sample) couldLead(f Follower, without string) (fsync time.Duration, ok b
 		ok = ok || followersAreQuorum
 	}
 	if !f.Reports {
-		// An older release says nothing of its disk. If the leader's is slow, it must at least have kept up.
+		// The follower has not answered yet, so its disk is unknown. If the leader's is slow, it must at least have kept up.
 		fastEnough := s.Fsync < slowFsync || f.Match >= s.LastIndex
 		ok = followersAreQuorum && fastEnough
 	}

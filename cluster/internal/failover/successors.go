@@ -83,7 +83,7 @@ func (s successors) drawbacks(v Voter) (weight int) {
 		weight++
 	}
 	state := v.Answer.State
-	if state == nil || len(state.Links) == 0 { // an older release, or a node that has only just started
+	if state == nil || len(state.Links) == 0 { // a node that has only just started
 		return weight
 	}
 	_, hasQuorum := state.QuorumFsync(s.env.Raft.Voters(), s.env.Self.Node)

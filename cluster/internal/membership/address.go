@@ -43,7 +43,7 @@ func (m *Changer) CheckMoved(ctx context.Context, server serverid.Name, configur
 	if atOldAddr, err := m.probeAs(ctx, server, peer.Addr); err == nil && atOldAddr.Run != runID {
 		// The leader has every committed entry even if it is a clone, so it is never recorded.
 		isLeader := server == m.cfg.Self
-		if !isLeader && runID != peers.NoRunID && !slices.Contains(m.clones, runID) {
+		if !isLeader && !slices.Contains(m.clones, runID) {
 			excess := max(len(m.clones)+1-maxPendingJoiners, 0) // the oldest are dropped, to bound the list
 			m.clones = append(m.clones[excess:], runID)
 		}

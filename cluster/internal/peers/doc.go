@@ -6,7 +6,7 @@
 //
 // # Protocol versions
 //
-// A probe carries the version in both directions, and every release probes its peers when it starts. Each node
+// A probe carries the version in both directions, and every node probes its peers when it starts. Each node
 // therefore learns of an upgrade or downgrade at once, and [Protocols] remembers the report of a peer that has died.
 // Reports are kept in memory only.
 //

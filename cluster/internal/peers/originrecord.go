@@ -109,7 +109,7 @@ func (r *OriginRecord) isSaved() bool {
 }
 
 // AwaitSpread waits until the record is saved, and every peer that answers has it too, so that it survives the loss of
-// this node. It gives up with a warning, because a peer of release 0.8 or earlier never learns it.
+// this node. It gives up with a warning, because a slow disk or peer must not hold up the caller for long.
 func (r *OriginRecord) AwaitSpread(ctx context.Context, askPeers func(context.Context) []origin.Origin) {
 	deadline := time.Now().Add(originSpreadTimeout)
 	differs := func(o origin.Origin) bool { return o != r.Get() }

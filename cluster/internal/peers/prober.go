@@ -16,9 +16,6 @@ import (
 // ProbeTimeout bounds one probe: connect, handshake, answer.
 const ProbeTimeout = time.Second
 
-// NoRunID is the run ID in the answer of a release that sends none.
-const NoRunID = 0
-
 // Prober asks other nodes for their state. It draws no conclusions about other clusters, configurations or addresses.
 type Prober struct {
 	replica *replica.Replica
@@ -28,7 +25,7 @@ type Prober struct {
 	onState func(raft.ServerID, *quorum.State)
 }
 
-// NewProber returns a Prober that passes the state in each answer to onState. An older release's state is nil.
+// NewProber returns a Prober that passes the state in each answer to onState.
 func NewProber(rp *replica.Replica, stream *transport.Stream, record *OriginRecord, members *EverMembers, onState func(raft.ServerID, *quorum.State)) *Prober {
 	return &Prober{replica: rp, stream: stream, origin: record, members: members, onState: onState}
 }

@@ -36,12 +36,11 @@ type Protocols struct {
 	reported map[raft.ServerID]Report // guarded by mu
 }
 
-// A Report is what a server has said about itself. The address of its HTTP API travels in probes and not in its
-// Takeover, because older releases could not decode a Takeover with another field.
+// A Report is what a server has said about itself. The address of its HTTP API travels in probes, because the stored
+// format of a Takeover has no field for it.
 type Report struct {
-	Version     uint8
-	HTTPAddr    string // empty if it has no HTTP API
-	TakesWaited bool   // see cluster.Status.LeaderTakesWaited
+	Version  uint8
+	HTTPAddr string // empty if it has no HTTP API
 }
 
 // NewProtocols returns the reports of a server that knows only its own. members returns the latest configuration.
@@ -65,18 +64,17 @@ func (p *Protocols) Record(peer raft.ServerID, version uint8) {
 	p.reported[peer] = report
 }
 
-// RecordHTTPAPI adds the address of a peer's HTTP API to its report. It ignores a peer that has not reported its
+// RecordHTTPAddr adds the address of a peer's HTTP API to its report. It ignores a peer that has not reported its
 // version. An invalid address counts as none.
-func (p *Protocols) RecordHTTPAPI(peer raft.ServerID, addr string, takesWaited bool) {
+func (p *Protocols) RecordHTTPAddr(peer raft.ServerID, addr string) {
 	if CheckAddr(addr, true) != nil {
 		addr = ""
-		takesWaited = false
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if report, ok := p.reported[peer]; ok {
-		p.reported[peer] = Report{Version: report.Version, HTTPAddr: addr, TakesWaited: takesWaited}
+		p.reported[peer] = Report{Version: report.Version, HTTPAddr: addr}
 	}
 }
 

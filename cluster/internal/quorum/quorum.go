@@ -21,7 +21,7 @@ const (
 )
 
 // State is what a voter says about itself. It is sent between nodes, so the JSON names must not change. The zero value
-// stands for a release that reports none, and raises no objection.
+// stands for a voter that has not reported yet, and raises no objection.
 type State struct {
 	Unready  bool          `json:"unready,omitempty"`
 	Stopping bool          `json:"stopping,omitempty"`

@@ -80,7 +80,7 @@ func (s *Survey) assess(p Peer) quorum.Voter {
 		return quorum.Voter{Problem: "is stopping"}
 	}
 	state := *cmp.Or(p.Answer.State, &quorum.State{})
-	state.Unready = p.Answer.Unready || p.Answer.LeaderID == "" // an older release reports only the latter
+	state.Unready = p.Answer.Unready || p.Answer.LeaderID == ""
 	if s.Fsync > quorum.MaxFsync {
 		state.Fsync = 0 // a peer's slow disk is no reason to keep a node whose disk is slow too
 	}

@@ -92,7 +92,7 @@ func (s *Stream) serve(raw net.Conn) {
 	}
 
 	w := welcome{code: code, cluster: s.cfg.ClusterID(), server: s.cfg.Self, reason: reason}
-	if code != welcomeOK && h.purpose != purposeRetired {
+	if code != welcomeOK {
 		s.logRefusal(c, h.from, &w)
 	}
 	if _, err := c.Write(w.encode()); err != nil || code != welcomeOK {
@@ -147,35 +147,32 @@ func (s *Stream) dispatch(c net.Conn, h *hello, endHandshake func()) {
 	}
 }
 
-// serveProbe answers before it reads the request, because an older release sends none: it closes the
-// connection once it has the answer.
+// serveProbe describes this node, records what the prober says about itself, and then serves its pings, if any.
 func (s *Stream) serveProbe(c net.Conn, from serverid.Name, endHandshake func()) {
 	defer closeGracefully(c)
 
 	resp := s.cfg.Handler.Probe()
 	resp.Protocol = s.cfg.Protocol
-	resp.Pings = s.cfg.Ping != nil
+	resp.Pings = true
+	resp.TakesWaited = true
 	resp.Peers = s.cfg.Peers
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	if writeControl(c, resp) != nil {
 		return
 	}
 
-	// An older release closes the connection instead of sending a request, and is reported with the zero values. Any
-	// other error says nothing about the peer.
 	var req probeRequest
 	in := newControlReader(c)
-	err := in.read(&req)
+	if in.read(&req) != nil {
+		return
+	}
 	if namespacesDiffer(s.cfg.Namespace, req.Namespace) {
 		return // a copy has a member's name, and its HTTP address would replace the member's
 	}
-	olderRelease := errors.Is(err, io.EOF)
-	if err == nil || olderRelease {
-		s.cfg.Handler.Reported(from, req.Protocol)
-		s.cfg.Handler.Advertised(from, req.HTTPAddr, req.TakesWaited)
-	}
+	s.cfg.Handler.Reported(from, req.Protocol)
+	s.cfg.Handler.Advertised(from, req.HTTPAddr)
 
-	if req.Pings && resp.Pings {
+	if req.Pings {
 		endHandshake()
 		s.servePings(c, in)
 	}

@@ -123,8 +123,6 @@ func (s *Stream) dialAndHandshake(ctx context.Context, hostport string, h *hello
 func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 	out := bytes.NewBuffer(h.encode())
 	if h.purpose == purposeProbe {
-		// The request goes in the same write as the hello. If the probe were abandoned between the two, the peer would
-		// take this node for an older release, which sends no request.
 		req := probeRequest{Protocol: s.cfg.Protocol, HTTPAddr: s.cfg.HTTPAddr, TakesWaited: true, Pings: h.pings, Namespace: s.cfg.Namespace}
 		_ = writeControl(out, req)
 	}
@@ -175,11 +173,11 @@ func (s *Stream) Probe(ctx context.Context, node, hostport string) (resp ProbeRe
 	}
 
 	s.cfg.Handler.Reported(w.server, resp.Protocol)
-	s.cfg.Handler.Advertised(w.server, resp.HTTPAddr, resp.TakesWaited)
+	s.cfg.Handler.Advertised(w.server, resp.HTTPAddr)
 	return resp, nil
 }
 
-// inquirer is the sender of an inquiry. No peer list has it, so every release answers it and records nothing about a member.
+// inquirer is the sender of an inquiry. No peer list has it, so a node answers it and records nothing about a member.
 var inquirer = serverid.Name{Node: "holdfast.inquiry"}
 
 // Inquire is a Probe that changes nothing on either side. It names neither this server nor its cluster ID, so a node of

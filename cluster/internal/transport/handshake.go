@@ -35,10 +35,7 @@ const (
 	purposeProbe   purpose = 2 // a ProbeResponse follows
 	purposeJoin    purpose = 3 // a JoinRequest and its response follow
 	purposeForward purpose = 4 // an operator's request and its response follow
-
-	// purposeRetired is a separate AppendEntries connection that older leaders ask for once per term.
-	// They fall back to purposeRaft when it is refused, so the refusal is not logged.
-	purposeRetired purpose = 5
+	// Never reuse 5: early releases ask for a separate AppendEntries connection with it.
 )
 
 // welcomeCode says whether the connection is accepted.

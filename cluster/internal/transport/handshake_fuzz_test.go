@@ -31,7 +31,7 @@ func (c *scriptedConn) RemoteAddr() net.Addr {
 // bytes. A dialer that is accepted has named this cluster and this node, and reads one welcome.
 func FuzzHandshake(f *testing.F) {
 	self, other := serverid.Name{Node: "n1", Incarnation: 7}, serverid.Name{Node: "n2", Incarnation: 1}
-	for p := range purposeRetired + 2 {
+	for p := range purposeForward + 2 {
 		h := hello{purpose: p, name: "test", from: other, to: self}
 		f.Add(append(h.encode(), `{"addr":"127.0.0.1:1"}`+"\n"...))
 	}

@@ -82,7 +82,7 @@ func (h fakeHandler) Forward(_ context.Context, _ serverid.Name, req json.RawMes
 
 func (fakeHandler) Reported(serverid.Name, uint8) {}
 
-func (fakeHandler) Advertised(serverid.Name, string, bool) {}
+func (fakeHandler) Advertised(serverid.Name, string) {}
 
 func (h fakeHandler) Hosts(node string) (listed, reported []string) {
 	return h.listed[node], h.reported[node]
@@ -126,6 +126,7 @@ func newStreamOn(t testing.TB, network *memnet.Network, self serverid.Name, clus
 	s.Stream = NewStream(Config{
 		Self: self, ClusterName: cluster, ClusterID: func() serverid.ClusterID { return id }, Addr: ln.Addr().String(),
 		Listener: ln, Dialer: dialer, MaxConns: defaultMaxConns,
+		Ping:    func(req json.RawMessage) any { return req },
 		Handler: fakeHandler{t: t}, Logger: slog.New(slog.NewTextHandler(s, nil)),
 	})
 	t.Cleanup(func() { _ = s.Close(); s.Wait() })

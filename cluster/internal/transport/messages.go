@@ -23,19 +23,16 @@ type Handler interface {
 	// lists it, and those under which authenticated peers do.
 	Hosts(node string) (listed, reported []string)
 	// Reported receives the protocol version of a peer that has sent or answered a probe, or asked to join.
-	// It is 0 for a release that reports none.
 	Reported(peer serverid.Name, protocol uint8)
 	// Advertised receives the HTTP API address of a peer that has sent or answered a probe; "" if it has none.
-	// takesWaited is false for a release that refuses the time already waited in a redirect to that address.
-	Advertised(peer serverid.Name, httpAddr string, takesWaited bool)
+	Advertised(peer serverid.Name, httpAddr string)
 }
 
-// probeRequest follows the hello of a probe, so that one probe informs both sides. Release 0.1 sends none
-// and discards the one that it receives.
+// probeRequest follows the hello of a probe, so that one probe informs both sides.
 type probeRequest struct {
 	Protocol    uint8  `json:"protocol"`
 	HTTPAddr    string `json:"http_addr,omitempty"`
-	TakesWaited bool   `json:"takes_waited,omitempty"` // see Handler.Advertised
+	TakesWaited bool   `json:"takes_waited,omitempty"` // see ProbeResponse.TakesWaited
 	Pings       bool   `json:"pings,omitempty"`        // pings follow on this connection
 	Namespace   string `json:"namespace,omitempty"`    // see Config.Namespace
 }
@@ -44,34 +41,31 @@ type probeRequest struct {
 // that they do not know, so a new field is how a node announces a new capability.
 type ProbeResponse struct {
 	Server serverid.Name `json:"-"` // from the handshake
-	// Cluster is known here as soon as it is applied. The handshake, which is the source for an older release, has it
-	// only once it is saved.
+	// Cluster is known here as soon as it is applied. The handshake has it only once it is saved.
 	Cluster serverid.ClusterID `json:"cluster,omitzero"`
 
-	Run         uint64       `json:"run,omitempty"`     // random ID of the process; 0 = a release without it
-	Fresh       bool         `json:"fresh"`             // it has no Raft state and no cluster ID
-	Claimed     string       `json:"claimed,omitempty"` // what it waits for before it takes part in a bootstrap
-	Founders    []string     `json:"founders"`          // node IDs of the initial members by its peer list, sorted
-	LeaderID    string       `json:"leader,omitempty"`  // Raft server ID; empty = unknown
-	LeaderAddr  string       `json:"leader_addr,omitempty"`
-	Term        uint64       `json:"term"`
-	LastIndex   uint64       `json:"last_index"`
-	Applied     uint64       `json:"applied"`
-	Role        string       `json:"role"`
-	ClientAddr  string       `json:"client_addr,omitempty"`
-	AdminAddr   string       `json:"admin_addr,omitempty"`
-	HTTPAddr    string       `json:"http_addr,omitempty"`
-	TakesWaited bool         `json:"takes_waited,omitempty"` // see Handler.Advertised
-	Version     string       `json:"version,omitempty"`      // of its program
-	Servers     []ServerInfo `json:"servers,omitempty"`      // its latest configuration
-	Protocol    uint8        `json:"protocol,omitempty"`     // see Config.Protocol; set by the Stream
-	Crashed     string       `json:"crashed,omitempty"`      // Raft server ID of its leader, if it has seen that process die
-	Pings       bool         `json:"pings,omitempty"`        // it answers pings; set by the Stream
-	Slow        bool         `json:"slow,omitempty"`         // it has recently handed over because it was slow
-	Unready     bool         `json:"unready,omitempty"`      // it is not ready, or within its ready delay
-	Stopping    bool         `json:"stopping,omitempty"`     // it has been told to stop, and may be waiting until that is safe
-	Leaving     bool         `json:"leaving,omitempty"`      // it may stop at any moment
-	Sessions    int64        `json:"sessions,omitempty"`     // of clients
+	Run        uint64       `json:"run,omitempty"`     // random ID of the process
+	Fresh      bool         `json:"fresh"`             // it has no Raft state and no cluster ID
+	Claimed    string       `json:"claimed,omitempty"` // what it waits for before it takes part in a bootstrap
+	Founders   []string     `json:"founders"`          // node IDs of the initial members by its peer list, sorted
+	LeaderID   string       `json:"leader,omitempty"`  // Raft server ID; empty = unknown
+	LeaderAddr string       `json:"leader_addr,omitempty"`
+	Term       uint64       `json:"term"`
+	LastIndex  uint64       `json:"last_index"`
+	Applied    uint64       `json:"applied"`
+	Role       string       `json:"role"`
+	ClientAddr string       `json:"client_addr,omitempty"`
+	AdminAddr  string       `json:"admin_addr,omitempty"`
+	HTTPAddr   string       `json:"http_addr,omitempty"`
+	Version    string       `json:"version,omitempty"`  // of its program
+	Servers    []ServerInfo `json:"servers,omitempty"`  // its latest configuration
+	Protocol   uint8        `json:"protocol,omitempty"` // see Config.Protocol; set by the Stream
+	Crashed    string       `json:"crashed,omitempty"`  // Raft server ID of its leader, if it has seen that process die
+	Slow       bool         `json:"slow,omitempty"`     // it has recently handed over because it was slow
+	Unready    bool         `json:"unready,omitempty"`  // it is not ready, or within its ready delay
+	Stopping   bool         `json:"stopping,omitempty"` // it has been told to stop, and may be waiting until that is safe
+	Leaving    bool         `json:"leaving,omitempty"`  // it may stop at any moment
+	Sessions   int64        `json:"sessions,omitempty"` // of clients
 
 	Peers     map[string]string `json:"peers,omitempty"`     // its peer list, by node ID; set by the Stream
 	Recovered bool              `json:"recovered,omitempty"` // its directory is from a recovery, and has not served yet
@@ -79,8 +73,13 @@ type ProbeResponse struct {
 
 	EverMembers []string `json:"ever_members,omitempty"` // node IDs that it knows to be or to have been members of its cluster
 
-	State         *quorum.State         `json:"state,omitempty"`         // nil = an older release
-	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release
+	State         *quorum.State         `json:"state,omitempty"`
+	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown
+
+	// The Stream always sets these, and only release 0.17 reads them. Without Pings it stops pinging this node. Without
+	// TakesWaited it leaves the time already waited out of its redirects to this node.
+	Pings       bool `json:"pings,omitempty"`
+	TakesWaited bool `json:"takes_waited,omitempty"`
 }
 
 // ServerInfo is one server of a Raft configuration.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net"
 	"time"
@@ -12,11 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
-// Pings continue a probe's connection: the probe asks for them, and its response says whether they are served.
-// An older release ignores the request and closes the connection, without a warning in its log.
-
-// ErrNoPings means that the peer runs a release that answers no pings.
-var ErrNoPings = errors.New("the peer runs an older release")
+// Pings continue the connection of a probe that asks for them.
 
 // On a lossy link another connection is faster than TCP, which repeats a lost SYN after a second and doubles its
 // retransmission timeout. The timeouts are therefore short, and adapt to a slow link.
@@ -37,11 +32,7 @@ type Pinger struct {
 	conn          net.Conn // nil until the first ping, and after an error
 	in            *controlReader
 	stopAfterFunc func() bool // cancels the closing of conn at the end of ctx
-	peerTooOld    bool        // at the last probe, the peer served no pings
 }
-
-// isSteady reports whether p is from NewSteadyPinger.
-func (p *Pinger) isSteady() bool { return p.steadyTimeout != 0 }
 
 // timeout returns the time that the next dial may take.
 func (p *Pinger) timeout() time.Duration { return cmp.Or(p.steadyTimeout, p.dialTimeout) }
@@ -51,18 +42,13 @@ func (s *Stream) NewPinger(ctx context.Context, to serverid.Name, hostport strin
 	return &Pinger{s: s, ctx: ctx, to: to, hostport: hostport, dialTimeout: minDialTimeout}
 }
 
-// NewSteadyPinger returns a Pinger for the life of a node. Its dial timeout is fixed, and it keeps asking a peer of an
-// older release, which may be upgraded.
+// NewSteadyPinger returns a Pinger for the life of a node. Its dial timeout is fixed.
 func (s *Stream) NewSteadyPinger(ctx context.Context, to serverid.Name, hostport string, timeout time.Duration) *Pinger {
 	return &Pinger{s: s, ctx: ctx, to: to, hostport: hostport, steadyTimeout: timeout}
 }
 
 // Ping sends req as JSON to the peer's Config.Ping, and decodes the response into resp.
 func (p *Pinger) Ping(req, resp any) (err error) {
-	if p.peerTooOld && !p.isSteady() {
-		return ErrNoPings
-	}
-
 	if p.conn == nil {
 		err = p.connect()
 	}
@@ -101,13 +87,8 @@ func (p *Pinger) connect() error {
 	p.in = newControlReader(c)
 	p.stopAfterFunc = context.AfterFunc(p.ctx, func() { _ = c.Close() })
 
-	var resp ProbeResponse
-	if err := p.in.read(&resp); err != nil {
+	if err := p.in.read(new(ProbeResponse)); err != nil {
 		return err
-	}
-	p.peerTooOld = !resp.Pings
-	if p.peerTooOld {
-		return ErrNoPings
 	}
 
 	// After a success the timeout shrinks instead, but not below twice what this attempt took.

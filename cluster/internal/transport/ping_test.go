@@ -1,8 +1,6 @@
 package transport
 
 import (
-	"encoding/json"
-	"errors"
 	"strings"
 	"testing"
 
@@ -13,7 +11,6 @@ import (
 func TestPings(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		caller, peer := newTestStream(t, n2, "test", serverid.ClusterID{}), newTestStream(t, n1, "test", serverid.ClusterID{})
-		peer.cfg.Ping = func(req json.RawMessage) any { return req }
 		peer.Start()
 		p := caller.NewPinger(t.Context(), n1, peer.cfg.Addr)
 		ping := func(size int) error {
@@ -29,20 +26,6 @@ func TestPings(t *testing.T) {
 			if err := ping(size); (err != nil) != (size > maxControl) {
 				t.Fatalf("ping %d of %d bytes: %v", i, size, err)
 			}
-		}
-	})
-}
-
-func TestPingOfAnOlderRelease(t *testing.T) {
-	bubble.Run(t, func(t *testing.T) {
-		caller, peer := newTestStream(t, n2, "test", serverid.ClusterID{}), newTestStream(t, n1, "test", serverid.ClusterID{})
-		peer.Start()
-		p := caller.NewPinger(t.Context(), n1, peer.cfg.Addr)
-		for range 2 { // the second ping needs no connection
-			if err := p.Ping(1, new(int)); !errors.Is(err, ErrNoPings) || peer.logged("WARN") {
-				t.Fatalf("got %v, want ErrNoPings and no warning", err)
-			}
-			_ = peer.Close()
 		}
 	})
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"net"
 	"testing"
 	"time"
 
@@ -58,23 +59,35 @@ func TestProtocolIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		expect("join request", toServer, report{n2, 3})
+	})
+}
 
-		// Release 374427d sends only the hello, and closes the connection once it has the answer.
-		c, err := caller.cfg.Dialer.Dial(ctx, server.cfg.Addr)
+// Release 0.17 stops pinging a peer, or leaves the time already waited out of its redirects, unless probes say so.
+func TestProbesKeepTheFieldsThatTheLastReleaseReads(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		caller := newTestStream(t, n2, "test", serverid.ClusterID{})
+		server := newTestStream(t, n1, "test", serverid.ClusterID{})
+		server.Start()
+		c, _, err := caller.connect(t.Context(), purposeProbe, n1, server.cfg.Addr)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if _, err := c.Write((&hello{purpose: purposeProbe, name: "test", from: n2, to: n1}).encode()); err != nil {
+		var response map[string]any
+		if err := readControl(c, &response); err != nil || response["pings"] != true || response["takes_waited"] != true {
+			t.Errorf("the response is %v, with the error %v", response, err)
+		}
+
+		near, far := net.Pipe()
+		defer far.Close()
+		go func() { _, _ = caller.sendHello(near, &hello{purpose: purposeProbe, name: "test", from: n2, to: n1}) }()
+		if _, err := readHandshake(far); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := readHandshake(c); err != nil {
-			t.Fatal(err)
+		var request map[string]any
+		if err := readControl(far, &request); err != nil || request["takes_waited"] != true {
+			t.Errorf("the request is %v, with the error %v", request, err)
 		}
-		if err := readControl(c, new(ProbeResponse)); err != nil {
-			t.Fatal(err)
-		}
-		_ = c.Close()
-		expect("probe without a request", toServer, report{n2, 0})
 	})
 }

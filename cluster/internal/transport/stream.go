@@ -23,7 +23,7 @@ var (
 	errIsolated = errors.New("this node takes no part in Raft, because another cluster has superseded its own")
 )
 
-// Config configures a Stream. All fields but Namespace, Peers, TLS and Ping are required.
+// Config configures a Stream. All fields but Namespace, Peers and TLS are required.
 type Config struct {
 	Self        serverid.Name
 	ClusterName string
@@ -43,7 +43,7 @@ type Config struct {
 	MaxConns int          // in both directions together
 
 	Handler Handler
-	// Ping returns the response to a peer's [Pinger.Ping]. It must not block. nil = pings are not served.
+	// Ping returns the response to a peer's [Pinger.Ping]. It must not block.
 	Ping   func(req json.RawMessage) any
 	Logger *slog.Logger
 }

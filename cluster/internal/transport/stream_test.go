@@ -61,22 +61,6 @@ func TestHandshakeRefusals(t *testing.T) {
 	})
 }
 
-// An older leader asks for the retired connection type in every term and after every failed RPC.
-func TestRetiredPurposeIsRefusedWithoutLogging(t *testing.T) {
-	t.Parallel()
-	bubble.Run(t, func(t *testing.T) {
-		s := newTestStream(t, n1, "test", serverid.ClusterID{})
-		s.Start()
-		_, _, err := dialer(t, "n2", "test", serverid.ClusterID{}).connect(t.Context(), purposeRetired, n1, s.cfg.Addr)
-		if r, ok := errors.AsType[*refusal](err); !ok || r.code != refusedPurpose {
-			t.Fatalf("got %v, want the refusal that makes an older leader fall back", err)
-		}
-		if s.logged("unknown purpose") {
-			t.Error("the refusal was logged")
-		}
-	})
-}
-
 func TestGarbageNeverReachesRaft(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {

@@ -208,9 +208,6 @@ func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// staleSnapshotError is how an older release refuses a snapshot that it does not need. It must not change.
-const staleSnapshotError = "failed to create snapshot: this node has all that is in the snapshot"
-
 // InstallSnapshot implements raft.Transport.
 func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if req.Term < t.state.Term() || t.SteppedDown(req.Term) {
@@ -218,11 +215,6 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	}
 
 	err := t.NetworkTransport.InstallSnapshot(id, target, req, resp, data)
-	if err != nil && err.Error() == staleSnapshotError {
-		// Report success, or raft would resend the snapshot forever and never send the entries after it.
-		resp.Success = true
-		err = nil
-	}
 	if err == nil {
 		t.handleAnswer(id, req.Term, resp.Term)
 	}

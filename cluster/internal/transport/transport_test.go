@@ -3,7 +3,6 @@ package transport
 import (
 	"errors"
 	"io"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -151,31 +150,6 @@ func TestBatchLimitAdaptsToTheLink(t *testing.T) {
 	}
 	if got := p.batchLimit("n2"); got != minBatchBytes {
 		t.Errorf("at least %d", got)
-	}
-}
-
-func TestStaleSnapshotErrorOfAnOlderFollower(t *testing.T) {
-	t.Parallel()
-	var ends [2]*raft.NetworkTransport
-	for i := range ends {
-		trans, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, io.Discard)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer trans.Close()
-		ends[i] = trans
-	}
-	leader := (&fakeNode{term: 1}).transport(ends[0], nil)
-	for text, want := range map[string]bool{
-		"failed to create snapshot: this node has all that is in the snapshot": true,
-		"failed to create snapshot: no space left on device":                   false,
-	} {
-		go func() { rpc := <-ends[1].Consumer(); rpc.Respond(&raft.InstallSnapshotResponse{}, errors.New(text)) }()
-		var resp raft.InstallSnapshotResponse
-		err := leader.InstallSnapshot("n2", ends[1].LocalAddr(), &raft.InstallSnapshotRequest{Term: 1}, &resp, strings.NewReader(""))
-		if resp.Success != want || (err == nil) != want {
-			t.Errorf("%q: success %v, error %v", text, resp.Success, err)
-		}
 	}
 }
 

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // release is a line of .ci/releases.
@@ -82,14 +80,4 @@ func (r release) binary(t testing.TB) string {
 // source returns the directory that the release was built in.
 func (r release) source(t testing.TB) string {
 	return filepath.Join(filepath.Dir(r.binary(t)), "source")
-}
-
-// releasedBinary returns the program of the first release, which speaks only version 1 of the protocol.
-func releasedBinary(t testing.TB) string {
-	t.Helper()
-	first := releases(t)[0]
-	if first.protocol != wire.Version {
-		t.Fatalf("release %s speaks version %d: remove the tests that need version 1", first, first.protocol)
-	}
-	return first.binary(t)
 }

@@ -56,8 +56,7 @@
 //
 // TestRollingUpgrade, TestReleasedClient and the TestCompatible tests build the last release in .ci/releases from
 // the git history. Without the history they are skipped, or fail if CI=true. TestReleasedData
-// opens the data directories and backups that every release has written. TestMixedVersions combines the
-// first release with protocol version 2. See docs/internals/changing-formats.md.
+// opens the data directories and backups that every release has written. See docs/internals/changing-formats.md.
 //
 // Directory mutants holds the mutation tests, and directory browser tests the status page.
 package clustertest

@@ -17,7 +17,15 @@ func TestHistoryBesideRelease(t *testing.T) {
 	t.Parallel()
 	r := lastRelease(t)
 	c := New(t, 3)
-	m, old := &mixed{t: t, c: c}, r.binary(t)
+	old := r.binary(t)
+	restart := func(program string, nodes ...*Node) {
+		for _, n := range nodes {
+			n.Stop()
+			n.Program = program
+			n.Start()
+			c.WaitReady()
+		}
+	}
 	first, second, released := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	released.Program = old
 	c.Start()
@@ -27,7 +35,7 @@ func TestHistoryBesideRelease(t *testing.T) {
 		c.operate("break", "--now", key)
 	}
 	breakKey("before")
-	m.restart(old, second)
+	restart(old, second)
 	c.promote(first)
 	breakKey("meanwhile")
 	for _, n := range []*Node{second, released} {
@@ -35,7 +43,7 @@ func TestHistoryBesideRelease(t *testing.T) {
 			t.Errorf("%s has not applied the breaks", n.ID)
 		}
 	}
-	m.restart("", second, released)
+	restart("", second, released)
 	for _, n := range c.Nodes {
 		c.WaitApplied(n)
 		var list history.List

@@ -3,39 +3,40 @@
 package clustertest
 
 import (
-	"fmt"
+	"errors"
 	"slices"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/internal/verify"
 )
 
-// TestWorkloadFallsBack runs the clients of shared locks against a cluster with one member of the last
-// release, as a drill during an upgrade would. An old leader refuses their hello and a new one their
-// limits, and they must get exclusive locks from both.
+// TestWorkloadFallsBack runs the clients of shared locks against a cluster with a member whose version is unknown,
+// because it has been down since the others started. The leader refuses their limits, and they must get exclusive locks.
 func TestWorkloadFallsBack(t *testing.T) {
 	t.Parallel()
-	c := New(t, 3, steadyTimeouts...)
-	c.Nodes[0].Program = releasedBinary(t)
-	c.Start()
+	c := Start(t, 3, steadyTimeouts...)
 	c.WaitReady()
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	c.Nodes[0].Start()
+	c.Nodes[1].Start()
+	c.WaitLeader()
 	l := startLoad(t, c, seed(t), 0, 0, 0, func(w *verify.Workload) {
 		w.Sharers, w.Semaphores, w.ReadWrite = 8, []string{"semaphore"}, []string{"readwrite"}
 	})
-	for _, leader := range c.Nodes[:2] {
-		Eventually(t, func() error {
-			c.promote(leader) // again after an election
-			if !slices.ContainsFunc(l.rec.History().Ops, func(op verify.Op) bool { return op.Result == verify.Acquired && op.Server == leader.ID }) {
-				return fmt.Errorf("%s has granted nothing", leader.ID)
-			}
-			return nil
-		})
-	}
+	Eventually(t, func() error {
+		isGrant := func(op verify.Op) bool { return op.Result == verify.Acquired }
+		if !slices.ContainsFunc(l.rec.History().Ops, isGrant) {
+			return errors.New("nothing was granted")
+		}
+		return nil
+	})
 	h := l.calm()
 	l.verify(h)
 	for i := range h.Ops {
 		if op := &h.Ops[i]; op.Result == verify.Acquired && op.Limit > 1 || op.Result == verify.Released && op.Delay > 0 {
-			t.Errorf("%v, which the old member cannot apply", op)
+			t.Errorf("%v, which the absent member may be unable to apply", op)
 		}
 	}
 }
