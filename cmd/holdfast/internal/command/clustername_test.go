@@ -4,6 +4,7 @@ package command
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -48,42 +49,22 @@ func serveVersion1(t *testing.T, requests *atomic.Int64) string {
 	return ln.Addr().String()
 }
 
+// Such a leader cannot tell its cluster's name, so a command that was given one must send it no request.
 func TestClusterNameWithVersion1Leader(t *testing.T) {
-	for name, c := range map[string]struct {
-		flags, variable string
-		admins          int // how many of an unrelated cluster's and the right one's admin addresses are set
-		refusal         string
-		warns           bool
-	}{
-		"confirmed":       {variable: "prod", admins: 2},
-		"disproved":       {variable: "staging", admins: 2, refusal: `belong to cluster "prod", but HOLDFAST_CLUSTER_NAME is "staging"`},
-		"cannot be known": {variable: "prod", admins: 1, warns: true},
-		"no name":         {admins: 1},
-		"flag":            {flags: " --cluster-name prod", variable: "prod", admins: 2, refusal: "speaks only protocol version 1"},
+	for name, c := range map[string]struct{ flags, variable string }{
+		"variable": {variable: "prod"},
+		"flag":     {flags: " --cluster-name prod"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for command, want := range map[string]int{
-				"lock k --wait 0s": exit.Timeout, "acquire k --lease 15s --wait 0s": exit.Timeout, "keep k 1": exit.NotHeld, "release k 1": exit.NotHeld,
-				"query k": exit.NotHeld, "bench --clients 1 --warmup 0s": exit.Refused,
+			for _, command := range []string{
+				"lock k --wait 0s%s -- /bin/sh", "acquire k --lease 15s --wait 0s%s", "keep k 1%s", "release k 1%s", "query k%s",
+				"bench --clients 1 --warmup 0s%s",
 			} {
-				if c.refusal != "" {
-					want = exit.Refused
-				} else if want == exit.Refused {
-					continue // a run takes too long
-				}
 				var requests atomic.Int64
-				endpoint := serveVersion1(t, &requests)
-				admins := newOldNode(t, "staging", "1", "").admin
-				if c.admins == 2 {
-					admins += "," + newOldNode(t, "prod", "2", endpoint).admin
-				}
-				line := command + c.flags
-				if command == "lock k --wait 0s" {
-					line += " -- /bin/sh"
-				}
-				code, _, stderr := runAdmin(t, line, "HOLDFAST_ENDPOINTS="+endpoint, "HOLDFAST_ADMIN_ENDPOINTS="+admins, "HOLDFAST_CLUSTER_NAME="+c.variable)
-				if code != want || (requests.Load() == 0) != (c.refusal != "") || !strings.Contains(stderr, c.refusal) || strings.Contains(stderr, "cannot check") != c.warns {
-					t.Errorf("%s: exit code %d after %d requests, want %d: %s", line, code, requests.Load(), want, stderr)
+				line := fmt.Sprintf(command, c.flags)
+				code, _, stderr := runAdmin(t, line, "HOLDFAST_ENDPOINTS="+serveVersion1(t, &requests), "HOLDFAST_CLUSTER_NAME="+c.variable)
+				if code != exit.Refused || requests.Load() != 0 || !strings.Contains(stderr, "speaks only protocol version 1") {
+					t.Errorf("%s: exit code %d after %d requests: %s", line, code, requests.Load(), stderr)
 				}
 			}
 		})

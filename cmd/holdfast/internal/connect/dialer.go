@@ -30,10 +30,9 @@ type Dialer struct {
 	Endpoints   []string
 	ClusterName string // the only cluster that the command may use
 
-	env        *cli.Env
-	timeout    time.Duration // for each round trip of a connection attempt
-	nameIsFlag bool          // ClusterName is not from the environment; see CheckUnnamedCluster
-	nodeFiles  secure.Files  // stand in for Credentials on the client port; see defaultToNode
+	env       *cli.Env
+	timeout   time.Duration // for each round trip of a connection attempt
+	nodeFiles secure.Files  // stand in for Credentials on the client port; see defaultToNode
 
 	options func() ([]client.Option, error) // calls newOptions once
 }
@@ -53,7 +52,6 @@ func ClientFlags(env *cli.Env, cmd *cobra.Command) *Dialer {
 	t.String(&d.ClusterName, "cluster-name", "name", "Refuse to use a cluster with any other name")
 	t.Duration(&d.timeout, "connect-timeout", "Time limit for each round trip of a connection attempt")
 	d.Flags(env, cmd, t, func() error {
-		d.nameIsFlag = t.FromFlag("cluster-name")
 		d.defaultToNode()
 		return nil
 	})
@@ -98,11 +96,7 @@ func (d *Dialer) newOptions() ([]client.Option, error) {
 	if d.timeout == 0 {
 		return nil, exit.Configf("--connect-timeout is 0: use a positive duration, such as 3s")
 	}
-	withName := client.WithClusterNameIfKnown
-	if d.nameIsFlag {
-		withName = client.WithClusterName
-	}
-	opts := []client.Option{withName(d.ClusterName), client.WithDialTimeout(d.timeout)}
+	opts := []client.Option{client.WithClusterName(d.ClusterName), client.WithDialTimeout(d.timeout)}
 	if d.SecretFile != "" {
 		secret, err := clientconf.FollowSecret(d.SecretFile)
 		if err != nil {
@@ -193,12 +187,6 @@ func (d *Dialer) DialUntil(ctx context.Context, until time.Time, opts ...client.
 	}
 	for notified := false; ; notified = true {
 		cl, err := d.Dial(ctx, opts...)
-		if err == nil {
-			if err = d.CheckUnnamedCluster(ctx, cl); err != nil {
-				cl.Close()
-				return nil, err
-			}
-		}
 		left := time.Until(until)
 		outage := errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrWrongAddress)
 		if !outage && !errors.As(err, new(transientRefusal)) {
@@ -253,26 +241,6 @@ func (d *Dialer) WithUntil(ctx context.Context, until time.Time, f func(context.
 	return InCluster(cluster, err)
 }
 
-// CheckUnnamedCluster checks HOLDFAST_CLUSTER_NAME if the leader speaks only protocol version 1, which does not
-// tell the name. Release 0.1 ignores the variable in lock commands, and scripts share it with "serve". So the
-// cluster is refused only if the admin API shows that it has another name. --cluster-name, which no such script
-// passes, always needs version 2.
-func (d *Dialer) CheckUnnamedCluster(ctx context.Context, cl *client.Client) error {
-	if d.ClusterName == "" || d.nameIsFlag || cl.Cluster().Name != "" {
-		return nil
-	}
-	switch name := d.implicitAdmin().ClusterAt(ctx, d.Endpoints); {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case name == "":
-		d.env.Warnf("cannot check that this is cluster %q (HOLDFAST_CLUSTER_NAME): the leader runs an older release; "+
-			"upgrade it, or set HOLDFAST_ADMIN_ENDPOINTS to its cluster", d.ClusterName)
-	case name != d.ClusterName:
-		return exit.Errorf(exit.Refused, "connect: the endpoints belong to cluster %q, but HOLDFAST_CLUSTER_NAME is %q: correct it or --endpoints", name, d.ClusterName)
-	}
-	return nil
-}
-
 // implicitAdmin returns a client of the valid addresses that an operator command would use without --admin-endpoints.
 func (d *Dialer) implicitAdmin() *adminclient.Client {
 	var admins []string
@@ -288,7 +256,7 @@ func (d *Dialer) implicitAdmin() *adminclient.Client {
 	return d.Admin(admins...)
 }
 
-// ClusterSuffix returns the end of a message that names the cluster. Protocol version 1 does not tell the name.
+// ClusterSuffix returns the end of a message that names the cluster. The name is empty if no node has told it.
 func ClusterSuffix(name string) string {
 	if name == "" {
 		return ""

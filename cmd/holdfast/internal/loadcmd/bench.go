@@ -282,9 +282,6 @@ func measure(ctx context.Context, env *cli.Env, cfg benchConfig) (benchResult, e
 		return result, err
 	}
 	defer background.Close()
-	if err := cfg.dialer.CheckUnnamedCluster(ctx, background); err != nil {
-		return result, err
-	}
 	if cfg.idle > 0 {
 		report("opening %d sessions", cfg.idle)
 		closeAll, err := bench.Idle(ctx, cfg.idle, func(ctx context.Context) (*client.Client, error) {

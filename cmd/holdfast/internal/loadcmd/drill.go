@@ -36,7 +36,6 @@ type drillConfig struct {
 	report   string
 	user     connect.Credentials
 
-	nameIsFlag   bool // ClusterName is not from the environment
 	defaultNodes bool // --nodes is not set
 }
 
@@ -133,7 +132,6 @@ only while automatic restarts are off (systemd: Restart=no).`,
 			}
 			cfg.MaxExpired = &limit
 		}
-		cfg.nameIsFlag = shared.FromFlag("cluster-name")
 		cfg.defaultNodes = len(cfg.nodes) == 0
 		if cfg.defaultNodes && cfg.StopCmd == "" && cfg.CutCmd == "" {
 			cfg.ignoreClusterVariables(shared)
@@ -145,7 +143,7 @@ only while automatic restarts are off (systemd: Restart=no).`,
 
 // ignoreClusterVariables is for a drill of "holdfast dev". The variables may describe the operator's real cluster.
 func (c *drillConfig) ignoreClusterVariables(shared *settings.Table) {
-	if !c.nameIsFlag {
+	if !shared.FromFlag("cluster-name") {
 		c.ClusterName = ""
 	}
 	if !shared.FromFlag("admin-endpoints") {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/drill"
@@ -26,16 +25,12 @@ func checkAccess(ctx context.Context, env *cli.Env, cfg *drillConfig) error {
 	}
 	dialer := connect.NewDialer(env, cfg.user, endpoints)
 	dialer.ClusterName = cfg.ClusterName
-	var opts []client.Option
-	if cfg.nameIsFlag {
-		opts = append(opts, client.WithClusterName(cfg.ClusterName))
-	}
-	cl, err := dialer.Dial(ctx, opts...)
+	cl, err := dialer.Dial(ctx)
 	if err == nil {
 		defer cl.Close()
 		cfg.Cluster = cl.Cluster().Name
 		cfg.ClusterID = cl.Cluster().ID
-		return dialer.CheckUnnamedCluster(ctx, cl)
+		return nil
 	}
 	refused := exit.Of(err).Code == exit.Refused
 	if cfg.defaultNodes {

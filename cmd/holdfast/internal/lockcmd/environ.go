@@ -41,8 +41,6 @@ func childEnviron(env *cli.Env, cfg *lockConfig, grants map[string]grantID) []st
 		{settings.Prefix + "CLUSTER_NAME", cfg.dialer.ClusterName},
 	}
 
-	// Release 0.1 rejects variables that it does not know, and the child may run it. The slot and the
-	// numbered variables are therefore set only for a command line that it would not accept either.
 	describe := func(key, suffix string) {
 		slot := ""
 		if cfg.usesSlots() {
