@@ -64,7 +64,7 @@ func TestFilesSavedOnWindows(t *testing.T) {
 
 // A CA file that decodes to nothing must not be taken for no CA, which would admit every client.
 func TestUnusableCAFileIsRejected(t *testing.T) {
-	for content, want := range map[string]string{"": "no certificate", "\ufeff": "no certificate", "\xff\xfe": "no certificate", "\x30\x82\x01\x00": "binary"} {
+	for content, want := range map[string]string{"": "no certificate", "\ufeff": "no certificate", "\xff\xfe": "no certificate", "\x30\x82\x01\x00": "not PEM"} {
 		fx := newFixture(t)
 		node := fx.save("node", fx.must(fx.ca.Node("n1", nil, time.Hour)))
 		resave(t, func(string) string { return content }, node.CA)

@@ -20,6 +20,9 @@ const MaxBytes = 1 << 20
 
 const byteOrderMark = "\ufeff"
 
+// asn1Sequence is the first byte of every certificate and key in a binary format, such as DER or PKCS #12.
+const asn1Sequence = 0x30
+
 // Read returns the text of a file as UTF-8 with LF line endings and without byte-order marks. Content
 // that is neither UTF-8 nor UTF-16 is returned unchanged, because a secret may be binary. The text of an
 // empty file is empty but not nil.
@@ -86,8 +89,8 @@ func Diagnose(text []byte) string {
 	if isBlank(text) {
 		return "the file is empty"
 	}
-	if problem := diagnoseDER(text); problem != "" {
-		return problem
+	if text[0] == asn1Sequence && isBinary(string(text)) {
+		return `the file is not PEM text; if it is DER, convert it with "openssl x509 -inform DER -in FILE -out COPY" (for a key, "openssl pkey")`
 	}
 	for i, line := range strings.Split(string(text), "\n") {
 		if problem := diagnoseLine(line); problem != "" {
@@ -116,6 +119,8 @@ func Explain(err error, paths []string, files [][]byte) error {
 
 func isBlank(text []byte) bool { return len(bytes.TrimSpace(text)) == 0 }
 
+func isBinary(text string) bool { return !utf8.ValidString(text) || strings.Contains(text, "\x00") }
+
 // DescribeEmpty completes a sentence about a file of credentials that had no text. A pipe, such as that of <(...), has
 // its text only at the first read.
 func DescribeEmpty(path string) string {
@@ -131,7 +136,7 @@ func diagnoseLine(line string) string {
 	unindented := strings.TrimLeft(content, " \t")
 	indent := strings.TrimSuffix(content, unindented)
 	switch {
-	case !utf8.ValidString(line) || strings.Contains(line, "\x00"):
+	case isBinary(line):
 		return "is binary or in an unsupported encoding; save the file as UTF-8 text"
 	case strings.HasPrefix(unindented, "```"):
 		return "is a Markdown code fence; remove it"

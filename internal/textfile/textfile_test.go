@@ -1,7 +1,6 @@
 package textfile
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -52,43 +51,20 @@ func TestReadRejects(t *testing.T) {
 
 func TestDiagnose(t *testing.T) {
 	for text, want := range map[string]string{
-		"a: é\t# \u00a0\n\t\n":          "",
-		"\n":                            "the file is empty",
-		"a\n# caf\xe9\n":                "line 2 is binary",
-		"a\nb\nc\x00":                   "line 3 is binary",
-		"```yaml\na: b\n```":            "line 1 is a Markdown",
-		"a:\n \tb: c":                   "line 2 is indented with a tab",
-		"a:\u00a0b":                     "line 1 contains a no-break",
-		"  -----BEGIN CERTIFICATE-----": "line 1 is indented; a PEM",
+		"a: é\t# \u00a0\n\t\n":                 "",
+		"\n":                                   "the file is empty",
+		"a\n# caf\xe9\n":                       "line 2 is binary",
+		"0: a\n":                               "",
+		"\x30\x82\x01\x0a\x30\x81\xb1\xa0\x03": "the file is not PEM text",
+		"\x30\x2e\x02\x01\x00":                 "the file is not PEM text",
+		"a\nb\nc\x00":                          "line 3 is binary",
+		"```yaml\na: b\n```":                   "line 1 is a Markdown",
+		"a:\n \tb: c":                          "line 2 is indented with a tab",
+		"a:\u00a0b":                            "line 1 contains a no-break",
+		"  -----BEGIN CERTIFICATE-----":        "line 1 is indented; a PEM",
 	} {
 		if got := Diagnose([]byte(text)); !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("%q: %q, want %q", text, got, want)
-		}
-	}
-}
-
-// The tests of the other languages' clients read the same samples.
-func TestDiagnoseNamesDER(t *testing.T) {
-	samples, err := os.ReadFile("testdata/der.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(samples)) {
-		if strings.HasPrefix(line, "#") {
-			continue
-		}
-		var start []byte
-		var command string
-		if _, err := fmt.Sscanf(line, "%x %s", &start, &command); err != nil {
-			t.Fatal(err)
-		}
-
-		want := "openssl " + command + " -inform DER"
-		if command == "none" {
-			want = "is binary"
-		}
-		if got := Diagnose(start); !strings.Contains(got, want) {
-			t.Errorf("%s: %q, want %q", line, got, want)
 		}
 	}
 }
