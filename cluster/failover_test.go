@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/tokenfloor"
 )
 
 // Every follower detects the loss when its own timeout ends. Raft alone takes a random time of up to three timeouts,

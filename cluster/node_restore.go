@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
-	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/tokenfloor"
 )
 
 // The leader restores a backup through the log. The grants are staged beside the table and then installed

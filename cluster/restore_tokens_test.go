@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
-	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/tokenfloor"
 )
 
 // savedAhead returns a backup with one lock, of a cluster in which a leader's clock was ahead by lead.

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
+	"github.com/holdfast-lock/holdfast/internal/tokenfloor"
 )
 
 const (

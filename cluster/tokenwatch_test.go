@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
+	"github.com/holdfast-lock/holdfast/internal/tokenfloor"
 )
 
 func TestTokenWarningLastsWhileTheCounterIsAhead(t *testing.T) {

@@ -3,8 +3,8 @@ package storage
 import (
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/tokenfloor"
 )
 
 // refound returns the first state of a recovered cluster. The gap that Table.Refound leaves in the tokens is fixed, so
