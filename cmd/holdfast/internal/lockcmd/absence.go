@@ -7,15 +7,11 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/internal/tokenfloor"
 )
 
 // checksPerPeriod is how often a waiter of --once asks the leader for the holder. An absence is overestimated by up to two intervals.
 const checksPerPeriod = 20
-
-// A new leader raises the tokens to tokensPerSecond times the seconds since tokenOrigin; see "Tokens" in wire/PROTOCOL.md.
-const tokensPerSecond = 1 << 22
-
-var tokenOrigin = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // An absenceWatch notices that a waiter of --once has had no leader for a whole period. A success can then have been
 // recorded and have expired unseen, so a missing record does not show that the job is still to be run.
@@ -57,6 +53,7 @@ func (w *absenceWatch) mayHaveMissedARun(token uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	tookOffice := tokenOrigin.Add(time.Duration(token/tokensPerSecond) * time.Second)
+	// A new leader raises the tokens to the floor, so a token shows the second in which its leader took office.
+	tookOffice := tokenfloor.Passes(token).Add(-time.Second)
 	return !w.returnedAt.IsZero() && w.returnedAt.Sub(tookOffice) >= w.period
 }
