@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/peers"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
-	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
@@ -36,7 +35,7 @@ func AskFormerMembers(ctx context.Context, dataDir string, peerTLS *secure.Port)
 	}
 	defer dir.Close()
 
-	addrs, err := storage.MemberAddrs(dir)
+	addrs, err := dir.MemberAddrs()
 	if err != nil {
 		return nil, err
 	}

@@ -102,7 +102,7 @@ func TestActivityNeedsTheQueryRight(t *testing.T) {
 			{Kind: fsm.KindGrant, Key: key, Lease: time.Minute, Label: "holder-of-" + team},
 			{Kind: fsm.KindRelease, Key: key, Token: s.table.LastToken() + 1},
 		} {
-			s.node.history.Apply(s.index+1, time.Now(), func() fsm.Result {
+			s.node.history.Apply(history.Entry{Index: s.index + 1, Appended: time.Now()}, func() fsm.Result {
 				s.apply(0, op)
 				return fsm.Result{}
 			})

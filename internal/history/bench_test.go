@@ -27,7 +27,7 @@ func BenchmarkApply(b *testing.B) {
 				if index++; rec == nil {
 					return table.Apply(index, data).Outcomes
 				}
-				return ApplyEntry(rec, Entry{index, time.Now(), true}, func() fsm.Result { return table.Apply(index, data) }).Outcomes
+				return rec.Apply(Entry{index, time.Now(), true}, func() fsm.Result { return table.Apply(index, data) }).Outcomes
 			}
 			apply(fsm.Op{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{TokenFloor: 1 << 48}})
 			grants, releases := make([]fsm.Op, 64), make([]fsm.Op, 64)

@@ -115,7 +115,7 @@ func (n *node) takeSnapshot() {
 
 func (n *node) replay(index uint64, current bool) fsm.Result {
 	e := n.log[index-1]
-	return ApplyEntry(n.rec, Entry{index, e.at, current}, func() fsm.Result { return n.table.Apply(index, e.data) })
+	return n.rec.Apply(Entry{index, e.at, current}, func() fsm.Result { return n.table.Apply(index, e.data) })
 }
 
 func (n *node) apply(ops ...fsm.Op) []fsm.Outcome {

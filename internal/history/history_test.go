@@ -377,7 +377,7 @@ func TestAgeIgnoresThisNodesWallClock(t *testing.T) {
 			n.skew = skew
 			token := n.acquire("a")
 			time.Sleep(5 * time.Second)
-			age, known := Age(n.rec, token)
+			age, known := n.rec.Age(token)
 			heldMS := *n.rec.Held(fsm.Grant{Token: token}).DurationMS
 			if !known || age != 5*time.Second || heldMS != 5000 {
 				n.t.Errorf("with the leader's clock off by %v, a grant of 5s has the ages %v and %d ms", skew, age, heldMS)

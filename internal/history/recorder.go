@@ -127,14 +127,8 @@ type Entry struct {
 	Current  bool      // its term is this node's current one
 }
 
-// Apply is ApplyEntry for an entry that is not known to be current.
-func (r *Recorder) Apply(index uint64, appended time.Time, apply func() fsm.Result) fsm.Result {
-	return ApplyEntry(r, Entry{Index: index, Appended: appended}, apply)
-}
-
-// ApplyEntry calls apply, which must apply the entry to the table, and records its effects. It is a function because
-// package cluster exposes the Recorder's methods.
-func ApplyEntry(r *Recorder, e Entry, apply func() fsm.Result) fsm.Result {
+// Apply calls apply, which must apply the entry to the table, and records its effects.
+func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -323,8 +317,8 @@ func (r *Recorder) Held(g fsm.Grant) Grant {
 	return held
 }
 
-// Age returns how long ago a token in the table was granted, if the history knows. Like ApplyEntry, it is no method.
-func Age(r *Recorder, token uint64) (age time.Duration, known bool) {
+// Age returns how long ago a token in the table was granted, if the history knows.
+func (r *Recorder) Age(token uint64) (age time.Duration, known bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -84,7 +84,7 @@ func TestDurationsAcrossStepsAndPauses(t *testing.T) {
 					n.restart()
 					want += c.replayed
 				}
-				age, _ := Age(n.rec, token)
+				age, _ := n.rec.Age(token)
 				n.apply(end(fsm.KindRelease, "k", token))
 				held := time.Duration(*n.query(Query{}).Rows[0].DurationMS) * time.Millisecond
 				if age != want || held != want {

@@ -39,7 +39,7 @@ func (f recordingFSM) applyAndRecord(l *raft.Log, e history.Entry) fsm.Result {
 	if f.history == nil {
 		return apply()
 	}
-	return history.ApplyEntry(f.history, e, apply)
+	return f.history.Apply(e, apply)
 }
 
 func (f recordingFSM) ApplyBatch(logs []*raft.Log) []any {

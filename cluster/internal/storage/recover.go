@@ -187,9 +187,8 @@ func (d *Stopped) members() (members []string, err error) {
 	return members, nil
 }
 
-// MemberAddrs returns the Raft addresses in the newest configuration. It is a function because package cluster exposes
-// the methods of Stopped.
-func MemberAddrs(d *Stopped) (addrs []raft.ServerAddress, err error) {
+// MemberAddrs returns the Raft addresses in the newest configuration.
+func (d *Stopped) MemberAddrs() (addrs []raft.ServerAddress, err error) {
 	members, err := d.members()
 	for _, m := range members {
 		addrs = append(addrs, raft.ServerAddress(strings.TrimSuffix(m, nonVoterSuffix)))

@@ -78,7 +78,7 @@ func (a *Ages) observe(lastToken uint64) {
 // GrantAge returns how long ago a token was granted. Unless exact is set, that is a lower bound.
 func (a *Ages) GrantAge(token uint64) (age time.Duration, exact bool) {
 	if a.history != nil {
-		if age, known := history.Age(a.history, token); known {
+		if age, known := a.history.Age(token); known {
 			return age, true
 		}
 	}

@@ -160,7 +160,7 @@ func TestJoinAcceptsEveryAddressForm(t *testing.T) {
 		for addr, want := range map[string]string{"h:9": "h:9", "h": "h:7421", "tcp://h:9": "h:9", "::1": "[::1]:7421", "": ""} {
 			var out bytes.Buffer
 			args := strings.Fields("member " + verb + " n4 " + addr + " --admin-endpoints " + srv.URL)
-			code := Run(t.Context(), args, nil, Streams{Out: &out, Err: &out})
+			code := run(t.Context(), args, nil, streams{Out: &out, Err: &out}).Code
 			if code != exit.OK || !strings.HasPrefix(out.String(), done) {
 				t.Fatalf("%s %q: exit code %d: %s", verb, addr, code, &out)
 			}

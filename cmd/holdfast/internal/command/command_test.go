@@ -103,7 +103,7 @@ func TestEverySettingIsDescribed(t *testing.T) {
 // runAdmin runs a command line and returns its exit code, standard output and standard error.
 func runAdmin(t *testing.T, line string, environ ...string) (int, string, string) {
 	var out, errs bytes.Buffer
-	code := Run(t.Context(), strings.Fields(line), environ, Streams{Out: &out, Err: &errs})
+	code := run(t.Context(), strings.Fields(line), environ, streams{Out: &out, Err: &errs}).Code
 	return code, out.String(), errs.String()
 }
 

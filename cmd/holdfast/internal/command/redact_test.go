@@ -62,7 +62,7 @@ func TestErrorsOmitPastedSecrets(t *testing.T) {
 			for _, value := range values {
 				var out bytes.Buffer
 				args := append(strings.Fields(line), "--"+setting.Name+"="+value)
-				code := Run(t.Context(), args, environ, Streams{Out: &out, Err: &out})
+				code := run(t.Context(), args, environ, streams{Out: &out, Err: &out}).Code
 				leaks := strings.Contains(out.String(), secret) || strings.Contains(out.String(), "SECRET")
 				if code == exit.OK || leaks || !strings.Contains(out.String(), want) {
 					t.Errorf("%q: exit code %d: %s", args, code, &out)

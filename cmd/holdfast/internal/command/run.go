@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 )
 
-// Streams are a command's standard input, output and error. Tests substitute their own.
-type Streams struct {
+// streams are a command's standard input, output and error. Tests substitute their own.
+type streams struct {
 	In       *os.File
 	Out, Err io.Writer
 }
@@ -27,20 +27,15 @@ type Streams struct {
 // code.
 func Main() int {
 	runtime.MemProfileRate = 0 // serve enables it again for --admin-pprof
-	result := run(context.Background(), os.Args[1:], os.Environ(), Streams{os.Stdin, os.Stdout, os.Stderr})
+	result := run(context.Background(), os.Args[1:], os.Environ(), streams{os.Stdin, os.Stdout, os.Stderr})
 	if result.Interrupted || result.Typed {
 		propagateInterrupt(result.Interrupted, result.Typed)
 	}
 	return result.Code
 }
 
-// Run runs one command line and returns its exit code. Errors are written to
-// std.Err, one line each.
-func Run(ctx context.Context, args, environ []string, std Streams) int {
-	return run(ctx, args, environ, std).Code
-}
-
-func run(ctx context.Context, args, environ []string, std Streams) exit.Error {
+// run runs one command line. Errors are written to std.Err, one line each.
+func run(ctx context.Context, args, environ []string, std streams) exit.Error {
 	env := cli.New(environ, std.In, std.Out, std.Err)
 	env.Version = version
 	env.LocalNode = func() *cli.Node { return servecmd.LocalNode(env) }

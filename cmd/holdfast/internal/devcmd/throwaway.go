@@ -52,7 +52,7 @@ func throwaway(ctx context.Context, env *cli.Env, dev devConfig, out *cli.Output
 		return exit.Errorf(exit.Failed, "create the data directory: %v; set TMPDIR to a writable directory", err)
 	}
 	defer remove()
-	log := logging.NewWriter(env.Err)
+	log := logging.NewWriter(env.Err, env.Warnf)
 	defer log.Flush()
 	cfg, err := servecmd.ThrowawayNode(env, dir, dev.extra, log)
 	if err != nil {

@@ -2,7 +2,6 @@ package logging
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"sync/atomic"
 	"time"
@@ -22,13 +21,8 @@ type Writer struct {
 // maxLogLines is the size of the buffer. Lines that do not fit are dropped and counted.
 const maxLogLines = 4096
 
-// NewWriter returns a Writer for out that reports dropped lines there as text.
-func NewWriter(out io.Writer) *Writer {
-	return NewWriterWith(out, func(format string, args ...any) { fmt.Fprintf(out, "holdfast: "+format+"\n", args...) })
-}
-
-// NewWriterWith returns a Writer for out that reports dropped lines to warnf.
-func NewWriterWith(out io.Writer, warnf func(format string, args ...any)) *Writer {
+// NewWriter returns a Writer for out that reports dropped lines to warnf.
+func NewWriter(out io.Writer, warnf func(format string, args ...any)) *Writer {
 	w := &Writer{out: out, warnf: warnf, lines: make(chan []byte, maxLogLines), written: make(chan struct{}, 1)}
 	go w.run()
 	return w

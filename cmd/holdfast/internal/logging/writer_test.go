@@ -11,7 +11,7 @@ import (
 func TestDroppedLinesAreReportedToTheCaller(t *testing.T) {
 	reader, blocked := io.Pipe()
 	notices := make(chan string, 1)
-	w := NewWriterWith(blocked, func(format string, args ...any) { notices <- fmt.Sprintf(format, args...) })
+	w := NewWriter(blocked, func(format string, args ...any) { notices <- fmt.Sprintf(format, args...) })
 	for range maxLogLines + 2 {
 		fmt.Fprintln(w, "{}")
 	}

@@ -91,7 +91,7 @@ cluster checks or a certificate of --listen-tls-ca, unless --insecure is set.`,
 		case cfg.maxConnections < 1:
 			return exit.Configf("--max-connections is %d: use 1 or more", cfg.maxConnections)
 		}
-		out := logging.NewWriterWith(env.Err, env.Warnf)
+		out := logging.NewWriter(env.Err, env.Warnf)
 		defer out.Flush()
 		return runGateway(cmd.Context(), env, cfg, dialer, logs.New(out, env.InJournal()))
 	}

@@ -69,7 +69,7 @@ file.`,
 		if strings.HasPrefix(cfg.node.DataDir, "./~/") { // see settings.ExpandPath
 			warnings = append(warnings, `--data-dir is under a directory named "~" in the working directory, not in the home directory; stop the node and move it`)
 		}
-		out := logging.NewWriterWith(env.Err, env.Warnf)
+		out := logging.NewWriter(env.Err, env.Warnf)
 		defer out.Flush()
 		plain := cfg.log.New(out, env.InJournal())
 		logger := plain.With("node", cfg.node.NodeID)
