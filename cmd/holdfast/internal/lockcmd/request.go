@@ -116,11 +116,11 @@ const conflictFlagName = "conflict-exit-code"
 // quiet reports whether the user asked for no message about a held key.
 func (r *lockRequest) quiet() bool { return r.given(conflictFlagName) }
 
-// explainConflict rewrites err if it is the leader's answer that the key is held. A timeout with a cause is no such
-// answer, and like every other failure it is never silenced. holders may return none.
+// explainConflict rewrites err if it is the leader's answer that the key is held. Any other failure is never
+// silenced. holders may return none.
 func (r *lockRequest) explainConflict(err error, holders func(key string) client.Holders) error {
 	var failed *client.Error
-	isConflict := errors.As(err, &failed) && errors.Is(failed.Kind, client.ErrTimeout) && failed.Cause == nil
+	isConflict := errors.As(err, &failed) && errors.Is(failed.Kind, client.ErrTimeout)
 	if !isConflict {
 		return err
 	}

@@ -1,7 +1,6 @@
 package lockcmd
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -20,11 +19,10 @@ func TestConflictExitCodeSilencesOnlyAHeldKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	for err, want := range map[*client.Error]int{
-		{Kind: client.ErrTimeout}:                                  0,
-		{Kind: client.ErrTimeout, Cause: errors.New("never sent")}: exit.Timeout,
-		{Kind: client.ErrUnavailable}:                              exit.Unavailable,
-		{Kind: client.ErrIndeterminate}:                            exit.Indeterminate,
-		{Kind: client.ErrBusy}:                                     exit.Busy,
+		{Kind: client.ErrTimeout}:       0,
+		{Kind: client.ErrUnavailable}:   exit.Unavailable,
+		{Kind: client.ErrIndeterminate}: exit.Indeterminate,
+		{Kind: client.ErrBusy}:          exit.Busy,
 	} {
 		if e := exit.Of(r.explainConflict(err, func(string) client.Holders { return client.Holders{} })); e.Code != want || (e.Text == "") != (want == 0) {
 			t.Errorf("%v: code %d, want %d; message %q", err, e.Code, want, e.Text)

@@ -57,16 +57,10 @@ func translate(err error) error {
 		return nil
 	case errors.Is(err, client.ErrIndeterminate):
 		return errUnknown
-	case errors.Is(err, client.ErrNotHeld):
+	case errors.Is(err, client.ErrNotHeld), errors.Is(err, client.ErrTimeout):
 		return errConflict
 	case errors.Is(err, context.Canceled):
 		return errTimeout
-	}
-
-	// A plain timeout is the leader's answer that the key is held. With a cause, the request never reached the leader.
-	failed, ok := errors.AsType[*client.Error](err)
-	if ok && errors.Is(err, client.ErrTimeout) && failed.Cause == nil {
-		return errConflict
 	}
 
 	refused, ok := errors.AsType[*wire.Refusal](err)
