@@ -70,13 +70,10 @@ func (req *restoreRequest) applyTo(t *fsm.Takeover) {
 // idempotent: after fsm.ErrUnknown, which means that it is not known whether it took effect, call it again.
 // Clients are interrupted briefly, as in a leader change. A backup that needs extended operations is refused
 // unless [Node.CheckExtendedOps] allows them.
-func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table) (Restoration, error) {
-	return n.RestoreAfter(ctx, m, table, func() error { return nil })
-}
-
-// RestoreAfter is Restore, but calls prepare once nothing can refuse the backup any more, and before the first change.
+//
+// Restore calls prepare, unless it is nil, once nothing can refuse the backup any more, and before the first change.
 // An error of prepare ends the restore.
-func (n *Node) RestoreAfter(ctx context.Context, m backup.Manifest, table *fsm.Table, prepare func() error) (Restoration, error) {
+func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table, prepare func() error) (Restoration, error) {
 	res := Restoration{Locks: table.Len()}
 	if m.Cluster != n.cfg.ClusterName {
 		return res, fmt.Errorf("%w: the backup belongs to cluster %q, but this is cluster %q", ErrRefused, m.Cluster, n.cfg.ClusterName)
@@ -100,8 +97,10 @@ func (n *Node) RestoreAfter(ctx context.Context, m backup.Manifest, table *fsm.T
 		}
 	}
 
-	if err := prepare(); err != nil {
-		return res, err
+	if prepare != nil {
+		if err := prepare(); err != nil {
+			return res, err
+		}
 	}
 
 	// Read the epoch before comparing with the table. If another restore adds grants after the comparison, it also

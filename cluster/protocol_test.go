@@ -61,7 +61,7 @@ func TestExtendedOpsNeedEveryMember(t *testing.T) {
 		follower.restartAs(peers.ProtocolBasic)
 		c.awaitGate(peers.ProtocolBasic, "member "+follower.cfg.NodeID+" runs an older release")
 		c.expectRefusal("member "+follower.cfg.NodeID, func(ctx context.Context, n *Node) error {
-			_, err := n.Restore(ctx, backup.Manifest{Cluster: "test"}, savedWith(t, extendedOps...))
+			_, err := n.Restore(ctx, backup.Manifest{Cluster: "test"}, savedWith(t, extendedOps...), nil)
 			return err
 		})
 		if c.leader().n.table.Extended() {

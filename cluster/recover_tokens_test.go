@@ -11,7 +11,7 @@ func TestRecoveriesFromOneDirectoryReuseNoToken(t *testing.T) {
 		c := newCluster(t, 1).start()
 		tn := c.leader()
 		m, table := savedAhead(t, 9*time.Hour)
-		if _, err := tn.n.Restore(t.Context(), m, table); err != nil {
+		if _, err := tn.n.Restore(t.Context(), m, table, nil); err != nil {
 			t.Fatal(err)
 		}
 		held := c.grant("held")

@@ -86,7 +86,7 @@ func TestInterruptedRestore(t *testing.T) {
 		m := backup.Manifest{Cluster: "test"}
 		var res Restoration
 		err = c.operate(func(ctx context.Context, n *Node) (err error) {
-			res, err = n.Restore(ctx, m, table)
+			res, err = n.Restore(ctx, m, table, nil)
 			return err
 		})
 		if err != nil || res != (Restoration{Locks: 3000, Restored: 3000, Tokens: true}) {
@@ -103,11 +103,11 @@ func TestInterruptedRestore(t *testing.T) {
 		}
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := c.leader().n.Restore(gone, m, table); err == nil || errors.Is(err, context.Canceled) || errors.Is(err, fsm.ErrUnknown) {
+		if _, err := c.leader().n.Restore(gone, m, table, nil); err == nil || errors.Is(err, context.Canceled) || errors.Is(err, fsm.ErrUnknown) {
 			t.Errorf("a cancelled restore must report a definite failure: %v", err)
 		}
 		for _, tn := range c.nodes {
-			_, err := tn.n.Restore(t.Context(), backup.Manifest{Cluster: "other"}, table)
+			_, err := tn.n.Restore(t.Context(), backup.Manifest{Cluster: "other"}, table, nil)
 			if !errors.Is(err, ErrRefused) {
 				t.Errorf("another cluster's backup: %v", err)
 			}
@@ -159,11 +159,11 @@ func TestRestoreAndRecoverExtendedGrants(t *testing.T) {
 				t.Errorf("after %s: longest lease %v", after, got)
 			}
 		}
-		if res, err := tn.n.Restore(t.Context(), m, table); err != nil || res != (Restoration{Locks: 406, Restored: 406, Tokens: true}) {
+		if res, err := tn.n.Restore(t.Context(), m, table, nil); err != nil || res != (Restoration{Locks: 406, Restored: 406, Tokens: true}) {
 			t.Fatalf("%+v, %v", res, err)
 		}
 		check("the restore")
-		if res, err := tn.n.Restore(t.Context(), m, table); err != nil || res.Restored != 0 {
+		if res, err := tn.n.Restore(t.Context(), m, table, nil); err != nil || res.Restored != 0 {
 			t.Fatalf("restore onto held keys: %+v, %v", res, err)
 		}
 		check("a second restore")
@@ -201,7 +201,7 @@ func TestRestoreAgainAtNextLeader(t *testing.T) {
 		restore := func(want Restoration) {
 			t.Helper()
 			eventually(t, "all members have reported", func() bool { return c.leader().n.CheckExtendedOps() == nil })
-			if res, err := c.leader().n.Restore(t.Context(), backup.Manifest{Cluster: "test"}, table); err != nil || res != want {
+			if res, err := c.leader().n.Restore(t.Context(), backup.Manifest{Cluster: "test"}, table, nil); err != nil || res != want {
 				t.Fatalf("%+v, %v; want %+v", res, err, want)
 			}
 		}

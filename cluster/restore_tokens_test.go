@@ -33,7 +33,7 @@ func TestRebuildsFromOneBackupReuseNoToken(t *testing.T) {
 		for range 2 {
 			tn.start()
 			for _, want := range []Restoration{{Locks: 1, Restored: 1, Tokens: true}, {Locks: 1, Present: 1}} {
-				if got, err := c.leader().n.Restore(t.Context(), m, table); err != nil || got != want {
+				if got, err := c.leader().n.Restore(t.Context(), m, table, nil); err != nil || got != want {
 					t.Fatalf("%+v, %v; want %+v", got, err, want)
 				}
 			}

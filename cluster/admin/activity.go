@@ -20,13 +20,6 @@ import (
 // to relay.
 const maxRows = 1000
 
-// activeClients is an optional extension of Clients.
-type activeClients interface {
-	Queues(match func(key string) bool, offset, limit int) (list []activity.Waiter, total int)
-	Contention() []activity.ContendedKey
-	ClientActivity() []activity.Client
-}
-
 // activityEndpoints returns the routes that say who does what.
 func (h *handler) activityEndpoints() []endpoint {
 	return []endpoint{
@@ -71,15 +64,11 @@ func withSlot(r *http.Request, slots chan struct{}, f func() error) error {
 }
 
 // withFrontEnd calls f with the front end, unless that does not respond. One such call runs at a time.
-func (h *handler) withFrontEnd(r *http.Request, f func(activeClients)) error {
-	if h.has.activity == nil {
-		return &statusError{http.StatusNotFound, "this node does not report the activity of its clients"}
-	}
-
+func (h *handler) withFrontEnd(r *http.Request, f func(Clients)) error {
 	return withSlot(r, h.inspecting, func() error {
 		err := h.cfg.Clients.Alive(aliveTimeout)
 		if err == nil {
-			f(h.has.activity)
+			f(h.cfg.Clients)
 		}
 		return err
 	})
@@ -174,7 +163,7 @@ func (h *handler) listWaiters(r *http.Request, q listQuery) (list activity.Waite
 		return list, err
 	}
 
-	err = h.withFrontEnd(r, func(c activeClients) {
+	err = h.withFrontEnd(r, func(c Clients) {
 		list.Source = h.source()
 		selected := func(key string) bool { return q.matches(key) && visible(key) }
 		list.Waiters, list.Total = c.Queues(selected, q.offset, q.limit)
@@ -189,7 +178,7 @@ func (h *handler) listContention(r *http.Request, q listQuery) (list activity.Co
 		return list, err
 	}
 
-	err = h.withFrontEnd(r, func(c activeClients) {
+	err = h.withFrontEnd(r, func(c Clients) {
 		excluded := func(k activity.ContendedKey) bool { return !q.matches(k.Key) || !visible(k.Key) }
 		keys := slices.DeleteFunc(c.Contention(), excluded)
 		list = activity.ContentionList{
@@ -213,7 +202,7 @@ func (h *handler) listClients(r *http.Request, q listQuery) (list activity.Clien
 
 	who, _ := h.identify(r)
 	everyKey := visible("") // only the empty prefix matches it
-	err = h.withFrontEnd(r, func(c activeClients) {
+	err = h.withFrontEnd(r, func(c Clients) {
 		all := append(c.ClientActivity(), h.grantsByClient()...)
 		all = slices.DeleteFunc(all, func(c activity.Client) bool { return !everyKey && c.Identity != who })
 		all = activity.Group(all, groupings[q.by])

@@ -15,31 +15,10 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
-func (n *fakeNode) History() *history.Recorder { return n.history }
-
 // record gives the site a history.
 func (s *site) record() {
 	s.node.history = history.Open(history.Config{Dir: s.t.TempDir(), MaxBytes: history.MinBytes, Logger: slog.New(slog.DiscardHandler)}, s.table)
 	s.t.Cleanup(func() { s.node.history.Close(context.Background()) })
-}
-
-func (c *fakeClients) Queues(match func(string) bool, _, _ int) (list []activity.Waiter, total int) {
-	list = slices.DeleteFunc(slices.Clone(c.queued), func(w activity.Waiter) bool { return !match(w.Key) })
-	return list, len(list)
-}
-
-func (c *fakeClients) Contention() (keys []activity.ContendedKey) {
-	for _, w := range c.queued {
-		keys = append(keys, activity.ContendedKey{Key: w.Key, Waiters: 1, Failed: 4711})
-	}
-	return keys
-}
-
-func (c *fakeClients) ClientActivity() (list []activity.Client) {
-	for _, w := range c.queued {
-		list = append(list, activity.Client{Name: activity.NameOf(w.Label, w.Identity, w.Addr), Waiters: 1})
-	}
-	return list
 }
 
 func TestActivityRejectsBadParameters(t *testing.T) {

@@ -1,9 +1,7 @@
 package admin
 
 import (
-	"context"
 	"crypto/cipher"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -18,56 +16,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
-	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// Node is the server's view of the Raft node. *cluster.Node implements it. All methods are safe for
-// concurrent use and return within a few seconds.
-type Node interface {
-	Status() cluster.Status
-	Ready() error    // nil while the node is the leader or has recently heard from one
-	Liveness() error // nil if the main loop responds; never depends on a quorum
-	Roster(ctx context.Context) cluster.Roster
-
-	// The following methods fail with cluster.ErrNotLeader or cluster.ErrRefused. They are idempotent,
-	// so a call that fails with any other error can be retried.
-	AddMember(ctx context.Context, node, addr string) error
-	ReplaceMember(ctx context.Context, node, addr string) error
-	PromoteMember(ctx context.Context, node string) error
-	RemoveMember(ctx context.Context, node string) error
-	HandOver(ctx context.Context, node string) error // transfers leadership; "" = to an up-to-date voter
-	Restore(ctx context.Context, m backup.Manifest, table *fsm.Table) (cluster.Restoration, error)
-
-	// Relay forwards a change to the leader, where Server.Relayed handles it.
-	Relay(ctx context.Context, request json.RawMessage) (json.RawMessage, error)
-}
-
-// Clients is the server's view of the client front end. *frontend.Server implements it. All methods are
-// safe for concurrent use.
-type Clients interface {
-	Stats() frontend.Stats
-	Alive(d time.Duration) error // nil if the front end responds within d
-	Waiters(keys []string) []int // number of queued acquires for each key
-	View(hottest int) frontend.View
-	Break(ctx context.Context, key string, token uint64) (fsm.Grant, error)
-}
-
-// Locks is the server's view of the lock table. *fsm.Table implements it.
-type Locks interface {
-	Len() int
-	Freeze() *fsm.Frozen
-}
-
-// Config configures a Server. Node, Clients, Locks and Registry are required.
+// Config configures a Server. Node, Clients, Monitor, Locks and Registry are required.
 type Config struct {
 	Node    Node
 	Clients Clients
-	Locks   Locks
+	Monitor Monitor
+	Locks   *fsm.Table
 	// Registry receives the node, Go runtime and process metrics, and is served at /metrics. It must
 	// not already contain metrics with the same names.
 	Registry *prometheus.Registry
@@ -152,6 +112,8 @@ func New(cfg Config) (*Server, error) {
 		return nil, errors.New("admin: Config.Node is missing")
 	case cfg.Clients == nil:
 		return nil, errors.New("admin: Config.Clients is missing")
+	case cfg.Monitor == nil:
+		return nil, errors.New("admin: Config.Monitor is missing")
 	case cfg.Locks == nil:
 		return nil, errors.New("admin: Config.Locks is missing")
 	case cfg.Registry == nil:
@@ -163,7 +125,6 @@ func New(cfg Config) (*Server, error) {
 
 	h := &handler{
 		cfg:        cfg,
-		has:        featuresOf(cfg),
 		cache:      viewCache{turn: make(chan struct{}, 1)},
 		relays:     make(chan struct{}, maxRelays),
 		scan:       make(chan struct{}, 1),
@@ -197,7 +158,6 @@ func New(cfg Config) (*Server, error) {
 // handler serves all routes.
 type handler struct {
 	cfg        Config
-	has        features
 	root       http.Handler
 	cookies    cipher.AEAD
 	relays     chan struct{} // semaphore of maxRelays: reads that other members serve

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -19,12 +18,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
-	"github.com/holdfast-lock/holdfast/internal/history"
-	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -32,89 +28,6 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // After rejecting a header, net/http waits half a second for the client to read the response.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
-}
-
-type fakeNode struct {
-	status      cluster.Status
-	ready, live error
-	extended    error // returned by CheckExtendedOps
-	roster      cluster.Roster
-	asked       []string // requested changes, as "add n4 addr"
-	answer      error    // returned for every change
-	leader      *Server  // receives forwarded changes; nil if there is no leader
-	history     *history.Recorder
-}
-
-func (n *fakeNode) Relay(ctx context.Context, request json.RawMessage) (json.RawMessage, error) {
-	if n.leader == nil {
-		return nil, cluster.ErrNotLeader
-	}
-	return n.leader.Relayed(ctx, n.status.NodeID, request), nil
-}
-
-func (n *fakeNode) Roster(context.Context) cluster.Roster { return n.roster }
-func (n *fakeNode) AddMember(_ context.Context, node, addr string) error {
-	return n.change("add", node, addr)
-}
-func (n *fakeNode) ReplaceMember(_ context.Context, node, addr string) error {
-	return n.change("replace", node, addr)
-}
-func (n *fakeNode) PromoteMember(_ context.Context, node string) error {
-	return n.change("promote", node)
-}
-func (n *fakeNode) RemoveMember(_ context.Context, node string) error {
-	return n.change("remove", node)
-}
-func (n *fakeNode) HandOver(_ context.Context, node string) error {
-	return n.change("transfer", node)
-}
-func (n *fakeNode) Restore(_ context.Context, m backup.Manifest, table *fsm.Table) (cluster.Restoration, error) {
-	return cluster.Restoration{Locks: table.Len(), Restored: table.Len()}, n.change("restore", m.Cluster)
-}
-func (n *fakeNode) change(words ...string) error {
-	n.asked = append(n.asked, strings.Join(words, " "))
-	return n.answer
-}
-
-func (n *fakeNode) Status() cluster.Status  { return n.status }
-func (n *fakeNode) CheckExtendedOps() error { return n.extended }
-func (n *fakeNode) CheckPause() error       { return nil }
-func (n *fakeNode) Ready() error            { return n.ready }
-func (n *fakeNode) Liveness() error         { return n.live }
-
-// Pause counts as a break, which is how the tests see that the front end was asked for a change.
-func (c *fakeClients) Pause(_ context.Context, d time.Duration) error {
-	c.broken = append(c.broken, "pause "+d.String())
-	return nil
-}
-
-type fakeClients struct {
-	stats   frontend.Stats
-	alive   error
-	waiters map[string]int
-	asked   []string
-	view    frontend.View
-	queued  []activity.Waiter
-	broken  []string // "key token"
-	grant   fsm.Grant
-	answer  error // returned by Break
-}
-
-func (c *fakeClients) View(int) frontend.View { return c.view }
-func (c *fakeClients) Break(_ context.Context, key string, token uint64) (fsm.Grant, error) {
-	c.broken = append(c.broken, fmt.Sprint(key, " ", token))
-	return c.grant, c.answer
-}
-
-func (c *fakeClients) Stats() frontend.Stats     { return c.stats }
-func (c *fakeClients) Alive(time.Duration) error { return c.alive }
-func (c *fakeClients) Waiters(keys []string) []int {
-	c.asked = keys
-	counts := make([]int, len(keys))
-	for i, k := range keys {
-		counts[i] = c.waiters[k]
-	}
-	return counts
 }
 
 // site is a Server with a fake node, a fake front end and a real lock table.
@@ -146,7 +59,10 @@ func newSite(t *testing.T) *site {
 			Orphans: 1, Unknown: 6, Entries: 70, EntryOps: 140, WaitedMS: 2500, Committing: 350 * time.Millisecond,
 		}},
 	}
-	srv, err := New(Config{Node: s.node, Clients: s.clients, Locks: s.table, Registry: s.reg, Version: "v1.2.3", Files: clientPort(t)})
+	files := clientPort(t)
+	srv, err := New(Config{
+		Node: s.node, Clients: s.clients, Monitor: fakeMonitor{files}, Locks: s.table, Registry: s.reg, Version: "v1.2.3", Files: files,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,11 +24,7 @@ func withAdvisories(health Health, advisories []advisory.Advisory) Health {
 
 // collectDisk leaves out the disks of the other members, which export their own.
 func (h *handler) collectDisk(out chan<- prometheus.Metric) {
-	if h.has.advisor == nil {
-		return
-	}
-
-	disk := h.has.advisor.Disk()
+	disk := h.cfg.Monitor.Disk()
 	out <- prometheus.MustNewConstMetric(diskLowDesc, gauge, boolValue(disk.LowOnBytes()), "bytes")
 	out <- prometheus.MustNewConstMetric(diskLowDesc, gauge, boolValue(disk.LowOnInodes()), "inodes")
 }

@@ -40,10 +40,10 @@ type Matched struct {
 // selection is the grants that an operator has asked to break.
 type selection struct {
 	Change
-	through  uint64
-	view     *fsm.Frozen
-	mayBreak func(key string) bool
-	lineage  interface{ FirstToken(g *fsm.Grant) uint64 } // may be nil
+	through    uint64
+	view       *fsm.Frozen
+	mayBreak   func(key string) bool
+	firstToken func(g *fsm.Grant) uint64
 }
 
 func (s *selection) matches(g *fsm.Grant) bool {
@@ -55,7 +55,7 @@ func (s *selection) matches(g *fsm.Grant) bool {
 // existedAtThrough reports whether the lock of g was granted by the time of the token through. A gateway's lock can have
 // got a higher token since.
 func (s *selection) existedAtThrough(g *fsm.Grant) bool {
-	return g.Token <= s.through || (s.lineage != nil && s.lineage.FirstToken(g) <= s.through)
+	return g.Token <= s.through || s.firstToken(g) <= s.through
 }
 
 func (cmd *command) breaksMany() bool { return cmd.Path == breakAllPath || cmd.Path == gracefulAllPath }
@@ -88,9 +88,6 @@ func (h *handler) mayBreakAll(who, prefix string) bool {
 
 // breakAll breaks the selected grants, or describes them.
 func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
-	if h.has.breaker == nil {
-		return Changed{}, fmt.Errorf("%w: this server cannot break several locks at once", cluster.ErrRefused)
-	}
 	if h.cfg.Node.Status().Role != cluster.RoleLeader {
 		return Changed{}, cluster.ErrNotLeader
 	}
@@ -103,7 +100,7 @@ func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
 	}
 
 	mayBreak := func(key string) bool { return h.cfg.Access.May(cmd.Operator.Name, secure.Break, []byte(key)) }
-	s := selection{Change: cmd.Change, view: h.cfg.Locks.Freeze(), mayBreak: mayBreak, lineage: h.has.lineage}
+	s := selection{Change: cmd.Change, view: h.cfg.Locks.Freeze(), mayBreak: mayBreak, firstToken: h.cfg.Clients.FirstToken}
 	defer s.view.Release()
 
 	s.through = s.view.LastToken()
@@ -154,7 +151,7 @@ func (s *selection) slice(m *Matched, filter func(fsm.Grant) bool) iter.Seq[fsm.
 
 // breakSlice breaks one request's share of the selection. The result is valid even after an error.
 func (h *handler) breakSlice(ctx context.Context, m *Matched, s *selection) (Changed, error) {
-	broken, err := h.has.breaker.BreakAll(ctx, s.slice(m, func(fsm.Grant) bool { return true }))
+	broken, err := h.cfg.Clients.BreakAll(ctx, s.slice(m, func(fsm.Grant) bool { return true }))
 	m.Grants = broken
 	return Changed{Done: "broke " + s.describe(broken), Matched: m}, err
 }

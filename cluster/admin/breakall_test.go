@@ -1,33 +1,16 @@
 package admin
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"iter"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
-	"github.com/holdfast-lock/holdfast/cluster/internal/author"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
-
-func (c *fakeClients) BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (n int, err error) {
-	for g := range grants {
-		c.broken, n = append(c.broken, g.Key+" by "+author.Of(ctx)), n+1
-	}
-	slices.Sort(c.broken)
-	return n, c.answer
-}
-
-func (c *fakeClients) BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, fsm.Grant, error) {
-	n, err := c.BreakAll(ctx, grants)
-	return n, fsm.Grant{}, err
-}
 
 func (s *site) grantTo(identity, key string) {
 	s.apply(0, fsm.Op{Kind: fsm.KindGrant, Key: key, Identity: identity, Lease: time.Hour, Value: "private"})

@@ -44,10 +44,7 @@ func (h *handler) breakOneGracefully(ctx context.Context, key string, token uint
 
 // breakGracefully returns the number of grants that it broke, and the one that ends last.
 func (h *handler) breakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (n int, last fsm.Grant, err error) {
-	err = errors.ErrUnsupported
-	if h.has.gracefulBreaker != nil {
-		n, last, err = h.has.gracefulBreaker.BreakGracefully(ctx, grants)
-	}
+	n, last, err = h.cfg.Clients.BreakGracefully(ctx, grants)
 	if errors.Is(err, errors.ErrUnsupported) {
 		err = fmt.Errorf("%w: break gracefully: %w", cluster.ErrRefused, err)
 	}

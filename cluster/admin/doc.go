@@ -6,15 +6,14 @@
 //
 // # Data flow
 //
-//	read   -> routes -> Node, Clients, Locks.Freeze -> JSON or the page template
+//	read   -> routes -> Node, Clients, Monitor, Locks.Freeze -> JSON or the page template
 //	change -> authorize -> Node or Clients -> audit log and event
 //	                    -> Node.Relay -> Server.Relayed on the leader
 //	scrape -> collector (one sample per scrape) -> Prometheus
 //	ticker -> eventLog (rates, leader and membership changes)
 //
-// The server depends only on the interfaces [Node], [Clients] and [Locks], and on optional extensions
-// of them for the lock history, the queues and the clients' activity. Data that needs a call to other
-// nodes or to the sequencer is cached for half a second, or until the membership changes.
+// The server depends only on the interfaces [Node], [Clients] and [Monitor], and on the lock table. Data that
+// needs a call to other nodes or to the sequencer is cached for half a second, or until the membership changes.
 //
 // # Changes
 //

@@ -8,14 +8,7 @@ import (
 )
 
 func (h *handler) settings(w http.ResponseWriter, _ *http.Request) {
-	writeJSON(w, http.StatusOK, h.drift())
-}
-
-func (h *handler) drift() drift.Report {
-	if h.has.drift == nil {
-		return drift.Report{Settings: drift.Settings{}, Differences: []drift.Difference{}}
-	}
-	return h.has.drift.Drift()
+	writeJSON(w, http.StatusOK, h.cfg.Monitor.Drift())
 }
 
 func driftWarning(differences []drift.Difference) warning {

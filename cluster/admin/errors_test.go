@@ -46,14 +46,16 @@ func TestBadRequests(t *testing.T) {
 
 func TestNewNamesMissingConfigFields(t *testing.T) {
 	s := newSite(t)
-	full := Config{Node: s.node, Clients: s.clients, Locks: s.table, Registry: s.reg}
-	for name, cfg := range map[string]Config{
-		"Node":     {Clients: full.Clients, Locks: full.Locks, Registry: full.Registry},
-		"Clients":  {Node: full.Node, Locks: full.Locks, Registry: full.Registry},
-		"Locks":    {Node: full.Node, Clients: full.Clients, Registry: full.Registry},
-		"Registry": {Node: full.Node, Clients: full.Clients, Locks: full.Locks},
-		"register": full, // the metric names are already registered
+	for name, spoil := range map[string]func(*Config){
+		"Node":     func(c *Config) { c.Node = nil },
+		"Clients":  func(c *Config) { c.Clients = nil },
+		"Monitor":  func(c *Config) { c.Monitor = nil },
+		"Locks":    func(c *Config) { c.Locks = nil },
+		"Registry": func(c *Config) { c.Registry = nil },
+		"register": func(*Config) {}, // the metric names are already registered
 	} {
+		cfg := s.srv.h.cfg
+		spoil(&cfg)
 		if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -21,17 +21,9 @@ var (
 		"1 if the certificate of this node, of a CA or of a client should have been renewed by now.", []string{"kind", "name"}, nil)
 )
 
-// expiries lists the certificates of the whole cluster or, if the node does not know the other members', its own.
-func (h *handler) expiries(node string) []secure.Expiry {
-	if h.has.expiries != nil {
-		return h.has.expiries.Expiries()
-	}
-	return h.cfg.Files.Expiries(node)
-}
-
-func (h *handler) certificatesDue(node string) (due []secure.Expiry) {
+func (h *handler) certificatesDue() (due []secure.Expiry) {
 	now := time.Now()
-	for _, e := range h.expiries(node) {
+	for _, e := range h.cfg.Monitor.Expiries() {
 		if e.Due(now) {
 			due = append(due, e)
 		}
@@ -57,7 +49,7 @@ func (h *handler) collectExpiries(node string, out chan<- prometheus.Metric) {
 	type labels struct{ kind, name string }
 	due := make(map[labels]bool) // the ports of a node may have different certificates
 	now := time.Now()
-	for _, e := range h.expiries(node) {
+	for _, e := range h.cfg.Monitor.Expiries() {
 		series := labels{e.Kind, e.Name}
 		switch {
 		case e.Kind == secure.KindClient:

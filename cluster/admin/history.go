@@ -16,18 +16,10 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
 
-// holdersOf returns the oldest holders of a key, and the cluster clock.
-func (h *handler) holdersOf(key string, limit int) (fsm.Holders, time.Duration) {
-	if table := h.has.holders; table != nil && key != "" {
-		return table.Holders(key, 0, limit), table.Clock()
-	}
-	return fsm.Holders{}, 0
-}
-
 // oldestGrants returns the q.Limit oldest grants of the keys that q selects, and the number of all.
 func (h *handler) oldestGrants(r *http.Request, q history.Query) (grants []fsm.Grant, total int, err error) {
 	if q.Key != "" {
-		holders, _ := h.holdersOf(q.Key, q.Limit)
+		holders := h.cfg.Locks.Holders(q.Key, 0, q.Limit)
 		return holders.Grants, holders.Count, nil
 	}
 
@@ -103,7 +95,7 @@ func (h *handler) history(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) listHistory(r *http.Request, q history.Query) (list history.List, err error) {
 	status := h.cfg.Node.Status()
-	recorder := h.has.recorder()
+	recorder := h.cfg.Node.History()
 	list = history.List{Node: status.NodeID, Stale: status.Role != cluster.RoleLeader, Held: []history.Grant{}}
 	if q.Visible, err = h.keysToQuery(r, q.Key); err != nil {
 		return list, err

@@ -118,11 +118,9 @@ func newLock(g fsm.Grant, clock time.Duration) Lock {
 // heldLock is newLock for a grant that is still in the table, and so has an age.
 func (h *handler) heldLock(g fsm.Grant, clock time.Duration) Lock {
 	l := newLock(g, clock)
-	if h.has.ages != nil {
-		age, exact := h.has.ages.GrantAge(g.Token)
-		l.AgeMS = age.Milliseconds()
-		l.AgeExact = exact
-	}
+	age, exact := h.cfg.Monitor.GrantAge(g.Token)
+	l.AgeMS = age.Milliseconds()
+	l.AgeExact = exact
 	return l
 }
 

@@ -223,33 +223,34 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
+	node := c.cfg.Node.Status()
+	voters := c.cfg.Node.Quorum()
+	view := voters.View()
 	r := scrapeSample{
-		node: c.cfg.Node.Status(), ready: c.cfg.Node.Ready() == nil,
-		grants: c.cfg.Locks.Len(), clients: c.cfg.Clients.Stats(),
-		lastBackup: c.lastBackup.Load(), backupMaxAge: c.cfg.BackupMaxAge, replicas: c.has.replicaResult(),
+		node:    node,
+		ready:   c.cfg.Node.Ready() == nil,
+		grants:  c.cfg.Locks.Len(),
+		clients: c.cfg.Clients.Stats(),
+		fsyncs:  c.cfg.Node.FsyncLatency(),
+
+		tolerated:    view.Tolerated(),
+		undialable:   view[node.NodeID].UndialablePeers(),
+		stopDelayed:  voters.StopDelayed(),
+		valueBytes:   c.cfg.Locks.ValueBytes(),
+		longestLease: c.cfg.Locks.LongestLease(),
+		lastBackup:   c.lastBackup.Load(),
+		backupMaxAge: c.cfg.BackupMaxAge,
+		replicas:     c.cfg.Monitor.Replicas(),
 	}
-	if recorder := c.has.recorder(); recorder != nil {
+	if recorder := c.cfg.Node.History(); recorder != nil {
 		r.history = recorder.Stats()
-	}
-	if v := c.has.voters; v != nil {
-		view := v.View()
-		r.tolerated = view.Tolerated()
-		r.undialable = view[r.node.NodeID].UndialablePeers()
-		r.stopDelayed = v.StopDelayed()
-	}
-	if n := c.has.fsyncs; n != nil {
-		r.fsyncs = n.FsyncLatency()
-	}
-	if t := c.has.extendedTable; t != nil {
-		r.valueBytes = t.ValueBytes()
-		r.longestLease = t.LongestLease()
 	}
 
 	out <- c.build
 	for _, s := range c.series {
 		out <- prometheus.MustNewConstMetric(s.desc, s.kind, s.value(&r))
 	}
-	out <- prometheus.MustNewConstMetric(driftDesc, gauge, float64(len(c.drift().Differences)))
+	out <- prometheus.MustNewConstMetric(driftDesc, gauge, float64(len(c.cfg.Monitor.Drift().Differences)))
 
 	if files := c.cfg.Files; files != nil {
 		out <- prometheus.MustNewConstMetric(staleDesc, gauge, float64(files.Stale()))
@@ -260,10 +261,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	c.collectExpiries(r.node.NodeID, out)
 	c.collectDisk(out)
 
-	if clients := c.has.busy; clients != nil {
-		for limit, n := range clients.BusyReplies() {
-			out <- prometheus.MustNewConstMetric(busyDesc, counter, float64(n), limit)
-		}
+	for limit, n := range c.cfg.Clients.BusyReplies() {
+		out <- prometheus.MustNewConstMetric(busyDesc, counter, float64(n), limit)
 	}
 	for _, h := range histograms {
 		out <- h.collect(&r)

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -76,10 +75,6 @@ func TestMetricsAreTheDocumentedOnes(t *testing.T) {
 	}
 }
 
-func (c *fakeClients) BusyReplies() map[string]uint64 {
-	return map[string]uint64{"max-grants": c.stats.Busy}
-}
-
 func TestMetricValues(t *testing.T) {
 	s := newSite(t)
 	s.apply(0, fsm.Op{Kind: fsm.KindGrant, Key: "a", Owner: 1, Lease: time.Hour, Value: "seven b"})
@@ -131,10 +126,6 @@ func observed(values ...time.Duration) latency.Snapshot {
 		h.Observe(d)
 	}
 	return h.Snapshot()
-}
-
-func (*fakeNode) FsyncLatency() cluster.FsyncLatency {
-	return cluster.FsyncLatency{Log: observed(time.Millisecond, 3*time.Millisecond), Vote: observed(2 * time.Millisecond)}
 }
 
 func TestHistogramValues(t *testing.T) {

@@ -30,7 +30,7 @@ func (h *handler) recentOutage(s cluster.Status, now time.Time) *outageNotice {
 		Ago:        ago.Round(time.Second),
 		Since:      end.Add(-s.LastOutage).Truncate(time.Second),
 		Until:      end.Add(time.Second).Truncate(time.Second),
-		HasHistory: h.has.recorder() != nil,
+		HasHistory: h.cfg.Node.History() != nil,
 	}
 }
 

@@ -142,12 +142,9 @@ func (h *handler) newOverview(r *http.Request) Overview {
 	o.Rates, o.Events = h.eventLog.read(view.Lapsed)
 	o.Events = slices.DeleteFunc(o.Events, func(e Event) bool { return e.Key != "" && !visible(e.Key) })
 
-	var voters quorum.View
-	if h.has.voters != nil {
-		voters = h.has.voters.View()
-	}
+	voters := h.cfg.Node.Quorum().View()
 	o.Health = withWarnings(assessHealth(o, voters), rejectionWarning(o.Status.RejectedFiles),
-		driftWarning(h.drift().Differences), expiryWarning(o.Status.CertificatesDue))
+		driftWarning(h.cfg.Monitor.Drift().Differences), expiryWarning(o.Status.CertificatesDue))
 	o.Health = withProblems(o.Health, o.Status.Problems)
 	o.Health = withAdvisories(o.Health, o.Status.Advisories)
 	return o

@@ -110,7 +110,8 @@ func (h *handler) describeKey(r *http.Request, data *historyData) {
 	} else if err := checkReplayed(h.cfg.Node.Status()); err != nil {
 		data.Holders = newSection[[]lockRow](nil, err)
 	} else {
-		holders, clock := h.holdersOf(data.Key, defaultLimit)
+		holders := h.cfg.Locks.Holders(data.Key, 0, defaultLimit)
+		clock := h.cfg.Locks.Clock()
 		data.HolderN = holders.Count
 		for _, g := range holders.Grants {
 			l := h.heldLock(g, clock)

@@ -25,7 +25,7 @@ type lockRow struct {
 
 func (h *handler) newLockRow(l Lock) lockRow {
 	row := lockRow{Lock: l}
-	if recorder := h.has.recorder(); recorder != nil {
+	if recorder := h.cfg.Node.History(); recorder != nil {
 		token, _ := strconv.ParseUint(l.Token, 10, 64)
 		row.HeldMS = recorder.Held(fsm.Grant{Token: token}).DurationMS
 	}
@@ -61,8 +61,7 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (ro
 
 	grants, _, err := h.oldestGrants(r, history.Query{Limit: stuckRows, Visible: h.keyFilter(r)})
 	for _, k := range hot {
-		holders, _ := h.holdersOf(k.Key, 1)
-		grants = append(grants, holders.Grants...)
+		grants = append(grants, h.cfg.Locks.Holders(k.Key, 0, 1).Grants...)
 	}
 	slices.SortFunc(grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
 
@@ -93,14 +92,14 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (ro
 // listTenants returns the identities whose clients the sender may list, those nearest to a quota first. What
 // they use is counted in the lock table, so it returns none while that is incomplete.
 func (h *handler) listTenants(r *http.Request) (list []activity.Tenant) {
-	if h.cfg.Access == nil || h.has.tenants == nil || h.cfg.Clients.Alive(aliveTimeout) != nil {
+	if h.cfg.Access == nil || h.cfg.Clients.Alive(aliveTimeout) != nil {
 		return nil
 	}
 	if h.cfg.Node.Status().Replaying {
 		return nil
 	}
 
-	list = h.has.tenants.Tenants()
+	list = h.cfg.Clients.Tenants()
 	if who, _ := h.identify(r); !h.mayQuery(who, "") {
 		list = slices.DeleteFunc(list, func(t activity.Tenant) bool { return t.Identity != who })
 	}

@@ -39,18 +39,15 @@ func (h *handler) pause(ctx context.Context, cmd command) (Changed, error) {
 
 // storePause replaces the pause, unless a member could not apply that.
 func (h *handler) storePause(ctx context.Context, d time.Duration) error {
-	if h.has.pauser == nil || h.has.pauseGate == nil {
-		return fmt.Errorf("%w: this node cannot store a pause", cluster.ErrRefused)
-	}
 	if h.cfg.Node.Status().Role != cluster.RoleLeader { // only the leader's view of the members counts
 		return cluster.ErrNotLeader
 	}
 	if d > 0 {
-		if err := h.has.pauseGate.CheckPause(); err != nil {
+		if err := h.cfg.Node.CheckPause(); err != nil {
 			return err
 		}
 	}
-	return h.has.pauser.Pause(ctx, d)
+	return h.cfg.Clients.Pause(ctx, d)
 }
 
 // pauseForBackup pauses grants if the backup's cluster may have made grants that this one has never seen. It returns what

@@ -16,16 +16,14 @@ type quorumReport struct {
 // serveQuorum reports which voters could take over. Before it reports a problem it waits for the next pings, so that a
 // script that has just seen a node become ready is not told otherwise.
 func (h *handler) serveQuorum(w http.ResponseWriter, r *http.Request) {
-	var view quorum.View
-	if h.has.voters != nil {
-		view = h.has.voters.View()
-	}
+	voters := h.cfg.Node.Quorum()
+	view := voters.View()
 
 	// News of a link between two other voters takes a ping of theirs and one of this node's.
 	for i := 0; i < 2 && len(view.Problems()) > 0; i++ {
 		select {
 		case <-time.After(quorum.Interval * 11 / 10):
-			view = h.has.voters.View()
+			view = voters.View()
 		case <-r.Context().Done():
 			return
 		}

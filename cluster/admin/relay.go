@@ -72,10 +72,6 @@ func (e endpoint) relayable() bool { return e.isPlainRead() }
 
 // relay responds with another member's response to a read of route.
 func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route string) {
-	if h.has.relay == nil {
-		writeError(w, http.StatusNotFound, "this node does not relay reads: use the admin port of %s", printable(member))
-		return
-	}
 	who, err := h.identify(r)
 	if err != nil {
 		h.unauthorized(w, err.Error())
@@ -94,7 +90,7 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 
 	target := url.URL{Path: route, RawQuery: r.URL.RawQuery}
 	request, _ := json.Marshal(relayedRead{target.RequestURI(), who, h.countsAsLocal(r)}) // it has only strings and a bool
-	answer, err := h.has.relay.RelayTo(ctx, member, request)
+	answer, err := h.cfg.Node.RelayTo(ctx, member, request)
 
 	var res relayedResponse
 	switch {

@@ -114,13 +114,8 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 
 // pauseAndRestore restores a backup on the leader. If mayPause is set, it first protects the grants that the backup lacks.
 func (h *handler) pauseAndRestore(ctx context.Context, m backup.Manifest, table *fsm.Table, mayPause bool) (Changed, error) {
-	if h.has.restorer == nil {
-		res, err := h.cfg.Node.Restore(ctx, m, table)
-		return Changed{Done: restoreSummary(m, res)}, err
-	}
-
 	note := ""
-	res, err := h.has.restorer.RestoreAfter(ctx, m, table, func() (err error) {
+	res, err := h.cfg.Node.Restore(ctx, m, table, func() (err error) {
 		if mayPause {
 			note, err = h.pauseForBackup(ctx, m)
 		}
@@ -152,13 +147,13 @@ func (h *handler) readBackup(r io.Reader) (backup.Manifest, *fsm.Table, error) {
 // addedBytes estimates the memory that restoring a backup adds. It leaves out the keys that are held, as they
 // are after an earlier restore.
 func (h *handler) addedBytes(saved *fsm.Table) int {
-	if h.has.lookup == nil || saved.Len() == 0 {
+	if saved.Len() == 0 {
 		return saved.Bytes()
 	}
 
 	missing := 0
 	for g := range saved.Freeze().Grants {
-		if _, held := h.has.lookup.Lookup(g.Key); !held {
+		if _, held := h.cfg.Locks.Lookup(g.Key); !held {
 			missing++
 		}
 	}

@@ -128,10 +128,10 @@ func (h *handler) newStatus() Status {
 		s.LongestLeaseMS = ceilMS(node.LongestLease)
 	}
 
-	s.CertificatesDue = h.certificatesDue(node.NodeID)
-	s.RejectedFiles = h.rejectedFiles(node.NodeID)
+	s.CertificatesDue = h.certificatesDue()
+	s.RejectedFiles = h.cfg.Monitor.Rejections()
 	s.Problems = node.Problems
-	if groups := h.has.replicaResult().Groups; groups != "" {
+	if groups := h.cfg.Monitor.Replicas().Groups; groups != "" {
 		s.Problems = append(s.Problems, replicasProblem(groups))
 	}
 	if clients.StoredPauseLeft > 0 {
@@ -144,9 +144,7 @@ func (h *handler) newStatus() Status {
 	if limit := clients.SessionLimitWarning; limit != "" {
 		s.Problems = append(s.Problems, problem.Problem{Kind: problem.SessionLimit, Text: "node " + node.NodeID + " " + limit})
 	}
-	if h.has.advisor != nil {
-		s.Advisories = h.has.advisor.Advisories()
-	}
+	s.Advisories = h.cfg.Monitor.Advisories()
 
 	if readyErr != nil {
 		s.NotReady = readyErr.Error()
@@ -162,18 +160,15 @@ func (h *handler) newStatus() Status {
 }
 
 func (h *handler) addProtocol2(s *Status) {
-	table := h.has.extendedTable
-	if table == nil {
-		return
-	}
+	table := h.cfg.Locks
 	s.LongestLeaseMS = ceilMS(table.LongestLease())
 
-	if h.has.extendedOps == nil || s.ClusterID == "" { // a node that has not joined knows no members
+	if s.ClusterID == "" { // a node that has not joined knows no members
 		return
 	}
 	if table.Extended() {
 		s.Protocol2 = Protocol2InUse
-	} else if err := h.has.extendedOps.CheckExtendedOps(); err != nil {
+	} else if err := h.cfg.Node.CheckExtendedOps(); err != nil {
 		s.Protocol2 = Protocol2Unavailable
 		s.Protocol2Problem = err.Error()
 	} else {

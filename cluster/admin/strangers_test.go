@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/json"
 	"io"
@@ -45,18 +44,10 @@ func (s *site) getFrom(from, path string, headers ...string) (int, string) {
 	return w.Code, w.Body.String()
 }
 
-type relayFunc func(request json.RawMessage) json.RawMessage
-
-func (f relayFunc) RelayTo(_ context.Context, _ string, request json.RawMessage) (json.RawMessage, error) {
-	return f(request), nil
-}
-
 // relayTo makes the other site the member n2.
 func (s *site) relayTo(other *site) {
 	other.node.status.NodeID = "n2"
-	s.srv.h.has.relay = relayFunc(func(request json.RawMessage) json.RawMessage {
-		return other.srv.Relayed(s.t.Context(), "n1", request)
-	})
+	s.node.peer = other.srv
 }
 
 func TestStrangersGetOnlyPublicRoutes(t *testing.T) {

@@ -80,14 +80,6 @@ func replicasProblem(groups string) problem.Problem {
 	return problem.Problem{Kind: problem.ReplicasDiffer, Text: text}
 }
 
-// rejectedFiles lists the failed reloads of the whole cluster or, if the node does not know the other members', its own.
-func (h *handler) rejectedFiles(node string) []secure.Rejection {
-	if h.has.rejections != nil {
-		return h.has.rejections.Rejections()
-	}
-	return h.cfg.Files.Rejections(node)
-}
-
 func rejectionWarning(rejected []secure.Rejection) warning {
 	return warning{"A security change has not taken effect", secure.RejectionWarnings(rejected)}
 }

@@ -36,7 +36,7 @@ func (a *advisor) watchDisk(ctx context.Context, cfg *Config) {
 	}
 }
 
-// Disk is an optional method of admin.Node.
+// Disk implements admin.Monitor.
 func (a *advisor) Disk() advisory.Disk {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -55,7 +55,7 @@ func (a *advisor) learn(member string, report *advisory.Report) {
 	a.byMember[member] = report
 }
 
-// Advisories is an optional method of admin.Node.
+// Advisories implements admin.Monitor.
 func (a *advisor) Advisories() []advisory.Advisory {
 	reports := []advisory.Report{*a.local()}
 	members := a.member.Status().Members

@@ -31,7 +31,7 @@ type memberReport struct {
 // hashes of the lock table.
 type monitoredMember struct {
 	*cluster.Node
-	*holds.Ages // GrantAge is an optional method of admin.Node and frontend.Log
+	*holds.Ages // has GrantAge, for admin.Monitor and the front end
 	*advisor
 	monitor     *drift.Monitor
 	credentials *clusterCredentials
@@ -53,16 +53,16 @@ func newMonitoredMember(member *cluster.Node, cfg *Config, sessions func() int) 
 	return m
 }
 
-// Drift is an optional method of admin.Node.
+// Drift implements admin.Monitor.
 func (m *monitoredMember) Drift() drift.Report { return m.monitor.Report() }
 
-// Replicas is an optional method of admin.Node.
+// Replicas implements admin.Monitor.
 func (m *monitoredMember) Replicas() replicacheck.Result { return m.replicas.comparer.Result() }
 
-// Expiries is an optional method of admin.Node.
+// Expiries implements admin.Monitor.
 func (m *monitoredMember) Expiries() []secure.Expiry { return m.credentials.expiries(m.names()) }
 
-// Rejections is an optional method of admin.Node.
+// Rejections implements admin.Monitor.
 func (m *monitoredMember) Rejections() []secure.Rejection { return m.credentials.rejections(m.names()) }
 
 func (m *monitoredMember) names() (names []string) {

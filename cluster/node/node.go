@@ -30,8 +30,8 @@ import (
 type Config struct {
 	Cluster  cluster.Config
 	FrontEnd frontend.Config // also the limits, TLS settings and access rules of the HTTP API
-	// Admin may be zero. Open sets its Node, Clients, Locks and Registry, and takes its Version, Addr, Access,
-	// Issuers and PlainSecrets from the other parts. The node runs the reloader in Files, if there is one.
+	// Admin may be zero. Open sets its Node, Clients, Monitor, Locks and Registry, and takes its Version, Addr,
+	// Access, Issuers and PlainSecrets from the other parts. The node runs the reloader in Files, if there is one.
 	Admin admin.Config
 	// Prefixes are the key prefixes that have metrics of their own.
 	Prefixes []holds.Prefix
@@ -89,7 +89,8 @@ func Open(cfg Config) (*Node, error) {
 	n.advisor = monitored.advisor
 	n.replicas = monitored.replicas
 	web := cfg.Admin
-	web.Node = monitored
+	web.Node = member
+	web.Monitor = monitored
 	web.Clients = n.FrontEnd
 	web.Locks = member.Table()
 	web.Registry = prometheus.NewRegistry()

@@ -230,7 +230,7 @@ func restore(t *testing.T, leader *Node, archive string) {
 	t.Helper()
 	manifest, table, err := backup.Read(strings.NewReader(archive))
 	check(t, err)
-	_, err = leader.Parts().Cluster.Restore(t.Context(), manifest, table)
+	_, err = leader.Parts().Cluster.Restore(t.Context(), manifest, table, nil)
 	check(t, err)
 }
 
