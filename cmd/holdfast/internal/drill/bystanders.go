@@ -54,15 +54,14 @@ func (b *bystanders) awaitRecovery(ctx context.Context) error {
 
 // awaitRenewals waits until the sampled grants have renewed or ended.
 func (b *bystanders) awaitRenewals(ctx context.Context) error {
-	admin := b.cfg.productionAdmin()
-	if admin == nil {
+	if !b.cfg.Production {
 		return nil
 	}
 
 	first := !b.faulted
 	b.faulted = true
 	learned := b.sample.Leader != ""
-	b.sample.Admin = admin
+	b.sample.Admin = b.cfg.Inspector.Admin
 	b.sample.ExcuseAll() // for the last fault
 	if err := b.sample.Read(ctx, b.cfg.Patience); err != nil {
 		return err

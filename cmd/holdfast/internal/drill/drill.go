@@ -17,7 +17,7 @@
 //
 //  1. A round passes only if its fault was observed on the intended node.
 //  2. A fault is recorded before its command runs. However a round ends, the drill tries to revert it.
-//  3. In production, one node at a time has a fault, and only after [Inspector.CheckFailover] has passed.
+//  3. In production, one node at a time has a fault, and only after [drillcheck.Inspector.CheckFailover] has passed.
 //  4. A report contains neither a command nor its output.
 //  5. In production, the drill has no client while it tests the voters, and holds a lock of its own during its faults.
 package drill
@@ -29,6 +29,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/drillcheck"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/plural"
 )
@@ -59,8 +60,8 @@ type Config struct {
 	ClusterName string
 	// Production keeps the quorum, uses a light load, and stops at the first failed round. It needs an Inspector.
 	Production bool
-	Inspector  Inspector
-	// SkipTransfers leaves out the first step of the command's production drill, in which each voter leads.
+	Inspector  *drillcheck.Inspector
+	// SkipTransfers leaves out the first step of a production drill, in which each voter leads.
 	SkipTransfers bool
 	// MaxExpired, if not nil, fails a production drill in which more grants of other clients expire.
 	MaxExpired *int

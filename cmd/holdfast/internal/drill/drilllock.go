@@ -22,10 +22,10 @@ type drillLock struct {
 
 // checkFree names the holder, if the admin API shows one.
 func (d *drillLock) checkFree(ctx context.Context) error {
-	if admin := d.cfg.productionAdmin(); admin != nil {
-		return rotation.CheckNoDrill(ctx, admin)
+	if !d.cfg.Production {
+		return nil
 	}
-	return nil
+	return rotation.CheckNoDrill(ctx, d.cfg.Inspector.Admin)
 }
 
 // acquire does nothing outside production.

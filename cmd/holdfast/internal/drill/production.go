@@ -4,29 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
-
-// Inspector tells a drill what the client ports do not show. Grants on keys with the prefix own are the drill's.
-// clusterID is what the client ports tell, and is empty if they speak only protocol version 1.
-type Inspector interface {
-	// CheckFailover returns nil if the cluster can lose any one node now.
-	CheckFailover(ctx context.Context, clusterID string) error
-	// OtherGrants counts the grants that other clients hold.
-	OtherGrants(ctx context.Context, clusterID, own string) (int, error)
-	// OtherExpiries counts other clients' grants that have expired. With an error, the count is a lower bound.
-	OtherExpiries(ctx context.Context, own string, since time.Time) (int, error)
-}
-
-// productionAdmin returns the client of the admin API, or nil outside production. Only the command's Inspector has one.
-func (c *Config) productionAdmin() *adminclient.Client {
-	inspector, ok := c.Inspector.(interface{ AdminClient() *adminclient.Client })
-	if !ok || !c.Production {
-		return nil
-	}
-	return inspector.AdminClient()
-}
 
 // productionFailover is how long a production drill waits for a leader before it reverts the fault. A job with the
 // default lease is stopped after 6.5 s without service at the earliest, which leaves time for the node to return.

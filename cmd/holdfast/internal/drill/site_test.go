@@ -46,7 +46,7 @@ func onSite(t *testing.T, scenarios string, test func(*site)) {
 			StopCmd: "{signal}" + args, StartCmd: "start" + args, CutCmd: "cut" + args, HealCmd: "heal" + args,
 			Scenarios: strings.Fields(scenarios), Rounds: 1, Patience: 6 * time.Second, Progress: &s.output,
 			Allow:     time.Second, // for split votes
-			Inspector: drillcheck.Inspector{Admin: admin, Nodes: len(c.Nodes)},
+			Inspector: &drillcheck.Inspector{Admin: admin, Nodes: len(c.Nodes)},
 			OnPending: func(commands []string) { s.pending = commands },
 			machine:   &machine{connect: c.Dial, options: c.Options(), shell: s.shell},
 		}

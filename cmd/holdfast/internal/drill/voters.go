@@ -61,11 +61,11 @@ type voterCheck struct {
 
 // newVoterCheck prints the warnings of "holdfast status". It returns nil outside production.
 func newVoterCheck(ctx context.Context, cfg *Config) *voterCheck {
-	admin := cfg.productionAdmin()
-	if admin == nil {
+	if !cfg.Production {
 		return nil
 	}
 
+	admin := cfg.Inspector.Admin
 	statuses := admin.Statuses(ctx, warnings.Timeout)
 	v := &voterCheck{cfg: cfg, admin: admin, versions: versionsOf(statuses)}
 	found, _ := warnings.CheckFailover(ctx, admin, statuses) // awaitSafeFailover acts on the error

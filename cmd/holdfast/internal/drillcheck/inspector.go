@@ -17,7 +17,8 @@ import (
 
 const maxExpiries = 100 * adminclient.PageRows
 
-// Inspector implements drill.Inspector.
+// Inspector tells a drill what the client ports do not show. In its methods, own is the prefix of the drill's keys, and
+// clusterID is what the client ports tell, or empty if they tell none.
 type Inspector struct {
 	Admin *adminclient.Client
 	Nodes int // how many the drill observes
@@ -34,9 +35,6 @@ func (in Inspector) statuses(ctx context.Context, clusterID string) ([]adminclie
 	}
 	return statuses, nil
 }
-
-// AdminClient gives a drill the admin API for the steps that drill.Inspector, which is released, has no methods for.
-func (in Inspector) AdminClient() *adminclient.Client { return in.Admin }
 
 // CheckAccess returns an error if the admin port refuses to list locks. A drill could then not watch other clients' jobs.
 // Any other failure is left to CheckFailover.

@@ -158,7 +158,7 @@ func runDrill(env *cli.Env, cmd *cobra.Command, cfg drillConfig) error {
 	cfg.Progress = env.Out
 	cfg.DrillVersion = env.Version
 	endpoints, _ := cfg.adminEndpoints()
-	inspector := drillcheck.Inspector{Admin: cfg.user.Admin(endpoints...), Nodes: len(cfg.Nodes)}
+	inspector := &drillcheck.Inspector{Admin: cfg.user.Admin(endpoints...), Nodes: len(cfg.Nodes)}
 	cfg.Inspector = inspector
 	if err := cfg.Check(); err != nil {
 		return exit.Usagef("%v; see holdfast drill --help", err)
