@@ -121,7 +121,7 @@ func (n *Node) Break(key string) error {
 	ctx := context.Background()
 	broken := 0
 	for _, g := range n.local.Cluster.Table().Holders(key, 0, fsm.MaxHolders).Grants {
-		_, err := n.local.FrontEnd.Break(ctx, key, g.Token)
+		_, err := n.local.FrontEnd.Break(ctx, key, g.Token, "an unnamed operator")
 		if errors.Is(err, frontend.ErrNotHeld) { // it has just ended by itself
 			continue
 		}

@@ -40,6 +40,7 @@ type Matched struct {
 // selection is the grants that an operator has asked to break.
 type selection struct {
 	Change
+	by         string // the operator
 	through    uint64
 	view       *fsm.Frozen
 	mayBreak   func(key string) bool
@@ -100,7 +101,10 @@ func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
 	}
 
 	mayBreak := func(key string) bool { return h.cfg.Access.May(cmd.Operator.Name, secure.Break, []byte(key)) }
-	s := selection{Change: cmd.Change, view: h.cfg.Locks.Freeze(), mayBreak: mayBreak, firstToken: h.cfg.Clients.FirstToken}
+	s := selection{
+		Change: cmd.Change, by: cmd.Operator.String(), view: h.cfg.Locks.Freeze(),
+		mayBreak: mayBreak, firstToken: h.cfg.Clients.FirstToken,
+	}
 	defer s.view.Release()
 
 	s.through = s.view.LastToken()
@@ -151,7 +155,7 @@ func (s *selection) slice(m *Matched, filter func(fsm.Grant) bool) iter.Seq[fsm.
 
 // breakSlice breaks one request's share of the selection. The result is valid even after an error.
 func (h *handler) breakSlice(ctx context.Context, m *Matched, s *selection) (Changed, error) {
-	broken, err := h.cfg.Clients.BreakAll(ctx, s.slice(m, func(fsm.Grant) bool { return true }))
+	broken, err := h.cfg.Clients.BreakAll(ctx, s.slice(m, func(fsm.Grant) bool { return true }), s.by)
 	m.Grants = broken
 	return Changed{Done: "broke " + s.describe(broken), Matched: m}, err
 }
@@ -167,7 +171,7 @@ func (h *handler) breakSliceGracefully(ctx context.Context, m *Matched, s *selec
 			deadline = max(deadline, g.Deadline)
 		}
 		return !g.Released
-	}))
+	}), s.by)
 
 	m.Grants = broken
 	done := Changed{Done: "gracefully broke " + s.describe(broken), Matched: m}

@@ -34,8 +34,8 @@ func (c Changed) freeIn(ms int64) Changed {
 }
 
 // breakOneGracefully is the graceful form of Clients.Break.
-func (h *handler) breakOneGracefully(ctx context.Context, key string, token uint64) (fsm.Grant, error) {
-	n, g, err := h.breakGracefully(ctx, slices.Values([]fsm.Grant{{Key: key, Token: token}}))
+func (h *handler) breakOneGracefully(ctx context.Context, key string, token uint64, by string) (fsm.Grant, error) {
+	n, g, err := h.breakGracefully(ctx, slices.Values([]fsm.Grant{{Key: key, Token: token}}), by)
 	if err == nil && n == 0 {
 		err = errGrantGone
 	}
@@ -43,8 +43,8 @@ func (h *handler) breakOneGracefully(ctx context.Context, key string, token uint
 }
 
 // breakGracefully returns the number of grants that it broke, and the one that ends last.
-func (h *handler) breakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (n int, last fsm.Grant, err error) {
-	n, last, err = h.cfg.Clients.BreakGracefully(ctx, grants)
+func (h *handler) breakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant], by string) (n int, last fsm.Grant, err error) {
+	n, last, err = h.cfg.Clients.BreakGracefully(ctx, grants, by)
 	if errors.Is(err, errors.ErrUnsupported) {
 		err = fmt.Errorf("%w: break gracefully: %w", cluster.ErrRefused, err)
 	}

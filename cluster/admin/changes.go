@@ -14,7 +14,6 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
-	"github.com/holdfast-lock/holdfast/cluster/internal/author"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -127,7 +126,7 @@ func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
 	if cmd.graceful() {
 		breakGrant = h.breakOneGracefully
 	}
-	g, err := breakGrant(ctx, c.Key, token)
+	g, err := breakGrant(ctx, c.Key, token, cmd.Operator.String())
 	if err != nil {
 		return Changed{}, err
 	}
@@ -207,7 +206,7 @@ func (h *handler) execute(ctx context.Context, cmd command) result {
 		return result{http.StatusNotFound, errorBody{Error: "unknown change " + printable(cmd.Path) + ": the leader's version does not support it"}}
 	}
 
-	done, err := f(author.With(ctx, cmd.Operator.String()), cmd)
+	done, err := f(ctx, cmd)
 	if errors.Is(err, cluster.ErrNotLeader) || errors.Is(err, frontend.ErrNotLeading) {
 		// The node that executes the change writes the audit log.
 		return h.errorResult(err)

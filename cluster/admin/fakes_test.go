@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
-	"github.com/holdfast-lock/holdfast/cluster/internal/author"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -107,7 +106,7 @@ type fakeClients struct {
 }
 
 func (c *fakeClients) View(int) frontend.View { return c.view }
-func (c *fakeClients) Break(_ context.Context, key string, token uint64) (fsm.Grant, error) {
+func (c *fakeClients) Break(_ context.Context, key string, token uint64, _ string) (fsm.Grant, error) {
 	c.broken = append(c.broken, fmt.Sprint(key, " ", token))
 	return c.grant, c.answer
 }
@@ -148,16 +147,16 @@ func (c *fakeClients) ClientActivity() (list []activity.Client) {
 	return list
 }
 
-func (c *fakeClients) BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (n int, err error) {
+func (c *fakeClients) BreakAll(_ context.Context, grants iter.Seq[fsm.Grant], by string) (n int, err error) {
 	for g := range grants {
-		c.broken, n = append(c.broken, g.Key+" by "+author.Of(ctx)), n+1
+		c.broken, n = append(c.broken, g.Key+" by "+by), n+1
 	}
 	slices.Sort(c.broken)
 	return n, c.answer
 }
 
-func (c *fakeClients) BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, fsm.Grant, error) {
-	n, err := c.BreakAll(ctx, grants)
+func (c *fakeClients) BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant], by string) (int, fsm.Grant, error) {
+	n, err := c.BreakAll(ctx, grants, by)
 	return n, fsm.Grant{}, err
 }
 

@@ -62,10 +62,10 @@ type Clients interface {
 	ClientActivity() []activity.Client
 	Tenants() []activity.Tenant
 
-	// The following methods fail with frontend.ErrNotLeading unless the node is the leader.
-	Break(ctx context.Context, key string, token uint64) (fsm.Grant, error)
-	BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, error)
-	BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, fsm.Grant, error)
+	// The following methods fail with frontend.ErrNotLeading unless the node is the leader. by names the operator.
+	Break(ctx context.Context, key string, token uint64, by string) (fsm.Grant, error)
+	BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant], by string) (int, error)
+	BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant], by string) (int, fsm.Grant, error)
 	Pause(ctx context.Context, d time.Duration) error
 }
 

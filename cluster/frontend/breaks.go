@@ -7,7 +7,6 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/author"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -20,13 +19,13 @@ var (
 
 // Break forcibly ends exactly one grant, even after a delayed release, and returns it. As with a client's
 // release, the next waiter is granted in the same log entry. An error other than ErrNotLeading and ErrNotHeld
-// means that it is unknown whether the grant was released.
-func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant, error) {
+// means that it is unknown whether the grant was released. by names the operator in the history.
+func (s *Server) Break(ctx context.Context, key string, token uint64, by string) (fsm.Grant, error) {
 	if !mayNameGrant(key, token) {
 		return fsm.Grant{}, ErrNotHeld
 	}
 
-	b := s.startBreaks(ctx, []grantRef{{key, token}}, (*sequencer).addBreak)
+	b := s.startBreaks([]grantRef{{key, token}}, by, (*sequencer).addBreak)
 	n, err := s.awaitBreaks(ctx, b)
 	switch {
 	case err != nil:
@@ -46,8 +45,8 @@ func mayNameGrant(key string, token uint64) bool {
 // BreakAll is Break for many grants, and returns how many it ended. It skips those that have ended already. At
 // most one entry's worth of breaks is ahead of any client's request. After an error, some of the grants that are
 // not counted may have ended too.
-func (s *Server) BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (broken int, err error) {
-	broken, _, err = s.breakInBatches(ctx, grants, (*sequencer).addBreak)
+func (s *Server) BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant], by string) (broken int, err error) {
+	broken, _, err = s.breakInBatches(ctx, grants, by, (*sequencer).addBreak)
 	return broken, err
 }
 
@@ -56,7 +55,7 @@ type breakFunc func(q *sequencer, b *breaks, ref grantRef, by string)
 
 // breakInBatches returns the number of grants that it broke, and the one with the latest deadline.
 func (s *Server) breakInBatches(
-	ctx context.Context, grants iter.Seq[fsm.Grant], add breakFunc,
+	ctx context.Context, grants iter.Seq[fsm.Grant], by string, add breakFunc,
 ) (broken int, last fsm.Grant, err error) {
 	// pipeline starts a batch, if refs has any grants, and then waits for the previous one. One batch is thus pending
 	// while another is in flight.
@@ -65,7 +64,7 @@ func (s *Server) breakInBatches(
 		previous := running
 		running = nil
 		if len(refs) > 0 {
-			running = s.startBreaks(ctx, refs, add)
+			running = s.startBreaks(refs, by, add)
 		}
 
 		if previous != nil {
@@ -136,9 +135,8 @@ func (b *breaks) resolve(g fsm.Grant, err error) {
 
 // startBreaks submits a batch to the sequencer. On a follower, or if the server has stopped, the batch is done at once
 // with ErrNotLeading.
-func (s *Server) startBreaks(ctx context.Context, refs []grantRef, add breakFunc) *breaks {
+func (s *Server) startBreaks(refs []grantRef, by string, add breakFunc) *breaks {
 	b := &breaks{err: ErrNotLeading, done: make(chan struct{})}
-	by := author.Of(ctx)
 	started := false
 	s.do(func() {
 		started = s.q.leading

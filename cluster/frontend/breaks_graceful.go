@@ -19,9 +19,9 @@ import (
 //
 // The error wraps [errors.ErrUnsupported] if a member may be too old for delayed releases.
 func (s *Server) BreakGracefully(
-	ctx context.Context, grants iter.Seq[fsm.Grant],
+	ctx context.Context, grants iter.Seq[fsm.Grant], by string,
 ) (broken int, last fsm.Grant, err error) {
-	return s.breakInBatches(ctx, grants, (*sequencer).addGracefulBreak)
+	return s.breakInBatches(ctx, grants, by, (*sequencer).addGracefulBreak)
 }
 
 // addGracefulBreak adds a graceful break to a batch.

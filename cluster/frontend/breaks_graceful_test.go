@@ -18,7 +18,7 @@ func (b *harness) startGracefulBreak(token uint64, want int, wantErr error) {
 	synctest.Wait()
 	go func() {
 		grants := slices.Values([]fsm.Grant{{Key: "", Token: token}, {Key: "k", Token: token}})
-		n, last, err := b.srv.BreakGracefully(context.Background(), grants)
+		n, last, err := b.srv.BreakGracefully(context.Background(), grants, "ops")
 		if n != want || last.Released != (want > 0) || !errors.Is(err, wantErr) {
 			b.t.Errorf("broke %d, the last %+v, error %v; want %d, error %v", n, last, err, want, wantErr)
 		}

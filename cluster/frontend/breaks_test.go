@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/author"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -25,7 +24,7 @@ func (b *harness) startBreakAll(n int) (result func() (int, error)) {
 	done := make(chan error)
 	go func() {
 		var err error
-		broken, err = b.srv.BreakAll(author.With(context.Background(), "ops"), b.table.Freeze().Grants)
+		broken, err = b.srv.BreakAll(context.Background(), b.table.Freeze().Grants, "ops")
 		done <- err
 	}()
 	synctest.Wait()

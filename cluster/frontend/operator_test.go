@@ -20,15 +20,15 @@ func TestBreakEndsExactlyOneGrant(t *testing.T) {
 		p.send(acquire(2, "k", 30, 100))
 		p.wantNoReply()
 		ctx := context.Background()
-		if _, err := b.srv.Break(ctx, "k", held.Token+7); !errors.Is(err, ErrNotHeld) {
+		if _, err := b.srv.Break(ctx, "k", held.Token+7, "ops"); !errors.Is(err, ErrNotHeld) {
 			t.Fatalf("another token: %v", err)
 		}
-		if _, err := b.srv.Break(ctx, "free", held.Token); !errors.Is(err, ErrNotHeld) {
+		if _, err := b.srv.Break(ctx, "free", held.Token, "ops"); !errors.Is(err, ErrNotHeld) {
 			t.Fatalf("a free key: %v", err)
 		}
 		p.wantNoReply()
 		before := b.log.count()
-		g, err := b.srv.Break(ctx, "k", held.Token)
+		g, err := b.srv.Break(ctx, "k", held.Token, "ops")
 		if err != nil || g.Token != held.Token || g.Owner != 1 {
 			t.Fatalf("%+v, %v", g, err)
 		}
@@ -39,7 +39,7 @@ func TestBreakEndsExactlyOneGrant(t *testing.T) {
 		// The former holder finds out with its next request.
 		p.send(keep(3, "k", held.Token, 100))
 		p.next(wire.OpNotHeld, 3)
-		if _, err := b.srv.Break(ctx, "k", held.Token); !errors.Is(err, ErrNotHeld) {
+		if _, err := b.srv.Break(ctx, "k", held.Token, "ops"); !errors.Is(err, ErrNotHeld) {
 			t.Fatalf("again: %v", err)
 		}
 	})
@@ -55,7 +55,7 @@ func TestBreakBehindADelayedRelease(t *testing.T) {
 		synctest.Wait()
 		broken := make(chan error)
 		go func() {
-			_, err := b.srv.Break(context.Background(), "k", held.Token)
+			_, err := b.srv.Break(context.Background(), "k", held.Token, "ops")
 			broken <- err
 		}()
 		synctest.Wait()
@@ -74,16 +74,16 @@ func TestBreakReportsUnknownOutcome(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		b.log.Set(true, nil)
-		if _, err := b.srv.Break(ctx, "k", held.Token); !errors.Is(err, fsm.ErrUnknown) {
+		if _, err := b.srv.Break(ctx, "k", held.Token, "ops"); !errors.Is(err, fsm.ErrUnknown) {
 			t.Fatalf("entry never resolved: %v", err)
 		}
 		b.log.Set(false, nil)
 		synctest.Wait()
 		b.log.Set(false, fmt.Errorf("%w: lost", fsm.ErrUnknown))
-		if _, err := b.srv.Break(context.Background(), "k", held.Token); !errors.Is(err, fsm.ErrUnknown) {
+		if _, err := b.srv.Break(context.Background(), "k", held.Token, "ops"); !errors.Is(err, fsm.ErrUnknown) {
 			t.Fatalf("entry with an unknown outcome: %v", err)
 		}
-		if _, err := b.srv.Break(context.Background(), "k", held.Token); !errors.Is(err, ErrNotLeading) {
+		if _, err := b.srv.Break(context.Background(), "k", held.Token, "ops"); !errors.Is(err, ErrNotLeading) {
 			t.Fatalf("no longer the leader: %v", err)
 		}
 	})

@@ -86,7 +86,7 @@ func TestWaitersShareTheCommitThatMakesRoom(t *testing.T) {
 		"release": func(_ *harness, p *peer, token uint64) { p.send(release(2, "k", token)); p.next(wire.OpReleased, 2) },
 		"expiry":  func(*harness, *peer, uint64) { time.Sleep(59 * time.Second) },
 		"break": func(b *harness, _ *peer, token uint64) {
-			if _, err := b.srv.Break(context.Background(), "k", token); err != nil {
+			if _, err := b.srv.Break(context.Background(), "k", token, "ops"); err != nil {
 				t.Error(err)
 			}
 		},
@@ -169,7 +169,7 @@ func TestDelayedRelease(t *testing.T) {
 		}
 		p.send(releaseAfter(6, "k", r.Token, time.Hour), acquire(7, "k", 30, 10))
 		p.next(wire.OpReleased, 6)
-		if g, err := b.srv.Break(context.Background(), "k", r.Token); err != nil || !g.Released {
+		if g, err := b.srv.Break(context.Background(), "k", r.Token, "ops"); err != nil || !g.Released {
 			t.Fatalf("break: %+v, %v", g, err)
 		}
 		p.next(wire.OpAcquired, 7)
