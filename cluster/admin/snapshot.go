@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
-	"github.com/holdfast-lock/holdfast/internal/membudget"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -132,7 +131,7 @@ func (h *handler) readBackup(r io.Reader) (backup.Manifest, *fsm.Table, error) {
 		return backup.Read(r)
 	}
 
-	limit := membudget.RestoreLimit(stats.MemoryBudget)
+	limit := backup.RestoreLimit(stats.MemoryBudget)
 	m, table, err := backup.ReadWithin(r, limit)
 	tooLargeAlone := errors.Is(err, fsm.ErrSnapshotTooLarge)
 	tooLargeTogether := err == nil && stats.MemoryUsed+h.addedBytes(table) > limit

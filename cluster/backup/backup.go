@@ -30,6 +30,10 @@ import (
 // MaxBytes is the maximum size of a backup that can be saved or restored: about ten million locks.
 const MaxBytes = 1 << 30
 
+// RestoreLimit returns the most bytes that a table may have with the locks of a backup, after a restore or a rebuild.
+// It exceeds the memory budget, because the backup of a full table must fit.
+func RestoreLimit(budget int) int { return budget + budget/10 }
+
 // The archive's members, in this order.
 const (
 	manifestName = "manifest.json"

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
-	"github.com/holdfast-lock/holdfast/internal/membudget"
 )
 
 // A rebuild is a recovery whose survivor is a backup. This file has the rules that compare the backup with the nodes.
@@ -121,7 +121,7 @@ func (s Situation) checkTarget() error {
 	b := s.FromBackup
 	for _, n := range s.nodes.reached() {
 		budget := cmp.Or(n.MemoryBudget, n.Host.MemoryBudget)
-		if budget > 0 && b.TableBytes > membudget.RestoreLimit(budget) {
+		if budget > 0 && b.TableBytes > backup.RestoreLimit(budget) {
 			return Refuse("the %d locks of %s need %s, but %s has a memory budget of %s: give the nodes more memory (see --memory-budget)",
 				b.Locks, b.File, bytesize.Format(b.TableBytes), n.ID, bytesize.Format(budget))
 		}
