@@ -99,8 +99,8 @@ func Open(cfg Config) (*Node, error) {
 	web.Access = cfg.FrontEnd.Access
 	web.Issuers = secure.Issuers{Peer: cfg.Cluster.PeerTLS, Client: cfg.FrontEnd.TLS}
 	web.PlainSecrets = cfg.FrontEnd.PlainSecrets
-	web.Registry.MustRegister(&holds.Collector{
-		Prefixes: cfg.Prefixes, Ages: n.ages, FrontEnd: n.FrontEnd, Ready: member.Ready,
+	web.Registry.MustRegister(&prefixCollector{
+		prefixes: cfg.Prefixes, table: member.Table(), ages: n.ages, frontEnd: n.FrontEnd, ready: member.Ready,
 	})
 	n.HTTP = httpapi.New(httpapi.Config{
 		Node: member, Clients: n.FrontEnd, Limits: cfg.FrontEnd, Addr: cfg.Cluster.AdvertiseHTTPAddr, Registry: web.Registry,

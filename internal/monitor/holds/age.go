@@ -1,4 +1,4 @@
-// Package holds tells operators how long grants have been held: one by one, and as metrics by key prefix.
+// Package holds knows how long grants have been held, and parses the key prefixes that have metrics of their own.
 //
 // The replicated state has no start times. The history has them, unless it is off, the grant reached this node in a
 // snapshot or a backup, or a crash lost the history's file. The age is then a lower bound: the time for which this

@@ -1,4 +1,4 @@
-package holds_test
+package node_test
 
 import (
 	"fmt"
