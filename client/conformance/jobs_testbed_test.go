@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
@@ -97,9 +97,9 @@ func (b *testbed) note(format string, args ...any) {
 
 // waitReady returns the leader's status once all running nodes are ready. Cluster.WaitReady would expect them to advertise
 // IP addresses.
-func (b *testbed) waitReady() admin.Status {
-	var statuses []admin.Status
-	leads := func(s admin.Status) bool { return s.Role == "leader" }
+func (b *testbed) waitReady() adminapi.Status {
+	var statuses []adminapi.Status
+	leads := func(s adminapi.Status) bool { return s.Role == "leader" }
 	clustertest.Eventually(b.t, func() error {
 		statuses = nil
 		for _, n := range b.cluster.Nodes {

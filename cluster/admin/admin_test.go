@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -118,7 +119,7 @@ func (s *site) get(target string, want int) string {
 	return body
 }
 
-func (s *site) list(target string) (l LockList) {
+func (s *site) list(target string) (l adminapi.LockList) {
 	s.t.Helper()
 	if err := json.Unmarshal([]byte(s.get(target, http.StatusOK)), &l); err != nil {
 		s.t.Fatal(err)
@@ -246,7 +247,7 @@ func TestProbes(t *testing.T) {
 
 // Nodes with the same locks have the same digest, and different locks give a different one.
 func TestDigest(t *testing.T) {
-	digest := func(keys ...string) (d Digest) {
+	digest := func(keys ...string) (d adminapi.Digest) {
 		s := newSite(t)
 		for _, key := range keys {
 			s.grant(0, key, 100*time.Second)
@@ -266,7 +267,7 @@ func TestDigest(t *testing.T) {
 }
 
 func TestDigestShowsADivergedConfiguration(t *testing.T) {
-	digest := func(change func(*cluster.Status)) (d Digest) {
+	digest := func(change func(*cluster.Status)) (d adminapi.Digest) {
 		s := newSite(t)
 		change(&s.node.status)
 		if err := json.Unmarshal([]byte(s.get("/v1/digest", http.StatusOK)), &d); err != nil {

@@ -3,6 +3,7 @@ package admin
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 )
 
@@ -10,7 +11,7 @@ var diskLowDesc = prometheus.NewDesc("holdfast_disk_low",
 	"1 if the file system of the data directory is nearly out of this resource.", []string{"resource"}, nil)
 
 // withAdvisories adds advisories to a summary. A follower without sessions may be harmless, so it leaves the level as it is.
-func withAdvisories(health Health, advisories []advisory.Advisory) Health {
+func withAdvisories(health adminapi.Health, advisories []advisory.Advisory) adminapi.Health {
 	disks := warning{title: "A disk is nearly full"}
 	for _, a := range advisories {
 		if a.Kind == advisory.NoSessions {

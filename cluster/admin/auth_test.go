@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // rules gives the site an ACL file in which each client's secret is its name.
@@ -226,7 +227,7 @@ func TestPortWithACA(t *testing.T) {
 			}
 			return string(body)
 		}
-		var list LockList
+		var list adminapi.LockList
 		if err := json.Unmarshal([]byte(read("/v1/locks")), &list); err != nil || list.Total != want || len(list.Locks) != want {
 			t.Errorf("%s is shown %d locks of %d, want %d: %v", who, len(list.Locks), list.Total, want, err)
 		}

@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
@@ -24,22 +26,9 @@ const (
 	previewLocks = 20
 )
 
-// Matched describes the grants that a request to /v1/locks/break-all selected.
-type Matched struct {
-	Grants int `json:"grants"` // the number broken, or that a dry run would break
-	// ThroughToken is the highest token that can match. Passing it on confines later requests to these grants.
-	ThroughToken string `json:"through_token"`
-	More         bool   `json:"more"` // it stopped early: repeat the request
-
-	// Only for a dry run.
-	Forbidden  int            `json:"forbidden,omitempty"`  // further matches, which the operator may not break
-	Identities map[string]int `json:"identities,omitempty"` // Grants by their holders' identity
-	Locks      []Lock         `json:"locks,omitempty"`      // the first few, in the order of a LockList
-}
-
 // selection is the grants that an operator has asked to break.
 type selection struct {
-	Change
+	adminapi.Change
 	by         string // the operator
 	through    uint64
 	view       *fsm.Frozen
@@ -88,16 +77,16 @@ func (h *handler) mayBreakAll(who, prefix string) bool {
 }
 
 // breakAll breaks the selected grants, or describes them.
-func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
+func (h *handler) breakAll(ctx context.Context, cmd command) (adminapi.Changed, error) {
 	if h.cfg.Node.Status().Role != cluster.RoleLeader {
-		return Changed{}, cluster.ErrNotLeader
+		return adminapi.Changed{}, cluster.ErrNotLeader
 	}
 
 	select { // each view can retain a copy of the table
 	case h.breaking <- struct{}{}:
 		defer releaseSlot(h.breaking)
 	case <-ctx.Done():
-		return Changed{}, errors.New("other locks are being broken: try again")
+		return adminapi.Changed{}, errors.New("other locks are being broken: try again")
 	}
 
 	mayBreak := func(key string) bool { return h.cfg.Access.May(cmd.Operator.Name, secure.Break, []byte(key)) }
@@ -111,18 +100,18 @@ func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
 	if s.ThroughToken != "" {
 		var err error
 		if s.through, err = strconv.ParseUint(s.ThroughToken, 10, 64); err != nil {
-			return Changed{}, fmt.Errorf("%w: through_token %s is not a number", cluster.ErrRefused, printable(s.ThroughToken))
+			return adminapi.Changed{}, fmt.Errorf("%w: through_token %s is not a number", cluster.ErrRefused, printable(s.ThroughToken))
 		}
 	}
 
-	m := &Matched{ThroughToken: strconv.FormatUint(s.through, 10)}
+	m := &adminapi.Matched{ThroughToken: strconv.FormatUint(s.through, 10)}
 	if s.DryRun {
 		h.preview(m, &s, cmd.Operator.Name)
 		verb := "would break "
 		if cmd.graceful() {
 			verb = "would gracefully break "
 		}
-		return Changed{Done: verb + s.describe(m.Grants), Matched: m}, nil
+		return adminapi.Changed{Done: verb + s.describe(m.Grants), Matched: m}, nil
 	}
 
 	breakSlice := h.breakSlice
@@ -131,14 +120,14 @@ func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
 	}
 	done, err := breakSlice(ctx, m, &s)
 	if err != nil && m.Grants == 0 {
-		return Changed{}, err
+		return adminapi.Changed{}, err
 	}
 	m.More = m.More || err != nil // the next request meets the error, if it lasts
 	return done, nil
 }
 
 // slice yields the selected grants that pass the filter. After breakAllSlice it stops, and sets m.More.
-func (s *selection) slice(m *Matched, filter func(fsm.Grant) bool) iter.Seq[fsm.Grant] {
+func (s *selection) slice(m *adminapi.Matched, filter func(fsm.Grant) bool) iter.Seq[fsm.Grant] {
 	end := time.Now().Add(breakAllSlice)
 	return func(yield func(fsm.Grant) bool) {
 		s.view.Grants(func(g fsm.Grant) bool {
@@ -154,14 +143,14 @@ func (s *selection) slice(m *Matched, filter func(fsm.Grant) bool) iter.Seq[fsm.
 }
 
 // breakSlice breaks one request's share of the selection. The result is valid even after an error.
-func (h *handler) breakSlice(ctx context.Context, m *Matched, s *selection) (Changed, error) {
+func (h *handler) breakSlice(ctx context.Context, m *adminapi.Matched, s *selection) (adminapi.Changed, error) {
 	broken, err := h.cfg.Clients.BreakAll(ctx, s.slice(m, func(fsm.Grant) bool { return true }), s.by)
 	m.Grants = broken
-	return Changed{Done: "broke " + s.describe(broken), Matched: m}, err
+	return adminapi.Changed{Done: "broke " + s.describe(broken), Matched: m}, err
 }
 
 // breakSliceGracefully is the graceful form of breakSlice.
-func (h *handler) breakSliceGracefully(ctx context.Context, m *Matched, s *selection) (Changed, error) {
+func (h *handler) breakSliceGracefully(ctx context.Context, m *adminapi.Matched, s *selection) (adminapi.Changed, error) {
 	// Broken grants stay in the table. Skip them, or every request would spend its time on the same ones.
 	var skipped int
 	var deadline time.Duration
@@ -174,16 +163,16 @@ func (h *handler) breakSliceGracefully(ctx context.Context, m *Matched, s *selec
 	}), s.by)
 
 	m.Grants = broken
-	done := Changed{Done: "gracefully broke " + s.describe(broken), Matched: m}
+	done := adminapi.Changed{Done: "gracefully broke " + s.describe(broken), Matched: m}
 	if skipped > 0 {
 		done.Done += fmt.Sprintf(", besides %d already ending", skipped)
 	}
 	remaining := max(deadline, last.Deadline) - h.cfg.Node.Status().Clock
-	return done.freeIn(ceilMS(remaining)), err
+	return withFreeIn(done, ceilMS(remaining)), err
 }
 
 // preview fills in what a dry run reports.
-func (h *handler) preview(m *Matched, s *selection, who string) {
+func (h *handler) preview(m *adminapi.Matched, s *selection, who string) {
 	var first []fsm.Grant
 	m.Identities = make(map[string]int)
 	for g := range s.view.Grants {
@@ -210,7 +199,7 @@ func (h *handler) preview(m *Matched, s *selection, who string) {
 	for i, g := range first {
 		l := newLock(g, s.view.Clock())
 		if !h.mayQuery(who, g.Key) {
-			l.hideValue()
+			hideValue(&l)
 		}
 		if waiters != nil {
 			l.Waiters = &waiters[i]
@@ -223,10 +212,10 @@ func (h *handler) preview(m *Matched, s *selection, who string) {
 func (s *selection) describe(n int) string {
 	text := plural.Count(n, "lock")
 	if s.Prefix != "" {
-		text += " with the prefix " + Visible(s.Prefix)
+		text += " with the prefix " + escape.Text(s.Prefix)
 	}
 	if s.Identity != "" {
-		text += " held by " + Visible(s.Identity)
+		text += " held by " + escape.Text(s.Identity)
 	}
 	return text
 }

@@ -10,17 +10,18 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func (s *site) grantTo(identity, key string) {
 	s.apply(0, fsm.Op{Kind: fsm.KindGrant, Key: key, Identity: identity, Lease: time.Hour, Value: "private"})
 }
 
-func (s *site) breakAll(body string, want int) *Matched {
+func (s *site) breakAll(body string, want int) *adminapi.Matched {
 	s.t.Helper()
 	s.clients.broken = nil
 	code, answer := s.post(breakAllPath, body, here, "Authorization: Bearer oncall")
-	var done Changed
+	var done adminapi.Changed
 	if err := json.Unmarshal([]byte(answer), &done); err != nil || code != want || strings.Contains(answer, "private") {
 		s.t.Fatalf("%s: %d %s", body, code, answer)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
@@ -25,8 +26,8 @@ var errGrantGone = fmt.Errorf("%w", frontend.ErrNotHeld)
 
 func (cmd *command) graceful() bool { return cmd.Path == gracefulPath || cmd.Path == gracefulAllPath }
 
-// freeIn adds when the grants of a graceful break end.
-func (c Changed) freeIn(ms int64) Changed {
+// withFreeIn adds when the grants of a graceful break end.
+func withFreeIn(c adminapi.Changed, ms int64) adminapi.Changed {
 	ms = max(ms, 0)
 	c.FreeInMS = &ms
 	c.Done += "; free in " + activity.FormatMillis(ms)

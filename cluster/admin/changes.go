@@ -15,45 +15,15 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
-
-// Change is the body of a mutating request. The path determines which fields are used.
-type Change struct {
-	Node  string `json:"node,omitempty"`
-	Addr  string `json:"addr,omitempty"` // the node's peer address; optional for a pending joiner
-	Key   string `json:"key,omitempty"`
-	Token string `json:"token,omitempty"`
-
-	// The grants for /v1/locks/break-all, which must match all that are set.
-	Prefix       string `json:"prefix,omitempty"`
-	Identity     string `json:"identity,omitempty"`
-	ThroughToken string `json:"through_token,omitempty"`
-	DryRun       bool   `json:"dry_run,omitempty"`
-
-	// PauseMS is the length of the pause for /v1/pause. 0 ends it, so the field is required.
-	PauseMS *int64 `json:"pause_ms,omitempty"`
-}
-
-// Changed is the response to a change that was applied or was already in effect.
-type Changed struct {
-	Done    string   `json:"done"` // what was done, for display
-	Lock    *Lock    `json:"lock,omitempty"`
-	Matched *Matched `json:"matched,omitempty"`
-	// FreeInMS is the time until the last grant of a graceful break ends. A leader change can prolong it.
-	FreeInMS *int64 `json:"free_in_ms,omitempty"`
-	// PauseLeftMS is what is left of the cluster's pause after a change of the pause or a restore.
-	PauseLeftMS *int64 `json:"pause_left_ms,omitempty"`
-
-	// The name and ID of the cluster that made the change.
-	Cluster   string `json:"cluster"`
-	ClusterID string `json:"cluster_id"`
-}
 
 // changeTimeout limits the duration of one change.
 const changeTimeout = 20 * time.Second
 
 // changeFunc applies one change.
-type changeFunc func(ctx context.Context, cmd command) (Changed, error)
+type changeFunc func(ctx context.Context, cmd command) (adminapi.Changed, error)
 
 const (
 	breakPath    = "/v1/locks/break"
@@ -63,17 +33,17 @@ const (
 // changes returns the mutating routes that take a Change, by path.
 func (h *handler) changes() map[string]changeFunc {
 	n := h.cfg.Node
-	member := func(format string, f func(ctx context.Context, c Change) error) changeFunc {
-		return func(ctx context.Context, cmd command) (Changed, error) {
-			return Changed{Done: fmt.Sprintf(format, cmd.Change.Node)}, f(ctx, cmd.Change)
+	member := func(format string, f func(ctx context.Context, c adminapi.Change) error) changeFunc {
+		return func(ctx context.Context, cmd command) (adminapi.Changed, error) {
+			return adminapi.Changed{Done: fmt.Sprintf(format, cmd.Change.Node)}, f(ctx, cmd.Change)
 		}
 	}
 
 	return map[string]changeFunc{
-		"/v1/members/add":     member("added member %s", func(ctx context.Context, c Change) error { return n.AddMember(ctx, c.Node, c.Addr) }),
+		"/v1/members/add":     member("added member %s", func(ctx context.Context, c adminapi.Change) error { return n.AddMember(ctx, c.Node, c.Addr) }),
 		"/v1/members/replace": h.replace,
-		"/v1/members/promote": member("promoted member %s to voter", func(ctx context.Context, c Change) error { return n.PromoteMember(ctx, c.Node) }),
-		"/v1/members/remove":  member("removed member %s", func(ctx context.Context, c Change) error { return n.RemoveMember(ctx, c.Node) }),
+		"/v1/members/promote": member("promoted member %s to voter", func(ctx context.Context, c adminapi.Change) error { return n.PromoteMember(ctx, c.Node) }),
+		"/v1/members/remove":  member("removed member %s", func(ctx context.Context, c adminapi.Change) error { return n.RemoveMember(ctx, c.Node) }),
 		transferPath:          h.transfer,
 		pausePath:             h.pause,
 		breakPath:             h.breakLock,
@@ -91,35 +61,35 @@ func (h *handler) changeEndpoints() (list []endpoint) {
 }
 
 // replace says whether it has changed anything, because a repeated request succeeds too.
-func (h *handler) replace(ctx context.Context, cmd command) (Changed, error) {
+func (h *handler) replace(ctx context.Context, cmd command) (adminapi.Changed, error) {
 	c := cmd.Change
 	before := h.cfg.Node.Status().Members
 	if err := h.cfg.Node.ReplaceMember(ctx, c.Node, c.Addr); err != nil {
-		return Changed{}, err
+		return adminapi.Changed{}, err
 	}
 
 	if slices.Equal(before, h.cfg.Node.Status().Members) {
-		return Changed{Done: c.Node + " is already a member with the data that it has now; nothing was changed"}, nil
+		return adminapi.Changed{Done: c.Node + " is already a member with the data that it has now; nothing was changed"}, nil
 	}
-	return Changed{Done: "replaced member " + c.Node}, nil
+	return adminapi.Changed{Done: "replaced member " + c.Node}, nil
 }
 
-func (h *handler) transfer(ctx context.Context, cmd command) (Changed, error) {
+func (h *handler) transfer(ctx context.Context, cmd command) (adminapi.Changed, error) {
 	if err := h.cfg.Node.HandOver(ctx, cmd.Change.Node); err != nil {
-		return Changed{}, err
+		return adminapi.Changed{}, err
 	}
 
 	if leader := cmp.Or(cmd.Change.Node, h.cfg.Node.Status().LeaderID); leader != "" {
-		return Changed{Done: "transferred leadership to " + leader}, nil
+		return adminapi.Changed{Done: "transferred leadership to " + leader}, nil
 	}
-	return Changed{Done: "transferred leadership"}, nil
+	return adminapi.Changed{Done: "transferred leadership"}, nil
 }
 
-func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
+func (h *handler) breakLock(ctx context.Context, cmd command) (adminapi.Changed, error) {
 	c := cmd.Change
 	token, err := strconv.ParseUint(c.Token, 10, 64)
 	if err != nil {
-		return Changed{}, fmt.Errorf("%w: token %s is not a number", cluster.ErrRefused, printable(c.Token))
+		return adminapi.Changed{}, fmt.Errorf("%w: token %s is not a number", cluster.ErrRefused, printable(c.Token))
 	}
 
 	breakGrant := h.cfg.Clients.Break
@@ -128,23 +98,23 @@ func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
 	}
 	g, err := breakGrant(ctx, c.Key, token, cmd.Operator.String())
 	if err != nil {
-		return Changed{}, err
+		return adminapi.Changed{}, err
 	}
 
 	lock := newLock(g, h.cfg.Node.Status().Clock)
 	if !h.mayQuery(cmd.Operator.Name, c.Key) {
-		lock.hideValue()
+		hideValue(&lock)
 	}
 	if cmd.graceful() {
-		text := fmt.Sprintf("gracefully broke lock %s held by %s, token %d", Visible(c.Key), holder(g), g.Token)
-		return Changed{Done: text, Lock: &lock}.freeIn(lock.RemainingMS), nil
+		text := fmt.Sprintf("gracefully broke lock %s held by %s, token %d", escape.Text(c.Key), holder(g), g.Token)
+		return withFreeIn(adminapi.Changed{Done: text, Lock: &lock}, lock.RemainingMS), nil
 	}
 
 	format := "broke lock %s held by %s, token %d"
 	if g.Released {
 		format = "ended the delayed release of lock %s by %s, token %d"
 	}
-	return Changed{Done: fmt.Sprintf(format, Visible(c.Key), holder(g), g.Token), Lock: &lock}, nil
+	return adminapi.Changed{Done: fmt.Sprintf(format, escape.Text(c.Key), holder(g), g.Token), Lock: &lock}, nil
 }
 
 // change authorizes and decodes a mutating request, then applies it locally or forwards it to the
@@ -188,9 +158,9 @@ func (h *handler) change(w http.ResponseWriter, r *http.Request) {
 
 // command is an authorized change, in the form in which members forward it to the leader.
 type command struct {
-	Path     string   `json:"path"`
-	Change   Change   `json:"change"`
-	Operator operator `json:"operator"`
+	Path     string          `json:"path"`
+	Change   adminapi.Change `json:"change"`
+	Operator operator        `json:"operator"`
 }
 
 // result is the HTTP response to a command.
@@ -203,7 +173,7 @@ type result struct {
 func (h *handler) execute(ctx context.Context, cmd command) result {
 	f := h.changes()[cmd.Path]
 	if f == nil {
-		return result{http.StatusNotFound, errorBody{Error: "unknown change " + printable(cmd.Path) + ": the leader's version does not support it"}}
+		return result{http.StatusNotFound, adminapi.ErrorBody{Error: "unknown change " + printable(cmd.Path) + ": the leader's version does not support it"}}
 	}
 
 	done, err := f(ctx, cmd)
@@ -264,11 +234,11 @@ func (s *Server) Relayed(ctx context.Context, from string, raw json.RawMessage) 
 	}
 
 	var cmd command
-	res := result{http.StatusBadRequest, errorBody{Error: "decode forwarded change: malformed request"}}
+	res := result{http.StatusBadRequest, adminapi.ErrorBody{Error: "decode forwarded change: malformed request"}}
 	if json.Unmarshal(raw, &cmd) == nil {
 		cmd.Operator.Addr += " via " + from
 		if reason := s.h.denyReason(cmd); reason != "" {
-			res = result{http.StatusForbidden, errorBody{Error: reason}}
+			res = result{http.StatusForbidden, adminapi.ErrorBody{Error: reason}}
 		} else {
 			res = s.h.execute(ctx, cmd)
 		}
@@ -281,7 +251,7 @@ func (s *Server) Relayed(ctx context.Context, from string, raw json.RawMessage) 
 	return answer
 }
 
-func (h *handler) audit(cmd command, done Changed, err error) {
+func (h *handler) audit(cmd command, done adminapi.Changed, err error) {
 	c := cmd.Change
 	who := cmd.Operator
 	args := []any{"change", cmd.Path, "operator", who.Name, "from", who.Addr}
@@ -308,9 +278,9 @@ func (h *handler) audit(cmd command, done Changed, err error) {
 		h.cfg.Logger.Warn("operator change applied", append(args, "done", done.Done)...)
 	}
 
-	h.eventLog.add(Event{
+	h.eventLog.add(adminapi.Event{
 		At:    time.Now(),
-		Kind:  EventOperator,
+		Kind:  adminapi.EventOperator,
 		Text:  fmt.Sprintf("%s, by %s", done.Done, who),
 		Key:   cmp.Or(c.Key, c.Prefix),
 		Token: c.Token,
@@ -321,7 +291,7 @@ func (h *handler) audit(cmd command, done Changed, err error) {
 // grant, 504 outcome unknown, 503 retry.
 func (h *handler) errorResult(err error) result {
 	code := http.StatusServiceUnavailable
-	body := errorBody{Error: err.Error()}
+	body := adminapi.ErrorBody{Error: err.Error()}
 	switch {
 	case errors.Is(err, cluster.ErrNotLeader), errors.Is(err, frontend.ErrNotLeading):
 		code = http.StatusMisdirectedRequest

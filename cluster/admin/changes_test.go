@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // post sends a change as the holdfast command does, from the given address. "Name: value" pairs
@@ -54,7 +55,7 @@ func TestChangesReachTheNode(t *testing.T) {
 	} {
 		s.node.asked, s.clients.broken = nil, nil
 		code, body := s.post(c.path, c.body, here)
-		var done Changed
+		var done adminapi.Changed
 		if err := json.Unmarshal([]byte(body), &done); err != nil || code != http.StatusOK || done.Done != c.done {
 			t.Errorf("%s: %d %s, %v", c.path, code, body, err)
 		}

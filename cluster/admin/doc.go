@@ -33,7 +33,7 @@
 //
 // The files in web/ are embedded and need no build step or external resource. The server renders
 // the whole page for every request, so it works without JavaScript. Keys, labels and values are
-// untrusted: html/template escapes them, [Visible] exposes invisible characters, and the
+// untrusted: html/template escapes them, escape.Text exposes invisible characters, and the
 // Content-Security-Policy forbids inline scripts and styles.
 //
 // # Invariants

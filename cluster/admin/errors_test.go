@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func TestBadRequests(t *testing.T) {
@@ -31,7 +33,7 @@ func TestBadRequests(t *testing.T) {
 		{"GET", "/v1/status?x=" + strings.Repeat("k", 3000), 400, "takes none"},
 	} {
 		code, body, header := s.do(c.method, c.target)
-		var f errorBody
+		var f adminapi.ErrorBody
 		if err := json.Unmarshal([]byte(body), &f); err != nil || f.Error == "" {
 			t.Errorf("%s %s: not a JSON error: %q", c.method, c.target, body)
 		}

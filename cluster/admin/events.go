@@ -8,32 +8,9 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
-
-// Values of Event.Kind.
-const (
-	EventLeader   = "leader"   // the leader changed or was lost
-	EventMember   = "member"   // a member was added, removed or promoted
-	EventExpired  = "expired"  // a lease expired; reported only by the leader
-	EventOperator = "operator" // an operator made a change on this node
-)
-
-// Event is a recent event, as observed by this node.
-type Event struct {
-	At    time.Time `json:"at"`
-	Kind  string    `json:"kind"`
-	Text  string    `json:"text"`
-	Key   string    `json:"key,omitempty"`
-	Token string    `json:"token,omitempty"`
-}
-
-// Rates are per-interval counts of this node's client requests, oldest first.
-type Rates struct {
-	IntervalMS int64    `json:"interval_ms"`
-	Grants     []uint64 `json:"grants"`
-	Waits      []uint64 `json:"waits"`  // acquires that had to queue
-	Failed     []uint64 `json:"failed"` // acquires answered Timeout or Busy
-}
 
 const (
 	sampleEvery = time.Second
@@ -45,7 +22,7 @@ const (
 // eventLog holds the rates of the last two minutes and the recent events of this process.
 type eventLog struct {
 	mu     sync.Mutex
-	events []Event // guarded by mu; oldest first
+	events []adminapi.Event // guarded by mu; oldest first
 	grants []uint64
 	waits  []uint64
 	failed []uint64
@@ -55,13 +32,13 @@ type eventLog struct {
 	status  cluster.Status
 }
 
-func (j *eventLog) add(e Event) {
+func (j *eventLog) add(e adminapi.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.addLocked(e)
 }
 
-func (j *eventLog) addLocked(e Event) {
+func (j *eventLog) addLocked(e adminapi.Event) {
 	if len(j.events) == eventsKept {
 		j.events = slices.Delete(j.events, 0, 1)
 	}
@@ -110,7 +87,7 @@ func appendSample(list []uint64, n uint64) []uint64 {
 func (j *eventLog) recordChanges(now time.Time, s cluster.Status) {
 	was := j.status
 	if s.LastHandover != was.LastHandover {
-		j.addLocked(Event{At: now, Kind: EventLeader, Text: s.LastHandover})
+		j.addLocked(adminapi.Event{At: now, Kind: adminapi.EventLeader, Text: s.LastHandover})
 	}
 
 	sameLeader := s.LeaderID == was.LeaderID
@@ -118,11 +95,11 @@ func (j *eventLog) recordChanges(now time.Time, s cluster.Status) {
 	switch {
 	case sameLeader && !newEpoch:
 	case s.LeaderID == "":
-		j.addLocked(Event{At: now, Kind: EventLeader, Text: "no leader"})
+		j.addLocked(adminapi.Event{At: now, Kind: adminapi.EventLeader, Text: "no leader"})
 	case !sameLeader:
-		j.addLocked(Event{At: now, Kind: EventLeader, Text: fmt.Sprintf("%s became leader in term %d", s.LeaderID, s.Term)})
+		j.addLocked(adminapi.Event{At: now, Kind: adminapi.EventLeader, Text: fmt.Sprintf("%s became leader in term %d", s.LeaderID, s.Term)})
 	case was.Epoch != 0 && s.Role == cluster.RoleLeader: // a follower learns the leader's name before its Takeover
-		j.addLocked(Event{At: now, Kind: EventLeader, Text: fmt.Sprintf("%s was re-elected in term %d", s.LeaderID, s.Term)})
+		j.addLocked(adminapi.Event{At: now, Kind: adminapi.EventLeader, Text: fmt.Sprintf("%s was re-elected in term %d", s.LeaderID, s.Term)})
 	}
 
 	if len(was.Members) == 0 {
@@ -132,25 +109,25 @@ func (j *eventLog) recordChanges(now time.Time, s cluster.Status) {
 		i := slices.IndexFunc(was.Members, func(o cluster.Member) bool { return o.Incarnation == m.Incarnation })
 		switch {
 		case i < 0 && m.Voter: // it caught up between two samples
-			j.addLocked(Event{At: now, Kind: EventMember, Text: m.NodeID + " was added as a voter"})
+			j.addLocked(adminapi.Event{At: now, Kind: adminapi.EventMember, Text: m.NodeID + " was added as a voter"})
 		case i < 0:
-			j.addLocked(Event{At: now, Kind: EventMember, Text: m.NodeID + " was added as a non-voter"})
+			j.addLocked(adminapi.Event{At: now, Kind: adminapi.EventMember, Text: m.NodeID + " was added as a non-voter"})
 		case m.Voter && !was.Members[i].Voter:
-			j.addLocked(Event{At: now, Kind: EventMember, Text: m.NodeID + " was promoted to voter"})
+			j.addLocked(adminapi.Event{At: now, Kind: adminapi.EventMember, Text: m.NodeID + " was promoted to voter"})
 		}
 	}
 
 	for _, m := range was.Members {
 		if !slices.ContainsFunc(s.Members, func(o cluster.Member) bool { return o.Incarnation == m.Incarnation }) {
-			j.addLocked(Event{At: now, Kind: EventMember, Text: fmt.Sprintf("%s (%s) was removed", m.NodeID, m.Incarnation)})
+			j.addLocked(adminapi.Event{At: now, Kind: adminapi.EventMember, Text: fmt.Sprintf("%s (%s) was removed", m.NodeID, m.Incarnation)})
 		}
 	}
 }
 
 // read returns the rates and the events, newest first, merged with the given lease expiries.
-func (j *eventLog) read(expired []frontend.Lapsed) (Rates, []Event) {
+func (j *eventLog) read(expired []frontend.Lapsed) (adminapi.Rates, []adminapi.Event) {
 	j.mu.Lock()
-	rates := Rates{
+	rates := adminapi.Rates{
 		IntervalMS: sampleEvery.Milliseconds(),
 		Grants:     slices.Clone(j.grants),
 		Waits:      slices.Clone(j.waits),
@@ -160,11 +137,11 @@ func (j *eventLog) read(expired []frontend.Lapsed) (Rates, []Event) {
 	j.mu.Unlock()
 
 	for _, l := range expired {
-		events = append(events, Event{
-			At: l.At, Kind: EventExpired, Key: l.Key, Token: fmt.Sprint(l.Token),
-			Text: fmt.Sprintf("lease of %s expired (was held by %s)", Visible(l.Key), holder(l.Grant)),
+		events = append(events, adminapi.Event{
+			At: l.At, Kind: adminapi.EventExpired, Key: l.Key, Token: fmt.Sprint(l.Token),
+			Text: fmt.Sprintf("lease of %s expired (was held by %s)", escape.Text(l.Key), holder(l.Grant)),
 		})
 	}
-	slices.SortStableFunc(events, func(a, b Event) int { return b.At.Compare(a.At) })
+	slices.SortStableFunc(events, func(a, b adminapi.Event) int { return b.At.Compare(a.At) })
 	return rates, events[:min(len(events), eventsShown)]
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // maxExpiryWarnings is the number of certificates that the health summary names.
@@ -21,7 +21,7 @@ var (
 		"1 if the certificate of this node, of a CA or of a client should have been renewed by now.", []string{"kind", "name"}, nil)
 )
 
-func (h *handler) certificatesDue() (due []secure.Expiry) {
+func (h *handler) certificatesDue() (due []adminapi.Expiry) {
 	now := time.Now()
 	for _, e := range h.cfg.Monitor.Expiries() {
 		if e.Due(now) {
@@ -31,14 +31,14 @@ func (h *handler) certificatesDue() (due []secure.Expiry) {
 	return due
 }
 
-func expiryWarning(due []secure.Expiry) warning {
+func expiryWarning(due []adminapi.Expiry) warning {
 	now := time.Now()
-	warnings := secure.ExpiryWarnings(due, now)
+	warnings := adminapi.ExpiryWarnings(due, now)
 	if more := len(warnings) - maxExpiryWarnings; more > 0 {
 		warnings = append(warnings[:maxExpiryWarnings], fmt.Sprintf(`run "holdfast status" to see %d more`, more))
 	}
 
-	if slices.ContainsFunc(due, func(e secure.Expiry) bool { return now.After(e.ExpiresAt) }) {
+	if slices.ContainsFunc(due, func(e adminapi.Expiry) bool { return now.After(e.ExpiresAt) }) {
 		return warning{"A certificate has expired", warnings}
 	}
 	return warning{"A certificate expires soon", warnings}
@@ -52,11 +52,11 @@ func (h *handler) collectExpiries(node string, out chan<- prometheus.Metric) {
 	for _, e := range h.cfg.Monitor.Expiries() {
 		series := labels{e.Kind, e.Name}
 		switch {
-		case e.Kind == secure.KindClient:
+		case e.Kind == adminapi.ExpiryClient:
 			out <- prometheus.MustNewConstMetric(clientExpiryDesc, gauge, float64(e.ExpiresAt.Unix()), e.Name)
 		case e.Node != node:
 			continue
-		case e.Kind == secure.KindNode:
+		case e.Kind == adminapi.ExpiryNode:
 			series.name = node
 		}
 		due[series] = due[series] || e.Due(now)

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
@@ -170,8 +171,8 @@ func (*fakeClients) FirstToken(g *fsm.Grant) uint64 { return g.Token }
 // fakeMonitor knows only this node's certificates, and a disk that is low on inodes.
 type fakeMonitor struct{ files *secure.Reloader }
 
-func (m fakeMonitor) Expiries() []secure.Expiry           { return m.files.Expiries("n1") }
-func (m fakeMonitor) Rejections() []secure.Rejection      { return m.files.Rejections("n1") }
+func (m fakeMonitor) Expiries() []adminapi.Expiry         { return m.files.Expiries("n1") }
+func (m fakeMonitor) Rejections() []adminapi.Rejection    { return m.files.Rejections("n1") }
 func (fakeMonitor) Drift() drift.Report                   { return drift.Report{} }
 func (fakeMonitor) Replicas() replicacheck.Result         { return replicacheck.Result{} }
 func (fakeMonitor) Advisories() []advisory.Advisory       { return nil }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // check is one line of a verbose probe.
@@ -62,7 +63,7 @@ func (h *handler) probe(w http.ResponseWriter, r *http.Request, negative string,
 		}
 		code = http.StatusServiceUnavailable
 		verdict = negative
-		fmt.Fprintf(&lines, "[-] %s: %s\n", c.name, Visible(strings.ReplaceAll(c.err.Error(), "\n", "; ")))
+		fmt.Fprintf(&lines, "[-] %s: %s\n", c.name, escape.Text(strings.ReplaceAll(c.err.Error(), "\n", "; ")))
 	}
 
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")

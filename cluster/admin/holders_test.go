@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func (s *site) share(key string, limit uint32, value string) {
@@ -20,7 +21,7 @@ func (s *site) share(key string, limit uint32, value string) {
 	s.apply(0, fsm.Op{Kind: fsm.KindGrant, Key: key, Owner: s.index, Lease: time.Hour, Limit: limit, Value: value, Addr: "10.1.1.1:4000"})
 }
 
-func (s *site) release(l Lock, delay time.Duration) {
+func (s *site) release(l adminapi.Lock, delay time.Duration) {
 	s.t.Helper()
 	token, err := strconv.ParseUint(l.Token, 10, 64)
 	if err != nil {
@@ -47,7 +48,7 @@ func TestLocksListEveryHolder(t *testing.T) {
 	}
 }
 
-func tokens(locks []Lock) (list []string) {
+func tokens(locks []adminapi.Lock) (list []string) {
 	for _, l := range locks {
 		list = append(list, l.Token)
 	}
@@ -64,7 +65,7 @@ func TestPagesNeitherSkipNorRepeatHolders(t *testing.T) {
 		if rest := s.list("/v1/locks?after=b"); rest.Total != 3 || rest.Locks[0].Key != "c" {
 			t.Fatalf("after all holders of b: %+v", rest)
 		}
-		var got []Lock
+		var got []adminapi.Lock
 		for cursor, more := "", true; more; {
 			page := s.list("/v1/locks?limit=" + strconv.Itoa(limit) + cursor)
 			if page.Total != len(want)-len(got) {
@@ -108,7 +109,7 @@ func TestStatusReportsProtocol2(t *testing.T) {
 	s := newSite(t)
 	check := func(state, problem string, longest time.Duration) {
 		t.Helper()
-		var got Status
+		var got adminapi.Status
 		if err := json.Unmarshal([]byte(s.get("/v1/status", http.StatusOK)), &got); err != nil {
 			t.Fatal(err)
 		}
@@ -117,12 +118,12 @@ func TestStatusReportsProtocol2(t *testing.T) {
 		}
 	}
 	s.node.extended = errors.New("member n2 runs an older release")
-	check(Protocol2Unavailable, "member n2 runs an older release", 255*time.Second)
+	check(adminapi.Protocol2Unavailable, "member n2 runs an older release", 255*time.Second)
 	if !strings.Contains(s.get("/", http.StatusOK), "unavailable: member n2") {
 		t.Error("the page does not name the member")
 	}
 	s.node.extended = nil
-	check(Protocol2Available, "", 255*time.Second)
+	check(adminapi.Protocol2Available, "", 255*time.Second)
 	s.share("a", 2, "")
-	check(Protocol2InUse, "", time.Hour)
+	check(adminapi.Protocol2InUse, "", time.Hour)
 }

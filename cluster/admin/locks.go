@@ -19,6 +19,8 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // Limits for one page of locks.
@@ -31,78 +33,13 @@ const (
 	maxLargeLists = 4
 )
 
-// LockList is the body of /v1/locks: the first page of matching grants, sorted by key and then by token.
-type LockList struct {
-	Node string `json:"node"`
-	// Stale is true if this node is not the leader. The list then reflects what the node has applied so
-	// far, and Waiters is unknown. LeaderAdminAddr, if known, is where to get the leader's list.
-	Stale           bool   `json:"stale"`
-	LeaderAdminAddr string `json:"leader_admin_addr"`
-	AppliedIndex    uint64 `json:"applied_index"`
-	ClusterClockMS  int64  `json:"cluster_clock_ms"`
-	Total           int    `json:"total"` // matching grants, including those beyond the limit
-	Truncated       bool   `json:"truncated"`
-	Locks           []Lock `json:"locks"`
-}
-
-// Lock is one grant. A key with several holders has a Lock for each. Token and Owner are strings because some
-// JSON parsers lose precision above 2^53.
-type Lock struct {
-	Key            string `json:"key"`
-	Token          string `json:"token"`
-	Owner          string `json:"owner"`
-	HolderIdentity string `json:"holder_identity"` // authenticated identity of the holder; empty without authentication
-	HolderLabel    string `json:"holder_label"`    // label of the holder's session; may be empty
-	HolderAddr     string `json:"holder_addr"`
-	LeaseMS        int64  `json:"lease_ms"`
-	RemainingMS    int64  `json:"remaining_ms"` // rounded up, by the applied cluster clock
-	Waiters        *int   `json:"waiters"`      // of the key, so the same for all its holders; null if unknown
-
-	Limit    int    `json:"limit"` // the most holders that this one tolerates; 0 if Shared, or from an older node
-	Shared   bool   `json:"shared"`
-	Slot     int    `json:"slot"`
-	Value    string `json:"value"`
-	Released bool   `json:"released"` // by a delayed release; LeaseMS is then the delay
-
-	// AgeMS is the time since the grant if AgeExact is set, and otherwise a lower bound.
-	AgeMS    int64 `json:"age_ms,omitempty"`
-	AgeExact bool  `json:"age_exact,omitempty"`
-
-	ValueHidden bool `json:"value_hidden,omitempty"` // it has a value, which the caller may not query
-}
-
-func (l *Lock) hideValue() {
+func hideValue(l *adminapi.Lock) {
 	l.ValueHidden = l.Value != ""
 	l.Value = ""
 }
 
-// Mode describes for display how the key is held. It is empty for an exclusive lock that is not released.
-func (l Lock) Mode() string {
-	var parts []string
-	if l.Shared {
-		parts = append(parts, "shared", fmt.Sprint("slot ", l.Slot))
-	} else if l.Limit > 1 {
-		parts = append(parts, fmt.Sprint("limit ", l.Limit), fmt.Sprint("slot ", l.Slot))
-	}
-	if l.Released {
-		parts = append(parts, "released")
-	}
-	return strings.Join(parts, ", ")
-}
-
-// Left returns the remaining lease, formatted for display.
-func (l Lock) Left() string { return formatDuration(time.Duration(l.RemainingMS) * time.Millisecond) }
-
-// Queue returns Waiters, or 0 if it is unknown.
-func (l Lock) Queue() int {
-	if l.Waiters == nil {
-		return 0
-	}
-	return *l.Waiters
-}
-
-func newLock(g fsm.Grant, clock time.Duration) Lock {
-	l := Lock{
+func newLock(g fsm.Grant, clock time.Duration) adminapi.Lock {
+	l := adminapi.Lock{
 		Key:   strings.Clone(g.Key), // it would retain all keys of its shard while a client reads
 		Token: strconv.FormatUint(g.Token, 10), Owner: strconv.FormatUint(g.Owner, 10),
 		HolderIdentity: g.Identity, HolderLabel: g.Label, HolderAddr: g.Addr,
@@ -116,7 +53,7 @@ func newLock(g fsm.Grant, clock time.Duration) Lock {
 }
 
 // heldLock is newLock for a grant that is still in the table, and so has an age.
-func (h *handler) heldLock(g fsm.Grant, clock time.Duration) Lock {
+func (h *handler) heldLock(g fsm.Grant, clock time.Duration) adminapi.Lock {
 	l := newLock(g, clock)
 	age, exact := h.cfg.Monitor.GrantAge(g.Token)
 	l.AgeMS = age.Milliseconds()
@@ -127,9 +64,9 @@ func (h *handler) heldLock(g fsm.Grant, clock time.Duration) Lock {
 // holder describes the holder of a grant for use in a message.
 func holder(g fsm.Grant) string {
 	if g.Label == "" {
-		return Visible(g.Addr)
+		return escape.Text(g.Addr)
 	}
-	return Visible(g.Label) + " at " + Visible(g.Addr)
+	return escape.Text(g.Label) + " at " + escape.Text(g.Addr)
 }
 
 func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
@@ -155,7 +92,7 @@ func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
 }
 
 // writeLockList is writeJSON, but encodes one lock at a time. With escapes, a whole page can take 100 MB.
-func writeLockList(w http.ResponseWriter, list LockList) {
+func writeLockList(w http.ResponseWriter, list adminapi.LockList) {
 	if len(list.Locks) == 0 {
 		writeJSON(w, http.StatusOK, list)
 		return
@@ -172,7 +109,7 @@ func writeLockList(w http.ResponseWriter, list LockList) {
 
 	// Encode the list without its locks, and cut off the closing brackets, so that the locks can follow.
 	locks := list.Locks
-	list.Locks = []Lock{} // the last field
+	list.Locks = []adminapi.Lock{} // the last field
 	w.Header().Set("Content-Type", "application/json")
 	head := bytes.TrimSuffix(encode(list, ""), []byte("]\n}"))
 	_, err := w.Write(head)
@@ -228,7 +165,7 @@ func parseLockQuery(params url.Values) (lockQuery, error) {
 }
 
 // listLocks runs a lock query. It fails only while the node cannot answer.
-func (h *handler) listLocks(r *http.Request, query lockQuery) (list LockList, err error) {
+func (h *handler) listLocks(r *http.Request, query lockQuery) (list adminapi.LockList, err error) {
 	err = withSlot(r, h.scan, func() (err error) {
 		list, err = h.scanLocks(r, query)
 		return err
@@ -237,7 +174,7 @@ func (h *handler) listLocks(r *http.Request, query lockQuery) (list LockList, er
 }
 
 // scanLocks is listLocks for a caller that holds the semaphore handler.scan.
-func (h *handler) scanLocks(r *http.Request, query lockQuery) (list LockList, err error) {
+func (h *handler) scanLocks(r *http.Request, query lockQuery) (list adminapi.LockList, err error) {
 	// Read the status before the table, so that a list marked "not stale" is at least as new as the
 	// moment at which this node was the leader.
 	status := h.cfg.Node.Status()
@@ -248,10 +185,10 @@ func (h *handler) scanLocks(r *http.Request, query lockQuery) (list LockList, er
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
 	grants, total := firstGrants(view, query, h.keyFilter(r))
-	list = LockList{
+	list = adminapi.LockList{
 		Node: status.NodeID, Stale: status.Role != cluster.RoleLeader, LeaderAdminAddr: status.LeaderAdminAddr,
 		AppliedIndex: view.Index(), ClusterClockMS: view.Clock().Milliseconds(),
-		Total: total, Truncated: total > len(grants), Locks: make([]Lock, 0, len(grants)),
+		Total: total, Truncated: total > len(grants), Locks: make([]adminapi.Lock, 0, len(grants)),
 	}
 
 	waiters := h.waiters(grants, list.Stale)
@@ -259,7 +196,7 @@ func (h *handler) scanLocks(r *http.Request, query lockQuery) (list LockList, er
 	for i, g := range grants {
 		l := h.heldLock(g, view.Clock())
 		if !mayQuery(g.Key) {
-			l.hideValue()
+			hideValue(&l)
 		}
 		if waiters != nil {
 			l.Waiters = &waiters[i]
@@ -284,18 +221,6 @@ func acquireSlot(slots chan struct{}, w http.ResponseWriter, r *http.Request) bo
 
 func releaseSlot(slots chan struct{}) { <-slots }
 
-// Digest is the body of /v1/digest. Nodes at the same applied index have the same digest, unless the
-// state of one of them is corrupt.
-type Digest struct {
-	Node         string `json:"node"`
-	AppliedIndex uint64 `json:"applied_index"`
-	Digest       string `json:"digest"` // of the whole replicated state, 16 hex digits
-
-	// Configuration is a hash of the members that raft uses, 16 hex digits. It is the same on all nodes
-	// unless a membership change is in progress.
-	Configuration string `json:"configuration"`
-}
-
 func (h *handler) digest(w http.ResponseWriter, r *http.Request) {
 	if !acquireSlot(h.scan, w, r) {
 		return
@@ -310,7 +235,7 @@ func (h *handler) digest(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(members, m.NodeID, m.Incarnation, m.PeerAddr, m.Voter)
 	}
 
-	writeJSON(w, http.StatusOK, Digest{
+	writeJSON(w, http.StatusOK, adminapi.Digest{
 		Node: status.NodeID, AppliedIndex: view.Index(),
 		Digest: fmt.Sprintf("%016x", view.Hash()), Configuration: fmt.Sprintf("%016x", members.Sum64()),
 	})

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
-	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // documented returns the name, type and labels of each metric in the reference page.
@@ -36,7 +36,7 @@ func documented(t *testing.T) (rows []string) {
 
 func TestMetricsAreTheDocumentedOnes(t *testing.T) {
 	s := newSite(t)
-	s.srv.h.cfg.Files.NoteClient(secure.Expiry{Kind: secure.KindClient, Name: "billing", ExpiresAt: time.Now().Add(time.Hour)})
+	s.srv.h.cfg.Files.NoteClient(adminapi.Expiry{Kind: adminapi.ExpiryClient, Name: "billing", ExpiresAt: time.Now().Add(time.Hour)})
 	// The reference does not list the label values of these.
 	openEnded := []string{"holdfast_build_info", "holdfast_busy_total", "holdfast_certificate_renewal_due",
 		"holdfast_client_certificate_expiry_timestamp_seconds"}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // Access control without authentication. If the port authenticates clients (auth.go), the identity
@@ -29,7 +30,7 @@ func (o operator) String() string { return cmp.Or(o.Name, "an unnamed operator")
 // the specific change. If it returns false it has written the response. content is the required content
 // type, which must be one that an HTML form cannot send.
 func (h *handler) authorize(w http.ResponseWriter, r *http.Request, content string) (operator, bool) {
-	who := operator{Name: truncate(Visible(r.Header.Get("Holdfast-Operator")), maxOperatorName), Addr: r.RemoteAddr}
+	who := operator{Name: truncate(escape.Text(r.Header.Get("Holdfast-Operator")), maxOperatorName), Addr: r.RemoteAddr}
 	authEnabled := h.authEnabled()
 	if authEnabled {
 		var err error

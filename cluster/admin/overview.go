@@ -12,54 +12,10 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 	"github.com/holdfast-lock/holdfast/internal/plural"
 )
-
-// Overview is the body of /v1/overview: everything on the status page except the locks.
-type Overview struct {
-	Health  Health   `json:"health"`
-	Status  Status   `json:"status"`
-	Members Members  `json:"members"`
-	Rates   Rates    `json:"rates"`
-	Hot     []HotKey `json:"hot"`    // the most contended keys; only on the leader
-	Events  []Event  `json:"events"` // newest first
-}
-
-// HotKey is a key with queued acquires.
-type HotKey struct {
-	Key     string `json:"key"`
-	Waiters int    `json:"waiters"`
-}
-
-// Members is the body of /v1/members: the state that each member reports for itself.
-type Members struct {
-	Node        string          `json:"node"`
-	Leader      string          `json:"leader"`
-	CommitIndex uint64          `json:"commit_index"`
-	Members     []MemberState   `json:"members"`
-	Asking      []PendingJoiner `json:"asking"` // pending joiners; only on the leader
-}
-
-// MemberState is one member.
-type MemberState struct {
-	Member
-	Role         string `json:"role"`    // as in Status; empty if the member is unreachable
-	Problem      string `json:"problem"` // why the member's state is unknown; empty if it responded
-	AppliedIndex uint64 `json:"applied_index"`
-	Lag          uint64 `json:"lag"` // committed entries missing from its log
-	ClientAddr   string `json:"client_addr"`
-	AdminAddr    string `json:"admin_addr"`
-	HTTPAddr     string `json:"http_addr,omitempty"`
-	Version      string `json:"version"` // program version; members differ during an upgrade
-}
-
-// PendingJoiner is a node that has asked to join and waits for an operator to add it.
-type PendingJoiner struct {
-	Node     string `json:"node"`
-	PeerAddr string `json:"peer_addr"`
-	Removed  bool   `json:"removed"` // it was a member before
-}
 
 // viewCache caches the data that needs a call to the other nodes or to the sequencer. All requests
 // within viewTTL share one lookup, unless the membership changes.
@@ -104,12 +60,12 @@ func (h *handler) members(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, h.newMembers(roster))
 }
 
-func (h *handler) newMembers(r cluster.Roster) Members {
+func (h *handler) newMembers(r cluster.Roster) adminapi.Members {
 	s := h.cfg.Node.Status()
-	res := Members{Node: s.NodeID, Leader: s.LeaderID, CommitIndex: r.CommitIndex, Members: []MemberState{}, Asking: []PendingJoiner{}}
+	res := adminapi.Members{Node: s.NodeID, Leader: s.LeaderID, CommitIndex: r.CommitIndex, Members: []adminapi.MemberState{}, Asking: []adminapi.PendingJoiner{}}
 	for _, m := range r.Members {
-		state := MemberState{
-			Member:  Member{m.NodeID, m.Incarnation, m.PeerAddr, m.Voter},
+		state := adminapi.MemberState{
+			Member:  adminapi.Member{Node: m.NodeID, Incarnation: m.Incarnation, PeerAddr: m.PeerAddr, Voter: m.Voter},
 			Version: m.Version, Role: string(m.Role), Problem: m.Problem, AppliedIndex: m.AppliedIndex,
 			ClientAddr: m.ClientAddr, AdminAddr: m.AdminAddr, HTTPAddr: m.HTTPAddr,
 		}
@@ -120,7 +76,7 @@ func (h *handler) newMembers(r cluster.Roster) Members {
 	}
 
 	for _, a := range r.Asking {
-		res.Asking = append(res.Asking, PendingJoiner{a.NodeID, a.PeerAddr, a.Removed})
+		res.Asking = append(res.Asking, adminapi.PendingJoiner{Node: a.NodeID, PeerAddr: a.PeerAddr, Removed: a.Removed})
 	}
 	return res
 }
@@ -129,18 +85,18 @@ func (h *handler) overview(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, h.newOverview(r))
 }
 
-func (h *handler) newOverview(r *http.Request) Overview {
+func (h *handler) newOverview(r *http.Request) adminapi.Overview {
 	roster, view := h.cachedView(r.Context())
 	visible := h.keyFilter(r)
-	o := Overview{Status: h.newStatus(), Members: h.newMembers(roster), Hot: []HotKey{}}
+	o := adminapi.Overview{Status: h.newStatus(), Members: h.newMembers(roster), Hot: []adminapi.HotKey{}}
 	for _, k := range view.Hot {
 		if visible(k.Key) {
-			o.Hot = append(o.Hot, HotKey{k.Key, k.Waiters})
+			o.Hot = append(o.Hot, adminapi.HotKey{Key: k.Key, Waiters: k.Waiters})
 		}
 	}
 
 	o.Rates, o.Events = h.eventLog.read(view.Lapsed)
-	o.Events = slices.DeleteFunc(o.Events, func(e Event) bool { return e.Key != "" && !visible(e.Key) })
+	o.Events = slices.DeleteFunc(o.Events, func(e adminapi.Event) bool { return e.Key != "" && !visible(e.Key) })
 
 	voters := h.cfg.Node.Quorum().View()
 	o.Health = withWarnings(assessHealth(o, voters), rejectionWarning(o.Status.RejectedFiles),
@@ -150,15 +106,8 @@ func (h *handler) newOverview(r *http.Request) Overview {
 	return o
 }
 
-// Health summarizes the state of the cluster, as seen from this node.
-type Health struct {
-	Level string `json:"level"` // ok, warn or bad
-	Title string `json:"title"`
-	Text  string `json:"text"`
-}
-
 // assessHealth counts the voters that could take over. known has what the voters report beyond the list of members.
-func assessHealth(o Overview, known quorum.View) Health {
+func assessHealth(o adminapi.Overview, known quorum.View) adminapi.Health {
 	view := quorum.View{}
 	reachable := 0
 	ownLinks := known[o.Status.Node].Links
@@ -203,22 +152,22 @@ func assessHealth(o Overview, known quorum.View) Health {
 
 	switch {
 	case o.Status.Role == string(cluster.RoleRemoved):
-		return Health{"bad", "This node was removed", "It serves no clients. Stop it, or add it again on a member: holdfast member add " + o.Status.Node}
+		return adminapi.Health{Level: "bad", Title: "This node was removed", Text: "It serves no clients. Stop it, or add it again on a member: holdfast member add " + o.Status.Node}
 	case o.Status.Role == string(cluster.RoleSuperseded):
-		return Health{"bad", "This node is superseded", "It neither votes nor grants locks."}
+		return adminapi.Health{Level: "bad", Title: "This node is superseded", Text: "It neither votes nor grants locks."}
 	case voters == 0:
-		return Health{"warn", "No cluster yet", "This node is waiting for " + o.Status.Waiting}
+		return adminapi.Health{Level: "warn", Title: "No cluster yet", Text: "This node is waiting for " + o.Status.Waiting}
 	case reachable < needed:
-		return Health{"bad", "No quorum visible from this node", fmt.Sprintf("%s%s sees %d of %d voters, and a quorum is %d. The other nodes may still have a quorum: check their status pages before you start a recovery. "+
+		return adminapi.Health{Level: "bad", Title: "No quorum visible from this node", Text: fmt.Sprintf("%s%s sees %d of %d voters, and a quorum is %d. The other nodes may still have a quorum: check their status pages before you start a recovery. "+
 			"Without a quorum, locks are neither granted nor revoked.", detail, o.Status.Node, reachable, voters, needed)}
 	case o.Status.Leader.Node == "":
-		return Health{"bad", "No leader", "An election is in progress."}
+		return adminapi.Health{Level: "bad", Title: "No leader", Text: "An election is in progress."}
 	case voters == 1:
-		return Health{"ok", title, "It is the only voter: the cluster stops if it fails."}
+		return adminapi.Health{Level: "ok", Title: title, Text: "It is the only voter: the cluster stops if it fails."}
 	case tolerated <= 0:
-		return Health{"warn", title, detail + "If one more node fails, the cluster stops."}
+		return adminapi.Health{Level: "warn", Title: title, Text: detail + "If one more node fails, the cluster stops."}
 	case len(problems) > 0:
-		return Health{"warn", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "more node failure"))}
+		return adminapi.Health{Level: "warn", Title: title, Text: fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "more node failure"))}
 	}
-	return Health{"ok", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "node failure"))}
+	return adminapi.Health{Level: "ok", Title: title, Text: fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "node failure"))}
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
@@ -18,7 +20,7 @@ import (
 var webFiles embed.FS
 
 var pageTemplate = template.Must(template.New("page.html").Funcs(template.FuncMap{
-	"visible": Visible, "count": formatCount, "percent": percent,
+	"visible": escape.Text, "count": formatCount, "percent": percent,
 	"millis": activity.FormatMillis, "rate": activity.FormatRate, "mode": activity.DescribeMode,
 	"endings": func() []string { return history.Endings },
 }).ParseFS(webFiles, "web/*.html"))
@@ -47,7 +49,7 @@ func pageFiles() (list []endpoint) {
 
 // frame is what every page shows around its content.
 type frame struct {
-	Status      Status
+	Status      adminapi.Status
 	Now         time.Time
 	Tab         string // the page's path, without the slash
 	Identity    string
@@ -76,9 +78,9 @@ func (h *handler) newFrame(r *http.Request, tab string) frame {
 // overviewData is the input of page.html.
 type overviewData struct {
 	frame
-	Health                Health
+	Health                adminapi.Health
 	Outage                *outageNotice
-	Members               Members
+	Members               adminapi.Members
 	Grants, Waits, Failed sparkline
 	Rows                  []memberRow
 	Events                []eventRow
@@ -127,9 +129,9 @@ type locksData struct {
 	Problem string // why Locks and Total are unknown
 	Total   int
 	Prefix  string
-	After   string // the last key of the previous page
-	Next    *Lock  // the last grant shown, if there are more
-	Split   bool   // the page starts among the holders of After
+	After   string         // the last key of the previous page
+	Next    *adminapi.Lock // the last grant shown, if there are more
+	Split   bool           // the page starts among the holders of After
 	Waiters section[activity.WaiterList]
 }
 
@@ -199,12 +201,12 @@ func (h *handler) render(w http.ResponseWriter, code int, name string, data any)
 
 // memberRow is a member as the page shows it.
 type memberRow struct {
-	MemberState
+	adminapi.MemberState
 	Self, Leader bool
 	Share        int // applied part of the log, in percent
 }
 
-func memberRows(o Overview) (rows []memberRow) {
+func memberRows(o adminapi.Overview) (rows []memberRow) {
 	for _, m := range o.Members.Members {
 		rows = append(rows, memberRow{
 			MemberState: m, Self: m.Incarnation == o.Status.Incarnation,
@@ -218,7 +220,7 @@ func memberRows(o Overview) (rows []memberRow) {
 }
 
 type eventRow struct {
-	Event
+	adminapi.Event
 	Ago string
 }
 
@@ -274,24 +276,4 @@ func formatCount(n any) string {
 		text = text[:i] + "," + text[i:]
 	}
 	return text
-}
-
-// formatDuration formats a duration for display: 0.4 s, 12 s, 3 min 5 s, 2 h 10 min, 4 d 3 h.
-func formatDuration(d time.Duration) string {
-	d = max(d, 0)
-	twoUnits := func(big, small time.Duration, bigName, smallName string) string {
-		return fmt.Sprintf("%d %s %d %s", d/big, bigName, d%big/small, smallName)
-	}
-
-	switch {
-	case d < 10*time.Second:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < time.Minute:
-		return fmt.Sprintf("%d s", d/time.Second)
-	case d < time.Hour:
-		return twoUnits(time.Minute, time.Second, "min", "s")
-	case d < 24*time.Hour:
-		return twoUnits(time.Hour, time.Minute, "h", "min")
-	}
-	return twoUnits(24*time.Hour, time.Hour, "d", "h")
 }

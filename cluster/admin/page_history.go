@@ -116,7 +116,7 @@ func (h *handler) describeKey(r *http.Request, data *historyData) {
 		for _, g := range holders.Grants {
 			l := h.heldLock(g, clock)
 			if !h.queryFilter(r)(g.Key) {
-				l.hideValue()
+				hideValue(&l)
 			}
 			data.Holders.List = append(data.Holders.List, h.newLockRow(l))
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
@@ -19,11 +20,11 @@ const stuckRows = 5
 
 // lockRow is a lock as the pages show it.
 type lockRow struct {
-	Lock
+	adminapi.Lock
 	HeldMS *int64 // nil if the history does not know
 }
 
-func (h *handler) newLockRow(l Lock) lockRow {
+func (h *handler) newLockRow(l adminapi.Lock) lockRow {
 	row := lockRow{Lock: l}
 	if recorder := h.cfg.Node.History(); recorder != nil {
 		token, _ := strconv.ParseUint(l.Token, 10, 64)
@@ -36,7 +37,7 @@ func (h *handler) newLockRow(l Lock) lockRow {
 const leaderWait = 2 * time.Second
 
 // longestQueues returns the keys with the most waiters, among those that the sender may see. A follower asks the leader.
-func (h *handler) longestQueues(r *http.Request, own Overview) (hot []HotKey, known bool) {
+func (h *handler) longestQueues(r *http.Request, own adminapi.Overview) (hot []adminapi.HotKey, known bool) {
 	leader := own.Status.Leader.Node
 	if leader == "" || leader == own.Status.Node {
 		return own.Hot, leader != ""
@@ -47,14 +48,14 @@ func (h *handler) longestQueues(r *http.Request, own Overview) (hot []HotKey, kn
 	res := &relayedResponse{Headers: make(http.Header)}
 	h.relay(res, r.WithContext(ctx), leader, "/v1/overview")
 
-	var leaders Overview
+	var leaders adminapi.Overview
 	err := json.Unmarshal(res.Content, &leaders)
 	return leaders.Hot, err == nil && leaders.Status.Leader.Node == leader
 }
 
 // stuckLocks returns the locks that are most likely stuck: the oldest of those that have waiters, and then of all.
 // unfiltered means that hot has the longest of all queues, so that any other lock that gets a row has no waiters.
-func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (rows []lockRow, err error) {
+func (h *handler) stuckLocks(r *http.Request, hot []adminapi.HotKey, unfiltered bool) (rows []lockRow, err error) {
 	if err := checkReplayed(h.cfg.Node.Status()); err != nil {
 		return nil, err
 	}
@@ -68,7 +69,7 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (ro
 	waiters := h.waiters(grants, h.source().Stale)
 	for i, g := range grants {
 		row := h.newLockRow(h.heldLock(g, 0))
-		queue := slices.IndexFunc(hot, func(k HotKey) bool { return k.Key == g.Key })
+		queue := slices.IndexFunc(hot, func(k adminapi.HotKey) bool { return k.Key == g.Key })
 		switch {
 		case waiters != nil:
 			row.Waiters = &waiters[i]

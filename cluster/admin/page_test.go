@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 const hostile = "<script>alert(1)</script>\"'&\u202e\x1b[2J"
@@ -93,9 +95,9 @@ func TestHealthReportsFaultTolerance(t *testing.T) {
 		{5, 0, "", "An election is in progress", "bad"},
 		{1, 0, "n1", "the only voter", "ok"},
 	} {
-		o := Overview{Status: Status{Leader: Leader{Node: c.leader}}}
+		o := adminapi.Overview{Status: adminapi.Status{Leader: adminapi.Leader{Node: c.leader}}}
 		for i := range c.voters {
-			m := MemberState{Member: Member{Node: fmt.Sprint("n", i+1), Voter: true}}
+			m := adminapi.MemberState{Member: adminapi.Member{Node: fmt.Sprint("n", i+1), Voter: true}}
 			if i >= c.voters-c.down {
 				if m.Problem = "no answer"; i%2 == 0 { // a voter that lags far behind does not count either
 					m.Problem, m.Lag = "", 1000
@@ -140,7 +142,7 @@ func TestEventLogRecordsChanges(t *testing.T) {
 	}
 	for i := range 10 * samplesKept {
 		sample("n2", 9, uint64(130+i), n("n2", true))
-		j.add(Event{At: at, Kind: EventOperator})
+		j.add(adminapi.Event{At: at, Kind: adminapi.EventOperator})
 	}
 	if rates, events := j.read(nil); len(rates.Grants) != samplesKept || len(j.events) != eventsKept || len(events) != eventsShown {
 		t.Errorf("%d samples, %d events", len(rates.Grants), len(j.events))
@@ -152,21 +154,13 @@ func TestVisible(t *testing.T) {
 		"jobs/7 ü日": "jobs/7 ü日", "a\tb\n": `a\u{9}b\u{a}`, "\x1b[31m": `\u{1b}[31m`, "\u202eabc": `\u{202e}abc`,
 		"\xff": `\xff`, "\ufffd": "\ufffd", "a\u00a0b": `a\u{a0}b`,
 	} {
-		if got := Visible(in); got != want {
+		if got := escape.Text(in); got != want {
 			t.Errorf("%q: %s, want %s", in, got, want)
 		}
 	}
 }
 
-func TestFormatDurationAndCount(t *testing.T) {
-	for d, want := range map[time.Duration]string{
-		400 * time.Millisecond: "0.4 s", 12 * time.Second: "12 s", 185 * time.Second: "3 min 5 s",
-		130 * time.Minute: "2 h 10 min", 99 * time.Hour: "4 d 3 h", -1: "0.0 s",
-	} {
-		if got := formatDuration(d); got != want {
-			t.Errorf("%v: %s", d, got)
-		}
-	}
+func TestFormatCount(t *testing.T) {
 	if got := formatCount(1234567) + formatCount(100) + formatCount(uint64(1000)); got != "1,234,567100"+"1,000" {
 		t.Error(got)
 	}

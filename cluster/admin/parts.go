@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
-	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
@@ -73,8 +73,8 @@ type Clients interface {
 // node implements it. All methods are safe for concurrent use, and none waits for the network or the disk.
 type Monitor interface {
 	Drift() drift.Report
-	Expiries() []secure.Expiry      // the certificates of all members, CAs and clients
-	Rejections() []secure.Rejection // the failed reloads of all members
+	Expiries() []adminapi.Expiry      // the certificates of all members, CAs and clients
+	Rejections() []adminapi.Rejection // the failed reloads of all members
 	Replicas() replicacheck.Result
 	Advisories() []advisory.Advisory // of all members
 	Disk() advisory.Disk             // of this node

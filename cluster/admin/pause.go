@@ -9,28 +9,28 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 const pausePath = "/v1/pause"
 
 // pause replaces the cluster's pause, or ends it.
-func (h *handler) pause(ctx context.Context, cmd command) (Changed, error) {
+func (h *handler) pause(ctx context.Context, cmd command) (adminapi.Changed, error) {
 	ms := cmd.Change.PauseMS
 	if ms == nil || *ms < 0 || *ms > fsm.MaxPause.Milliseconds() {
-		return Changed{}, fmt.Errorf("%w: pause_ms must be from 0, which ends the pause, to %d, which is 30 days",
+		return adminapi.Changed{}, fmt.Errorf("%w: pause_ms must be from 0, which ends the pause, to %d, which is 30 days",
 			cluster.ErrRefused, fsm.MaxPause.Milliseconds())
 	}
 
 	d := time.Duration(*ms) * time.Millisecond
 	before := h.cfg.Clients.Stats().StoredPauseLeft
 	if err := h.storePause(ctx, d); err != nil {
-		return Changed{}, err
+		return adminapi.Changed{}, err
 	}
 
-	done := Changed{Done: pauseSummary(d, before), PauseLeftMS: ms}
+	done := adminapi.Changed{Done: pauseSummary(d, before), PauseLeftMS: ms}
 	if own := h.cfg.Clients.Stats(); own.GrantPauseLeft > d {
-		return Changed{}, fmt.Errorf("%w: %s, but the leader's --no-grants-until still pauses grants until %s: "+
+		return adminapi.Changed{}, fmt.Errorf("%w: %s, but the leader's --no-grants-until still pauses grants until %s: "+
 			"remove that setting from all nodes, and restart them one at a time",
 			cluster.ErrRefused, done.Done, own.NoGrantsUntil.UTC().Format(time.RFC3339Nano))
 	}
@@ -62,7 +62,7 @@ func (h *handler) pauseForBackup(ctx context.Context, m backup.Manifest) (note s
 	d := m.Pause()
 	own := h.cfg.Clients.Stats()
 	if own.StoredPauseLeft >= d {
-		return fmt.Sprintf("; grants stay paused for %s", roundPause(own.StoredPauseLeft)), nil
+		return fmt.Sprintf("; grants stay paused for %s", adminapi.RoundPause(own.StoredPauseLeft)), nil
 	}
 
 	err = h.storePause(ctx, d)
@@ -87,18 +87,9 @@ func pauseSummary(d, before time.Duration) string {
 	case d == 0 && before == 0:
 		return "the cluster has no pause to end"
 	case d == 0:
-		return fmt.Sprintf("ended the pause, which had %s left", roundPause(before))
+		return fmt.Sprintf("ended the pause, which had %s left", adminapi.RoundPause(before))
 	case before == 0:
 		return fmt.Sprintf("paused grants for %s", d)
 	}
-	return fmt.Sprintf("paused grants for %s, in place of a pause that had %s left", d, roundPause(before))
-}
-
-func roundPause(left time.Duration) time.Duration { return max(left.Round(time.Second), time.Second) }
-
-// StoredPauseProblem returns the problem that every node reports during the cluster's pause.
-func StoredPauseProblem(left time.Duration) problem.Problem {
-	text := fmt.Sprintf("the cluster grants no new locks for another %s; renewals and releases go on; "+
-		`"holdfast pause end" ends the pause, which is safe once no job works under a lost grant`, roundPause(left))
-	return problem.Problem{Kind: problem.GrantsPaused, Text: text}
+	return fmt.Sprintf("paused grants for %s, in place of a pause that had %s left", d, adminapi.RoundPause(before))
 }

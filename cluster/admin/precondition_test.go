@@ -6,12 +6,14 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func TestRequestsForAnotherClusterAreRefused(t *testing.T) {
 	s := newSite(t)
 	for _, e := range s.srv.h.endpoints() {
-		for _, header := range [][2]string{{ClusterHeader, "staging"}, {ClusterIDHeader, "0022"}} {
+		for _, header := range [][2]string{{adminapi.ClusterHeader, "staging"}, {adminapi.ClusterIDHeader, "0022"}} {
 			req := localRequest(http.MethodGet, e.path, strings.NewReader(`{"node":"n2","key":"k","token":"7"}`))
 			if e.mutates {
 				req.Method = http.MethodPost
@@ -41,8 +43,8 @@ func TestChangesNameTheCluster(t *testing.T) {
 		if path == pausePath {
 			request = `{"pause_ms":1000}`
 		}
-		code, body := s.post(path, request, here, ClusterHeader+": prod", ClusterIDHeader+": 0011")
-		var done Changed
+		code, body := s.post(path, request, here, adminapi.ClusterHeader+": prod", adminapi.ClusterIDHeader+": 0011")
+		var done adminapi.Changed
 		if err := json.Unmarshal([]byte(body), &done); err != nil || code != http.StatusOK || done.Cluster != "prod" || done.ClusterID != "0011" {
 			t.Errorf("%s: %d %s, %v", path, code, body, err)
 		}

@@ -5,13 +5,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
-
-// quorumReport is the body of /v1/quorum.
-type quorumReport struct {
-	Tolerated int      `json:"failures_tolerated"`
-	Problems  []string `json:"problems"`
-}
 
 // serveQuorum reports which voters could take over. Before it reports a problem it waits for the next pings, so that a
 // script that has just seen a node become ready is not told otherwise.
@@ -30,5 +25,5 @@ func (h *handler) serveQuorum(w http.ResponseWriter, r *http.Request) {
 	}
 
 	problems := append([]string{}, view.Problems()...) // never null in JSON
-	writeJSON(w, http.StatusOK, quorumReport{view.Tolerated(), problems})
+	writeJSON(w, http.StatusOK, adminapi.Quorum{Tolerated: view.Tolerated(), Problems: problems})
 }

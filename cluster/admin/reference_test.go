@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
@@ -82,8 +84,24 @@ func TestJSONFieldsAreDocumented(t *testing.T) {
 			}
 		}
 	}
-	for _, body := range []any{Overview{}, LockList{}, Digest{}, Change{}, Changed{}, errorBody{}, drift.Report{}, activity.Scope{},
-		history.List{}, activity.WaiterList{}, activity.ClientList{}, activity.ContentionList{}, quorumReport{}} {
+	for _, body := range []any{adminapi.Overview{}, adminapi.LockList{}, adminapi.Digest{}, adminapi.Change{}, adminapi.Changed{}, adminapi.ErrorBody{}, drift.Report{}, activity.Scope{},
+		history.List{}, activity.WaiterList{}, activity.ClientList{}, activity.ContentionList{}, adminapi.Quorum{}} {
 		walk(reflect.TypeOf(body))
+	}
+}
+
+// Package adminapi cannot import package cluster.
+func TestAPIConstantsAreThoseOfTheNode(t *testing.T) {
+	for text, role := range map[string]cluster.Role{
+		adminapi.RoleLeader: cluster.RoleLeader, adminapi.RoleFollower: cluster.RoleFollower,
+		adminapi.RoleNonvoter: cluster.RoleNonvoter, adminapi.RoleForming: cluster.RoleForming,
+		adminapi.RoleRemoved: cluster.RoleRemoved, adminapi.RoleSuperseded: cluster.RoleSuperseded,
+	} {
+		if text != string(role) {
+			t.Errorf("adminapi has the role %q in place of %q", text, role)
+		}
+	}
+	if adminapi.MaxLag != cluster.InFlight {
+		t.Errorf("adminapi.MaxLag must be %d", cluster.InFlight)
 	}
 }

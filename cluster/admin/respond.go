@@ -7,19 +7,12 @@ import (
 	"net/http"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
-// errorBody is the body of every error response except those of the probes, which are plain text.
-type errorBody struct {
-	Error string `json:"error"`
-	// For a change that only the leader can make: the leader, if known.
-	Leader          string `json:"leader,omitempty"`
-	LeaderAdminAddr string `json:"leader_admin_addr,omitempty"`
-}
-
 func writeError(w http.ResponseWriter, code int, format string, args ...any) {
-	writeJSON(w, code, errorBody{Error: fmt.Sprintf(format, args...)})
+	writeJSON(w, code, adminapi.ErrorBody{Error: fmt.Sprintf(format, args...)})
 }
 
 // writeJSON writes v indented, because people read it as often as programs do. A write error means that

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
@@ -98,7 +99,7 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 
-	var done Changed
+	var done adminapi.Changed
 	if err == nil {
 		done, err = h.pauseAndRestore(ctx, m, table, pause != "false")
 	}
@@ -112,7 +113,7 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 }
 
 // pauseAndRestore restores a backup on the leader. If mayPause is set, it first protects the grants that the backup lacks.
-func (h *handler) pauseAndRestore(ctx context.Context, m backup.Manifest, table *fsm.Table, mayPause bool) (Changed, error) {
+func (h *handler) pauseAndRestore(ctx context.Context, m backup.Manifest, table *fsm.Table, mayPause bool) (adminapi.Changed, error) {
 	note := ""
 	res, err := h.cfg.Node.Restore(ctx, m, table, func() (err error) {
 		if mayPause {
@@ -121,7 +122,7 @@ func (h *handler) pauseAndRestore(ctx context.Context, m backup.Manifest, table 
 		return err
 	})
 	left := ceilMS(h.cfg.Clients.Stats().StoredPauseLeft)
-	return Changed{Done: restoreSummary(m, res) + note, PauseLeftMS: &left}, err
+	return adminapi.Changed{Done: restoreSummary(m, res) + note, PauseLeftMS: &left}, err
 }
 
 // readBackup reads a backup, unless its locks would not fit in the memory budget beside the cluster's own.
@@ -168,7 +169,7 @@ func (h *handler) takeLeadership(ctx context.Context, who operator) result {
 
 	transferCtx, cancel := context.WithTimeout(ctx, changeTimeout) // the leader may fail in the meantime
 	defer cancel()
-	res := h.forward(transferCtx, command{Path: transferPath, Change: Change{Node: own.NodeID}, Operator: who})
+	res := h.forward(transferCtx, command{Path: transferPath, Change: adminapi.Change{Node: own.NodeID}, Operator: who})
 	if res.Code != http.StatusOK {
 		return res
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func (s *site) saved() string {
@@ -84,7 +85,7 @@ func TestBackupReport(t *testing.T) {
 		{nil, 401},
 		{[]string{"Authorization: Bearer app"}, 403},
 		{[]string{"Authorization: Bearer boss", "Origin: https://example.com"}, 403},
-		{[]string{"Authorization: Bearer boss", ClusterHeader + ": staging"}, 412},
+		{[]string{"Authorization: Bearer boss", adminapi.ClusterHeader + ": staging"}, 412},
 		{[]string{"Authorization: Bearer boss"}, 200},
 	} {
 		code, body := s.post(path, "", here, c.headers...)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // getAs sends a request from this machine with the secret of an identity, or with none.
@@ -63,7 +64,7 @@ func (w *largestWrite) Write(p []byte) (int, error) {
 }
 
 func TestLockListIsNotEncodedAtOnce(t *testing.T) {
-	list := LockList{Node: "n1", Locks: slices.Repeat([]Lock{{Key: "<k\u202e>", Value: strings.Repeat("\x01", fsm.MaxValueLen)}}, 50)}
+	list := adminapi.LockList{Node: "n1", Locks: slices.Repeat([]adminapi.Lock{{Key: "<k\u202e>", Value: strings.Repeat("\x01", fsm.MaxValueLen)}}, 50)}
 	want, got := httptest.NewRecorder(), &largestWrite{ResponseRecorder: httptest.NewRecorder()}
 	writeJSON(want, http.StatusOK, list)
 	if writeLockList(got, list); got.Body.String() != want.Body.String() || got.n > want.Body.Len()/40 {

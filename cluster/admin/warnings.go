@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 	"github.com/holdfast-lock/holdfast/internal/monitor/replicacheck"
 )
@@ -18,7 +18,7 @@ type warning struct {
 
 // withWarnings adds warnings to a summary. The first one heads a healthy summary. Any other summary is about the
 // quorum, which is more urgent, so the warnings follow it.
-func withWarnings(health Health, warnings ...warning) Health {
+func withWarnings(health adminapi.Health, warnings ...warning) adminapi.Health {
 	var title string
 	var sentences []string
 	for _, w := range warnings {
@@ -35,7 +35,7 @@ func withWarnings(health Health, warnings ...warning) Health {
 	case text == "":
 		return health
 	case health.Level == "ok":
-		return Health{"warn", title, text + " " + health.Title + ". " + health.Text}
+		return adminapi.Health{Level: "warn", Title: title, Text: text + " " + health.Title + ". " + health.Text}
 	}
 	health.Text += " " + text
 	return health
@@ -56,11 +56,11 @@ var problemTitles = map[problem.Kind]string{
 
 // withProblems adds a node's problems to its summary. One that can lose locks is more urgent than the quorum, so it
 // heads the summary. The others are warnings.
-func withProblems(health Health, problems []problem.Problem) Health {
+func withProblems(health adminapi.Health, problems []problem.Problem) adminapi.Health {
 	for _, p := range problems {
 		canLoseLocks := p.Kind == problem.FilesMissing || p.Kind == problem.SecondCluster || p.Kind == problem.ReplicasDiffer
 		if canLoseLocks {
-			health = Health{"bad", problemTitles[p.Kind], sentence(p.Text) + " " + health.Title + ". " + health.Text}
+			health = adminapi.Health{Level: "bad", Title: problemTitles[p.Kind], Text: sentence(p.Text) + " " + health.Title + ". " + health.Text}
 		} else {
 			health = withWarnings(health, warning{problemTitles[p.Kind], []string{p.Text}})
 		}
@@ -70,7 +70,7 @@ func withProblems(health Health, problems []problem.Problem) Health {
 
 func grantPauseProblem(node string, until time.Time, left time.Duration) problem.Problem {
 	text := fmt.Sprintf("node %s grants no new locks until %s (--no-grants-until), which is in %s by its clock; "+
-		"renewals and releases go on", node, until.UTC().Format(time.RFC3339Nano), roundPause(left))
+		"renewals and releases go on", node, until.UTC().Format(time.RFC3339Nano), adminapi.RoundPause(left))
 	return problem.Problem{Kind: problem.GrantsPaused, Text: text}
 }
 
@@ -80,6 +80,6 @@ func replicasProblem(groups string) problem.Problem {
 	return problem.Problem{Kind: problem.ReplicasDiffer, Text: text}
 }
 
-func rejectionWarning(rejected []secure.Rejection) warning {
-	return warning{"A security change has not taken effect", secure.RejectionWarnings(rejected)}
+func rejectionWarning(rejected []adminapi.Rejection) warning {
+	return warning{"A security change has not taken effect", adminapi.RejectionWarnings(rejected)}
 }

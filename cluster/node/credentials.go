@@ -5,12 +5,13 @@ import (
 	"sync"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // credentialReport is what a member tells the others about certificates and access rules.
 type credentialReport struct {
-	Expiries   []secure.Expiry    `json:"expiries,omitempty"`
-	Rejections []secure.Rejection `json:"rejections,omitempty"`
+	Expiries   []adminapi.Expiry    `json:"expiries,omitempty"`
+	Rejections []adminapi.Rejection `json:"rejections,omitempty"`
 }
 
 // clusterCredentials combines the members' reports. Any node can thus warn about all of them, and stops warning about
@@ -27,11 +28,11 @@ func (c *clusterCredentials) local() credentialReport {
 	return credentialReport{c.files.Expiries(c.node), c.files.Rejections(c.node)}
 }
 
-func isClient(e secure.Expiry) bool { return e.Kind == secure.KindClient }
+func isClient(e adminapi.Expiry) bool { return e.Kind == adminapi.ExpiryClient }
 
 // learn records another member's result of local.
 func (c *clusterCredentials) learn(member string, report credentialReport) {
-	var own []secure.Expiry
+	var own []adminapi.Expiry
 	for _, e := range report.Expiries {
 		if isClient(e) {
 			c.files.NoteClient(e)
@@ -55,8 +56,8 @@ func (c *clusterCredentials) forgetConnections(member string) {
 }
 
 // rejections returns the failed reloads of these members. The result is never nil.
-func (c *clusterCredentials) rejections(members []string) []secure.Rejection {
-	all := append([]secure.Rejection{}, c.files.Rejections(c.node)...)
+func (c *clusterCredentials) rejections(members []string) []adminapi.Rejection {
+	all := append([]adminapi.Rejection{}, c.files.Rejections(c.node)...)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, member := range members {
@@ -66,7 +67,7 @@ func (c *clusterCredentials) rejections(members []string) []secure.Rejection {
 }
 
 // expiries returns the certificates of these members and of their CAs, and one of each client.
-func (c *clusterCredentials) expiries(members []string) []secure.Expiry {
+func (c *clusterCredentials) expiries(members []string) []adminapi.Expiry {
 	all := c.files.Expiries(c.node)
 	c.mu.Lock()
 	for _, member := range members {
@@ -78,11 +79,11 @@ func (c *clusterCredentials) expiries(members []string) []secure.Expiry {
 	// more recent.
 	isNode := make(map[string]bool)
 	for _, e := range all {
-		if e.Kind == secure.KindNode {
+		if e.Kind == adminapi.ExpiryNode {
 			isNode[e.Name] = true
 		}
 	}
-	return slices.DeleteFunc(secure.MergeExpiries(all), func(e secure.Expiry) bool {
+	return slices.DeleteFunc(adminapi.MergeExpiries(all), func(e adminapi.Expiry) bool {
 		return isClient(e) && isNode[e.Name] && e.UsedFrom == ""
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
@@ -60,10 +61,12 @@ func (m *monitoredMember) Drift() drift.Report { return m.monitor.Report() }
 func (m *monitoredMember) Replicas() replicacheck.Result { return m.replicas.comparer.Result() }
 
 // Expiries implements admin.Monitor.
-func (m *monitoredMember) Expiries() []secure.Expiry { return m.credentials.expiries(m.names()) }
+func (m *monitoredMember) Expiries() []adminapi.Expiry { return m.credentials.expiries(m.names()) }
 
 // Rejections implements admin.Monitor.
-func (m *monitoredMember) Rejections() []secure.Rejection { return m.credentials.rejections(m.names()) }
+func (m *monitoredMember) Rejections() []adminapi.Rejection {
+	return m.credentials.rejections(m.names())
+}
 
 func (m *monitoredMember) names() (names []string) {
 	for _, member := range m.Status().Members {

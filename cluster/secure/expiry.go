@@ -11,13 +11,8 @@ import (
 	"slices"
 	"sync"
 	"time"
-)
 
-// The values of Expiry.Kind.
-const (
-	KindCA     = "ca"
-	KindNode   = "node"
-	KindClient = "client"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 const (
@@ -27,146 +22,51 @@ const (
 	maxNotice   = 30 * day
 	maxCANotice = 90 * day
 
-	// shortLife is the longest lifetime of a certificate that is presumed to be renewed by a program.
-	shortLife = 10 * day
 	// maxReportedAfterExpiry ends the warning about a client that has been retired.
 	maxReportedAfterExpiry = 7 * day
 	// maxClientExpiries bounds the memory and the metric series.
 	maxClientExpiries = 1000
 )
 
-// Expiry describes the end of a certificate that a node depends on.
-type Expiry struct {
-	Kind      string    `json:"kind"`
-	Name      string    `json:"name"`           // in the certificate
-	Node      string    `json:"node,omitempty"` // that uses it; empty for a client's
-	NotBefore time.Time `json:"not_before"`
-	ExpiresAt time.Time `json:"expires_at"`
-	DueAt     time.Time `json:"due_at"`           // when it should have been renewed
-	SeenAt    time.Time `json:"seen_at,omitzero"` // when a client last presented it
-
-	// UsedFrom is a host that has an open connection with this client certificate. It is set only once that is due.
-	UsedFrom string `json:"used_from,omitempty"`
-}
-
 // newExpiry makes a certificate due for the last fifth of its lifetime. Tools renew it with a third or a half left.
-func newExpiry(kind string, c *x509.Certificate) Expiry {
+func newExpiry(kind string, c *x509.Certificate) adminapi.Expiry {
 	name, err := NameOf(c)
 	if err != nil {
 		name = fmt.Sprintf("serial %x", c.SerialNumber)
 	}
 
 	longest := maxNotice
-	if kind == KindCA {
+	if kind == adminapi.ExpiryCA {
 		longest = maxCANotice
 	}
 	notice := min(c.NotAfter.Sub(c.NotBefore)/5, longest)
-	return Expiry{Kind: kind, Name: name, NotBefore: c.NotBefore, ExpiresAt: c.NotAfter, DueAt: c.NotAfter.Add(-notice)}
+	return adminapi.Expiry{Kind: kind, Name: name, NotBefore: c.NotBefore, ExpiresAt: c.NotAfter, DueAt: c.NotAfter.Add(-notice)}
 }
 
 // replacing returns e as the successor of old. If that is a renewal, the time by which a CA may have backdated the
 // certificate does not count as lifetime. Otherwise one that lasts for minutes would be due from the start.
-func (e Expiry) replacing(old Expiry) Expiry {
+func replacing(e, old adminapi.Expiry) adminapi.Expiry {
 	switch {
 	case e.ExpiresAt.Equal(old.ExpiresAt):
 		e.DueAt = old.DueAt
 	case e.ExpiresAt.After(old.ExpiresAt):
 		life := max(time.Until(e.ExpiresAt), e.ExpiresAt.Sub(e.NotBefore)-Backdate)
-		e.DueAt = e.ExpiresAt.Add(-min(life/5, e.notice()))
+		e.DueAt = e.ExpiresAt.Add(-min(life/5, noticeOf(e)))
 	}
 	return e
 }
 
-func (e Expiry) notice() time.Duration { return e.ExpiresAt.Sub(e.DueAt) }
-
-func (e Expiry) isShortLived() bool { return e.ExpiresAt.Sub(e.NotBefore) <= shortLife }
-
-// Due reports whether the certificate should have been renewed by now.
-func (e Expiry) Due(now time.Time) bool {
-	if e.Kind == KindClient && e.isShortLived() {
-		// A connection often outlasts several such certificates, and shows only the first. Only a handshake proves that
-		// a renewal was missed.
-		return e.SeenAt.After(e.DueAt)
-	}
-	return now.After(e.DueAt)
-}
-
-// ExpiryWarnings returns a sentence for each distinct certificate, those that expire first at the top.
-func ExpiryWarnings(list []Expiry, now time.Time) (warnings []string) {
-	for _, e := range MergeExpiries(list) {
-		subject := "the certificate of node " + e.Node
-		remedy := "renew it"
-		switch e.Kind {
-		case KindCA:
-			subject = fmt.Sprintf("the CA %q", e.Name)
-			remedy = "replace it, and every certificate that it has issued"
-		case KindClient:
-			subject = "the certificate of client " + e.Name
-			remedy = "renew it, and connect once with the new one"
-		}
-		if e.UsedFrom != "" {
-			remedy = "renew it, and restart the program on " + e.UsedFrom + " that is still connected with it"
-		}
-
-		verb := "expires"
-		if now.After(e.ExpiresAt) {
-			verb = "expired"
-		}
-		text := fmt.Sprintf("%s %s at %s: %s", subject, verb, e.ExpiresAt.UTC().Format("2006-01-02 15:04:05 MST"), remedy)
-		if !slices.Contains(warnings, text) {
-			warnings = append(warnings, text)
-		}
-	}
-	return warnings
-}
-
-func compareExpiries(a, b Expiry) int {
-	return cmp.Or(
-		a.ExpiresAt.Compare(b.ExpiresAt),
-		cmp.Compare(a.Kind, b.Kind),
-		cmp.Compare(a.Node, b.Node),
-		cmp.Compare(a.Name, b.Name),
-	)
-}
-
-// MergeExpiries returns the distinct certificates in the order of their expiry, with only the most urgent of each
-// client.
-func MergeExpiries(list []Expiry) (merged []Expiry) {
-	clients := map[string]Expiry{}
-	for _, e := range list {
-		other, known := clients[e.Name]
-		switch {
-		case e.Kind != KindClient:
-			merged = append(merged, e)
-		case !known || e.moreUrgent(other):
-			clients[e.Name] = e
-		}
-	}
-
-	merged = slices.AppendSeq(merged, maps.Values(clients))
-	slices.SortStableFunc(merged, compareExpiries)
-	return slices.CompactFunc(merged, func(a, b Expiry) bool { return compareExpiries(a, b) == 0 }) // ports share files
-}
-
-// moreUrgent orders the certificates of one client. The host breaks a tie, so that all nodes name the same one.
-func (e Expiry) moreUrgent(other Expiry) bool {
-	inUse := e.UsedFrom != ""
-	otherInUse := other.UsedFrom != ""
-	if inUse != otherInUse {
-		return inUse
-	}
-	return cmp.Or(e.ExpiresAt.Compare(other.ExpiresAt), cmp.Compare(e.UsedFrom, other.UsedFrom)) < 0
-}
+func noticeOf(e adminapi.Expiry) time.Duration { return e.ExpiresAt.Sub(e.DueAt) }
 
 // Expiries lists the certificates of the ports and their CAs under the node's name, and one certificate of each client:
-// one that is due and has an open connection, or else the one that it has presented last. k may be nil.
-func (r *Reloader) Expiries(node string) []Expiry {
+// one that is due and has an open connection, or else the one that it has presented last. r may be nil.
+func (r *Reloader) Expiries(node string) []adminapi.Expiry {
 	if r == nil {
 		return nil
 	}
 
 	list := r.clients.list(r.access.Load())
-	var inUse []Expiry
+	var inUse []adminapi.Expiry
 	for _, p := range r.Ports() {
 		for _, e := range p.current.Load().expiries {
 			e.Node = node
@@ -175,14 +75,14 @@ func (r *Reloader) Expiries(node string) []Expiry {
 		inUse = append(inUse, p.dueInUse()...)
 	}
 
-	inUse = MergeExpiries(inUse)
+	inUse = adminapi.MergeExpiries(inUse)
 	inUse = inUse[:min(len(inUse), maxClientExpiries)]
-	return MergeExpiries(append(list, inUse...))
+	return adminapi.MergeExpiries(append(list, inUse...))
 }
 
 // dueInUse lists the certificates of open client connections that are due. A program that has read its certificate
 // only once cannot reconnect after the expiry, whatever other programs with its identity have presented since.
-func (p *Port) dueInUse() (list []Expiry) {
+func (p *Port) dueInUse() (list []adminapi.Expiry) {
 	if p.name == peerPort {
 		return nil
 	}
@@ -197,65 +97,65 @@ func (p *Port) dueInUse() (list []Expiry) {
 		addr := c.RemoteAddr().String()
 		host, _, _ := net.SplitHostPort(addr)
 		e.UsedFrom = cmp.Or(host, addr)
-		if e.matters(p.reloader.access.Load()) {
+		if matters(e, p.reloader.access.Load()) {
 			list = append(list, e)
 		}
 	}
 	return list
 }
 
-// NoteClient records a client's certificate, unless the client has presented another one since. k may be nil.
-func (r *Reloader) NoteClient(e Expiry) {
+// NoteClient records a client's certificate, unless the client has presented another one since. r may be nil.
+func (r *Reloader) NoteClient(e adminapi.Expiry) {
 	e.UsedFrom = "" // the record outlasts the connection
-	if r != nil && e.matters(r.access.Load()) {
+	if r != nil && matters(e, r.access.Load()) {
 		r.clients.put(e)
 	}
 }
 
 // clientExpiry describes a certificate that a client is presenting.
-func (p *Port) clientExpiry(c *x509.Certificate) Expiry {
-	e := newExpiry(KindClient, c)
+func (p *Port) clientExpiry(c *x509.Certificate) adminapi.Expiry {
+	e := newExpiry(adminapi.ExpiryClient, c)
 	e.SeenAt = time.Now().UTC()
 	if old, ok := p.reloader.clients.get(e.Name); ok {
-		e = e.replacing(old)
+		e = replacing(e, old)
 	}
 	return e
 }
 
 // noteClient records the verified certificate of a connection.
-func (p *Port) noteClient(e Expiry) {
+func (p *Port) noteClient(e adminapi.Expiry) {
 	if p.name != peerPort {
 		p.reloader.NoteClient(e)
 	}
 }
 
 // matters reports whether a client may still depend on its certificate.
-func (e Expiry) matters(rules *Access) bool {
+func matters(e adminapi.Expiry, rules *Access) bool {
 	removed := rules != nil && !rules.Knows(e.Name)
 	revoked := e.NotBefore.Before(rules.RevokedBefore(e.Name))
-	inUse := e.UsedFrom != "" && !e.isShortLived() // connections routinely outlast a short-lived one
-	retired := !inUse && time.Since(e.ExpiresAt) > min(e.notice(), maxReportedAfterExpiry)
+	inUse := e.UsedFrom != "" && !e.ShortLived() // connections routinely outlast a short-lived one
+	retired := !inUse && time.Since(e.ExpiresAt) > min(noticeOf(e), maxReportedAfterExpiry)
 	return !removed && !revoked && !retired
 }
 
 // clientExpiries holds the certificate that each identity has presented last.
 type clientExpiries struct {
 	mu     sync.Mutex
-	byName map[string]Expiry
+	byName map[string]adminapi.Expiry
 }
 
-func (c *clientExpiries) get(name string) (Expiry, bool) {
+func (c *clientExpiries) get(name string) (adminapi.Expiry, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e, ok := c.byName[name]
 	return e, ok
 }
 
-func (c *clientExpiries) put(e Expiry) {
+func (c *clientExpiries) put(e adminapi.Expiry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byName == nil {
-		c.byName = make(map[string]Expiry)
+		c.byName = make(map[string]adminapi.Expiry)
 	}
 
 	old, known := c.byName[e.Name]
@@ -267,10 +167,10 @@ func (c *clientExpiries) put(e Expiry) {
 }
 
 // list returns the entries that still matter, and forgets the others.
-func (c *clientExpiries) list(rules *Access) []Expiry {
+func (c *clientExpiries) list(rules *Access) []adminapi.Expiry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.byName, func(_ string, e Expiry) bool { return !e.matters(rules) })
+	maps.DeleteFunc(c.byName, func(_ string, e adminapi.Expiry) bool { return !matters(e, rules) })
 	return slices.Collect(maps.Values(c.byName))
 }
 
@@ -284,18 +184,18 @@ func (m *credentials) setExpiries(caFile []byte, old *credentials) error {
 	}
 	m.earliest = slices.MinFunc(chain, compareNotAfter)
 
-	own := newExpiry(KindNode, m.cert.Leaf)
+	own := newExpiry(adminapi.ExpiryNode, m.cert.Leaf)
 	if old != nil {
-		own = own.replacing(old.expiries[0])
+		own = replacing(own, old.expiries[0])
 	}
-	m.expiries = []Expiry{own}
+	m.expiries = []adminapi.Expiry{own}
 	for _, issuer := range chain[1:] {
-		m.expiries = append(m.expiries, newExpiry(KindCA, issuer))
+		m.expiries = append(m.expiries, newExpiry(adminapi.ExpiryCA, issuer))
 	}
 
 	// The clients may have another CA than the port. Any but the last to expire may be a leftover that is not in use.
 	if len(cas) > 0 {
-		m.expiries = append(m.expiries, newExpiry(KindCA, cas[len(cas)-1]))
+		m.expiries = append(m.expiries, newExpiry(adminapi.ExpiryCA, cas[len(cas)-1]))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
@@ -122,7 +123,7 @@ func TestOnlyACAInUseIsDue(t *testing.T) {
 func TestClientExpiriesAreBounded(t *testing.T) {
 	var k Reloader
 	for i := range 2 * maxClientExpiries {
-		k.NoteClient(Expiry{Kind: KindClient, Name: fmt.Sprint(i), ExpiresAt: time.Now().Add(day)})
+		k.NoteClient(adminapi.Expiry{Kind: adminapi.ExpiryClient, Name: fmt.Sprint(i), ExpiresAt: time.Now().Add(day)})
 	}
 	if n := len(k.Expiries("n1")); n != maxClientExpiries {
 		t.Errorf("%d clients are recorded", n)

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/handshake"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
@@ -61,7 +62,7 @@ type Port struct {
 type credentials struct {
 	cert     tls.Certificate
 	earliest *x509.Certificate // the first to expire in the chain from cert to its CA, inclusive
-	expiries []Expiry          // of cert, and then of the CAs
+	expiries []adminapi.Expiry // of cert, and then of the CAs
 	cas      *x509.CertPool    // nil if client certificates are not requested
 	caFile   []byte
 	caDigest string
@@ -350,8 +351,8 @@ type conn struct {
 	left   int          // remaining handshake budget in bytes; -1 after the handshake
 	certs  []*x509.Certificate
 	usage  x509.ExtKeyUsage
-	since  time.Time // when certs were presented
-	expiry Expiry    // of a client's certificate
+	since  time.Time       // when certs were presented
+	expiry adminapi.Expiry // of a client's certificate
 }
 
 var errLongHandshake = errors.New("TLS handshake exceeds the size limit")

@@ -1,45 +1,17 @@
 package secure
 
-import (
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
-)
-
-// Rejection is a change of files that a node has failed to load. It omits the cause, which can quote the access file:
-// anyone who may read the status sees it.
-type Rejection struct {
-	Node string `json:"node"`
-	What string `json:"what"` // such as "client access rules"
-}
+import "github.com/holdfast-lock/holdfast/internal/adminapi"
 
 // Rejections lists the failed reloads under the node's name. Unlike Stale, it omits files that have only just changed,
-// and it never waits for the disk. k may be nil.
-func (r *Reloader) Rejections(node string) (list []Rejection) {
+// and it never waits for the disk. r may be nil.
+func (r *Reloader) Rejections(node string) (list []adminapi.Rejection) {
 	if r == nil {
 		return nil
 	}
 
 	rejected, _ := r.rejected.Load().([]string)
 	for _, what := range rejected {
-		list = append(list, Rejection{node, what})
+		list = append(list, adminapi.Rejection{Node: node, What: what})
 	}
 	return list
-}
-
-// RejectionWarnings returns a sentence for each kind of file, with the nodes that have rejected it.
-func RejectionWarnings(list []Rejection) (warnings []string) {
-	nodes := map[string][]string{}
-	for _, r := range list {
-		nodes[r.What] = append(nodes[r.What], r.Node)
-	}
-
-	for _, what := range slices.Sorted(maps.Keys(nodes)) {
-		slices.Sort(nodes[what])
-		warnings = append(warnings, fmt.Sprintf("the new %s were rejected by %s, so they are not fully in effect: "+
-			"see the cause in the node's log, and correct the files before it restarts or, if they are valid, finish the node's upgrade",
-			what, strings.Join(slices.Compact(nodes[what]), ", ")))
-	}
-	return warnings
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 var image struct {
@@ -149,12 +149,12 @@ func (f *fleet) get(host, path string, v any) (code int, err error) {
 
 // awaitLeader waits until hosts are ready, agree on one leader and report exactly the given number of
 // voters. It returns the leader's status.
-func (f *fleet) awaitLeader(voters int, hosts ...string) (leader admin.Status) {
+func (f *fleet) awaitLeader(voters int, hosts ...string) (leader adminapi.Status) {
 	f.t.Helper()
 	eventually(f.t, func() error {
-		leader = admin.Status{}
+		leader = adminapi.Status{}
 		for _, h := range hosts {
-			var s admin.Status
+			var s adminapi.Status
 			if _, err := f.get(h, "/v1/status", &s); err != nil {
 				return err
 			}

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 const (
@@ -154,7 +154,7 @@ func TestRolloutWithStaleDNS(t *testing.T) {
 func awaitFollowing(ctx context.Context, ip string) {
 	dialer := net.Dialer{Timeout: 500 * time.Millisecond} // an unused address does not refuse connections
 	cl := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialer.DialContext}}
-	var st admin.Status
+	var st adminapi.Status
 	for tick := time.Tick(100 * time.Millisecond); st.Leader.Node == "" && ctx.Err() == nil; <-tick {
 		if resp, err := cl.Get("http://" + ip + ":7422/v1/status"); err == nil {
 			_ = json.NewDecoder(resp.Body).Decode(&st)

@@ -20,7 +20,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func itoa(n int32) string { return strconv.Itoa(int(n)) }
@@ -189,7 +189,7 @@ func (s *podSet) must(i int, args ...string) {
 	}
 }
 
-func (s *podSet) status(i int) (st admin.Status) {
+func (s *podSet) status(i int) (st adminapi.Status) {
 	s.t.Helper()
 	if code, err := s.get(s.host(i), "/v1/status", &st); err != nil || code != http.StatusOK {
 		s.t.Fatalf("status of %s: %d %v", s.pod(i), code, err)

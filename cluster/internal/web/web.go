@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // FromPage reports whether a browser sent the request. Browsers add Origin to every POST, and a page cannot
@@ -76,17 +77,11 @@ func Query(r *http.Request, known []string) (url.Values, error) {
 	return query, nil
 }
 
-// The request headers that name the cluster that a request is meant for.
-const (
-	ClusterHeader   = "Holdfast-Cluster"
-	ClusterIDHeader = "Holdfast-Cluster-Id"
-)
-
 // CheckCluster returns an error if the request names another cluster. A node that has not joined yet has no ID
 // to compare.
 func CheckCluster(r *http.Request, status func() cluster.Status) error {
-	name := r.Header.Get(ClusterHeader)
-	id := r.Header.Get(ClusterIDHeader)
+	name := r.Header.Get(adminapi.ClusterHeader)
+	id := r.Header.Get(adminapi.ClusterIDHeader)
 	if name == "" && id == "" {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -117,11 +117,11 @@ func allTokens(n *Node) map[string]string {
 }
 
 // lock returns the current grant of a key.
-func (c *Cluster) lock(key string) admin.Lock {
+func (c *Cluster) lock(key string) adminapi.Lock {
 	c.t.Helper()
 	l := c.WaitReady().Locks("?limit=1&prefix=" + key)
 	if len(l.Locks) == 0 {
-		return admin.Lock{}
+		return adminapi.Lock{}
 	}
 	return l.Locks[0]
 }

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // awaitDocument waits for a state without the help of the commands, so that each of those gets one attempt.
@@ -47,10 +47,10 @@ func TestBareCommandsOnANode(t *testing.T) {
 			t.Fatalf("holdfast %s: exit code %d, want %d and %s:\n%s", args, got, code, pattern, out)
 		}
 	}
-	settle := func(reached func(admin.Status) bool) {
+	settle := func(reached func(adminapi.Status) bool) {
 		t.Helper()
 		for i := 1; i <= 3; i++ {
-			awaitDocument(t, fmt.Sprintf("http://127.0.0.%d:7422/v1/status", i), func(s admin.Status) bool { return s.Ready && reached(s) })
+			awaitDocument(t, fmt.Sprintf("http://127.0.0.%d:7422/v1/status", i), func(s adminapi.Status) bool { return s.Ready && reached(s) })
 		}
 	}
 	expect(69, `set --endpoints .* or start "holdfast dev"`, "query", "k")
@@ -73,19 +73,19 @@ func TestBareCommandsOnANode(t *testing.T) {
 			"--admin-addr", fmt.Sprintf("127.0.0.%d:7422", i), "--advertise-admin-addr", "127.0.0.1:7422"))
 	}
 	const endpoints = "127.0.1.1:7420,127.0.1.2:7420,127.0.1.3:7420"
-	settle(func(s admin.Status) bool { return s.Protocol2 == admin.Protocol2Available })
+	settle(func(s adminapi.Status) bool { return s.Protocol2 == adminapi.Protocol2Available })
 	expect(0, "to n2", "leader", "transfer", "n2")
-	settle(func(s admin.Status) bool { return s.Leader.Node == "n2" })
+	settle(func(s adminapi.Status) bool { return s.Leader.Node == "n2" })
 	expect(0, `^ADMIN.*\n.* n1 +follower +n2 .*\n.* n2 +leader .*\n.* n3 +follower .*\n$`, "status")
 
 	// With this wait, only an answer at once ends the command within the test's patience.
 	expect(69, "cluster prod, set --endpoints .* to "+endpoints, "lock", "k", "--wait", "1h", "--", "true")
 	expect(0, "", "acquire", "k", "--lease", "1h", "--endpoints", endpoints)
 	StartProcess(t, nil, Binary(t), "acquire", "k", "--lease", "15s", "--wait", "1h", "--endpoints", endpoints)
-	settle(func(s admin.Status) bool { return s.Node != "n2" || s.Waiters == 1 })
+	settle(func(s adminapi.Status) bool { return s.Node != "n2" || s.Waiters == 1 })
 	expect(0, "1 held +1 waiting", "top")
 
 	nodes[2].Kill()
-	awaitDocument(t, "http://127.0.0.1:7422/v1/members", func(m admin.Members) bool { return m.Members[2].Problem != "" }) // it is cached
+	awaitDocument(t, "http://127.0.0.1:7422/v1/members", func(m adminapi.Members) bool { return m.Members[2].Problem != "" }) // it is cached
 	expect(0, `(?s) n3 +unreachable .*127.0.1.3:7421`, "status")
 }

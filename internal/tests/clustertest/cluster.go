@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
@@ -258,7 +258,7 @@ func (c *Cluster) Others(not *Node) (others []*Node) {
 }
 
 // status is Status, but fails the test if the node does not respond.
-func (n *Node) status() admin.Status {
+func (n *Node) status() adminapi.Status {
 	n.t.Helper()
 	s, err := n.Status()
 	if err != nil {

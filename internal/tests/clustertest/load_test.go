@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	"github.com/holdfast-lock/holdfast/internal/verify"
 )
@@ -106,7 +106,7 @@ func sameState(t *testing.T, c *Cluster) {
 	for range 5 { // fresh keys, because it may be called twice on one cluster
 		c.Obtain(fmt.Sprint("state", NewOwner()), 200)
 	}
-	var all []admin.Digest
+	var all []adminapi.Digest
 	Eventually(t, func() error {
 		all = all[:0]
 		for _, n := range c.Nodes {

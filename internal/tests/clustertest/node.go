@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // Node is one holdfast server and its data directory, across restarts.
@@ -181,7 +181,7 @@ func (n *Node) Get(path string) (code int, body string, err error) {
 }
 
 // Status fetches /v1/status.
-func (n *Node) Status() (s admin.Status, err error) {
+func (n *Node) Status() (s adminapi.Status, err error) {
 	code, body, err := n.Get("/v1/status")
 	if err != nil {
 		return s, err
@@ -193,14 +193,14 @@ func (n *Node) Status() (s admin.Status, err error) {
 }
 
 // Locks lists the locks that the node has applied. query is empty or of the form "?limit=10".
-func (n *Node) Locks(query string) (l admin.LockList) {
+func (n *Node) Locks(query string) (l adminapi.LockList) {
 	n.t.Helper()
 	n.read("/v1/locks"+query, &l)
 	return l
 }
 
 // Digest fetches /v1/digest.
-func (n *Node) Digest() (d admin.Digest) {
+func (n *Node) Digest() (d adminapi.Digest) {
 	n.t.Helper()
 	n.read("/v1/digest", &d)
 	return d
@@ -224,7 +224,7 @@ func (n *Node) Dial() *Conn {
 }
 
 // voters returns the sorted node IDs of the voters in s, separated by spaces.
-func voters(s admin.Status) string {
+func voters(s adminapi.Status) string {
 	var ids []string
 	for _, m := range s.Members {
 		if m.Voter {

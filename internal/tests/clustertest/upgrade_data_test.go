@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -140,9 +140,9 @@ func (f *fixture) restore() {
 // renewable by its holder only, unless it was released.
 func (f *fixture) checkLocks() {
 	f.t.Helper()
-	var want admin.LockList
+	var want adminapi.LockList
 	f.decode("locks.json", &want)
-	var got admin.LockList
+	var got adminapi.LockList
 	if err := json.Unmarshal([]byte(f.as("app", 0, "locks", "-o", "json")), &got); err != nil { // values need the query right
 		f.t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // TestRepeatedRestoreBesideRelease restores a backup at a node of a release, and then twice at a node of this
@@ -28,12 +28,12 @@ func TestRepeatedRestoreBesideRelease(t *testing.T) {
 		c.operate(strings.Fields("acquire " + line)...)
 	}
 	c.operate("snapshot", "save", file)
-	breakLocks := func(locks ...admin.Lock) {
+	breakLocks := func(locks ...adminapi.Lock) {
 		for _, l := range locks {
 			c.operate("break", "--now", l.Key, "--token", l.Token)
 		}
 	}
-	restore := func(at *Node, want string) []admin.Lock {
+	restore := func(at *Node, want string) []adminapi.Lock {
 		t.Helper()
 		out := c.operate("snapshot", "restore", "--no-pause", file, "--admin-endpoints", at.Admin)
 		locks := c.WaitReady().Locks("").Locks
@@ -45,7 +45,7 @@ func TestRepeatedRestoreBesideRelease(t *testing.T) {
 	breakLocks(c.WaitLeader().Locks("").Locks...)
 	first := restore(old, fmt.Sprintf("%d of %[1]d locks", len(lines)))
 	second := restore(current, fmt.Sprint(len(lines), " already present"))
-	if !slices.EqualFunc(first, second, func(a, b admin.Lock) bool { return a.Token == b.Token }) {
+	if !slices.EqualFunc(first, second, func(a, b adminapi.Lock) bool { return a.Token == b.Token }) {
 		t.Errorf("the locks changed from %+v to %+v", first, second)
 	}
 	breakLocks(second[len(second)/2])
@@ -58,7 +58,7 @@ func (c *Cluster) awaitProtocol2() {
 	c.t.Helper()
 	for _, n := range c.Nodes {
 		Eventually(c.t, func() error {
-			if s := n.status(); s.Protocol2 != admin.Protocol2Available {
+			if s := n.status(); s.Protocol2 != adminapi.Protocol2Available {
 				return fmt.Errorf("on %s, protocol 2 is %s: %s", n.ID, s.Protocol2, s.Protocol2Problem)
 			}
 			return nil

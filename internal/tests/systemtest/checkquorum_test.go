@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -115,7 +115,7 @@ func TestCheckQuorumSparesALeaderWithAQuorum(t *testing.T) {
 	resize := func(t *testing.T, c *Cluster) {
 		for _, path := range []string{"/v1/members/remove", "/v1/members/add"} {
 			for _, n := range c.Nodes[1:] {
-				Eventually(t, func() error { return c.WaitLeader().Change(path, admin.Change{Node: n.ID}) })
+				Eventually(t, func() error { return c.WaitLeader().Change(path, adminapi.Change{Node: n.ID}) })
 				time.Sleep(2 * time.Second)
 			}
 		}

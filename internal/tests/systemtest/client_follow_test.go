@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 	"github.com/holdfast-lock/holdfast/wire"
@@ -214,7 +214,7 @@ func TestProbes(t *testing.T) {
 		conn.Send(wire.Request{Op: wire.OpPing, Owner: wire.ProbeOwner | second.Epoch})
 		time.Sleep(hold + Prompt)
 		third := c.Others(old)[1]
-		check(t, next.Change("/v1/leader/transfer", admin.Change{Node: third.ID}))
+		check(t, next.Change("/v1/leader/transfer", adminapi.Change{Node: third.ID}))
 		begin = time.Now()
 		if moved := conn.Expect(wire.OpMoved, wire.ProbeOwner|second.Epoch); string(moved.Text) != third.Client || time.Since(begin) > hold {
 			t.Errorf("a follower names %q, %v after the transfer to %s", moved.Text, time.Since(begin), third.ID)

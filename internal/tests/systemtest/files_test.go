@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -57,7 +57,7 @@ func checkLastCopyIsSafe(t *testing.T, n *Node, locks int) {
 	if code, body := n.Get("/livez?verbose"); code != http.StatusOK {
 		t.Errorf("livez: %d %s", code, body)
 	}
-	var overview admin.Overview
+	var overview adminapi.Overview
 	n.GetJSON("/v1/overview", &overview)
 	if h := overview.Health; h.Level != "bad" || !strings.Contains(h.Text, "holdfast snapshot save") {
 		t.Errorf("the page says %+v", h)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -109,7 +109,7 @@ func TestPausedExpiryCountsAsHeld(t *testing.T) {
 					}
 				}
 
-				check(t, c.Leader().Change("/v1/locks/break", admin.Change{Key: "job", Token: fmt.Sprint(token)}))
+				check(t, c.Leader().Change("/v1/locks/break", adminapi.Change{Key: "job", Token: fmt.Sprint(token)}))
 				held := time.Since(began)
 				until := url.QueryEscape(began.Add(Prompt).Format(time.RFC3339Nano))
 				for _, n := range c.Nodes {

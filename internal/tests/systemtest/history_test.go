@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -44,7 +44,7 @@ func TestHistoryOnEveryNode(t *testing.T) {
 			n.Start()
 			c.WaitReady()
 		}
-		if err := c.Nodes[1].Change("/v1/locks/break", admin.Change{Key: "broken", Token: fmt.Sprint(token)}); err != nil {
+		if err := c.Nodes[1].Change("/v1/locks/break", adminapi.Change{Key: "broken", Token: fmt.Sprint(token)}); err != nil {
 			t.Fatal(err)
 		}
 		page, want := historyOf(c, c.Leader(), "")

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -41,7 +41,7 @@ func TestHTTPRedirects(t *testing.T) {
 				leader := c.Leader()
 				for _, n := range c.Nodes {
 					contains(t, acquireOverHTTP(n, `{"key":"`+n.ID+`"}`), "200 from "+leader.HTTP)
-					var s admin.Status
+					var s adminapi.Status
 					if n.GetJSON("/v1/status", &s); s.HTTPAddr != n.HTTP || s.Leader.HTTPAddr != leader.HTTP {
 						t.Errorf("%s reports HTTP at %q, and at the leader %q", n.ID, s.HTTPAddr, s.Leader.HTTPAddr)
 					}
@@ -122,7 +122,7 @@ func TestOperatorsView(t *testing.T) {
 			got.Waiters == nil || *got.Waiters != 1 {
 			t.Fatalf("the leader lists %+v", got)
 		}
-		var s admin.Status
+		var s adminapi.Status
 		if leader.GetJSON("/v1/status", &s); s.Grants != 1 || s.Waiters != 1 || s.Sessions != 2 || s.Leader.Node != leader.ID || s.Leader.AdminAddr != leader.Admin {
 			t.Fatalf("the leader's status is %+v", s)
 		}

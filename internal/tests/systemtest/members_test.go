@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -68,7 +68,7 @@ func TestJobOutlivesAllItsNodes(t *testing.T) {
 			next.Config.Cluster.Peers = slices.Clone(peers)
 			next.Start()
 			Eventually(t, func() error {
-				return c.WaitLeader().Change("/v1/members/replace", admin.Change{Node: next.ID})
+				return c.WaitLeader().Change("/v1/members/replace", adminapi.Change{Node: next.ID})
 			})
 			c.WaitReady()
 			time.Sleep(2 * defaultLease)

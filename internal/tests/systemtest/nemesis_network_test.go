@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -165,7 +165,7 @@ func (n *nemesis) transferCutOff() {
 	defer n.fault("transfer cut off to "+target.ID, leader, false)()
 	n.latency(leader.Host, target.Host, far)
 	done := make(chan error, 1)
-	go func() { done <- leader.Change("/v1/leader/transfer", admin.Change{Node: target.ID}) }()
+	go func() { done <- leader.Change("/v1/leader/transfer", adminapi.Change{Node: target.ID}) }()
 	n.sleepBetween(2*far, 12*far)
 	n.c.Net.Partition([]string{leader.Host}, []string{target.Host})
 	n.t.Log("the transfer ended with ", <-done)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 	"github.com/holdfast-lock/holdfast/internal/verify"
@@ -151,7 +151,7 @@ func (n *nemesis) newDisk(node *Node, cut bool) {
 func (n *nemesis) removePartitioned(node *Node) {
 	defer n.fault("remove while cut off", node, false)()
 	n.c.Isolate(node)
-	check(n.t, n.c.WaitLeader(node).Change("/v1/members/remove", admin.Change{Node: node.ID}))
+	check(n.t, n.c.WaitLeader(node).Change("/v1/members/remove", adminapi.Change{Node: node.ID}))
 	n.c.Net.Heal()
 	term := n.c.Term()
 	Eventually(n.t, func() error {
@@ -164,5 +164,5 @@ func (n *nemesis) removePartitioned(node *Node) {
 	if now := max(node.Status().Term, n.c.Term()); now > term {
 		n.t.Errorf("%s, which was removed, has moved the term from %d to %d", node.ID, term, now)
 	}
-	check(n.t, n.leader().Change("/v1/members/add", admin.Change{Node: node.ID, Addr: node.Peer}))
+	check(n.t, n.leader().Change("/v1/members/add", adminapi.Change{Node: node.ID, Addr: node.Peer}))
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -306,7 +306,7 @@ func TestTransferReportsTheWinner(t *testing.T) {
 		c.a.SetDiskLatency(workingFsync)
 		lightLoad(t, c.Cluster)
 		time.Sleep(2 * time.Second)
-		check(t, c.leader.Change("/v1/leader/transfer", admin.Change{Node: c.a.ID}))
+		check(t, c.leader.Change("/v1/leader/transfer", adminapi.Change{Node: c.a.ID}))
 		if got := c.leader.Status().LeaderID; got != c.a.ID {
 			t.Errorf("the leader is %q", got)
 		}
@@ -315,7 +315,7 @@ func TestTransferReportsTheWinner(t *testing.T) {
 		c.b.Kill()
 		c.a.SetDiskLatency(100 * time.Millisecond)
 		done := make(chan error)
-		go func() { done <- c.leader.Change("/v1/leader/transfer", admin.Change{Node: c.a.ID}) }()
+		go func() { done <- c.leader.Change("/v1/leader/transfer", adminapi.Change{Node: c.a.ID}) }()
 		time.Sleep(100 * time.Millisecond)
 		c.a.Kill()
 		time.Sleep(2 * heartbeatTimeout)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -30,13 +30,13 @@ func TestReadThroughAnotherNode(t *testing.T) {
 				time.Sleep(time.Second)
 
 				for _, n := range c.Nodes {
-					var st admin.Status
+					var st adminapi.Status
 					follower.GetJSON("/nodes/"+n.ID+"/v1/status", &st)
 					if st.Node != n.ID || (st.Waiters == 1) != (n == leader) {
 						t.Errorf("asked for %s, got %s with %d waiters", n.ID, st.Node, st.Waiters)
 					}
 				}
-				var locks admin.LockList
+				var locks adminapi.LockList
 				follower.GetJSON("/nodes/"+leader.ID+"/v1/locks?limit=199", &locks)
 				if len(locks.Locks) != 199 || locks.Stale {
 					t.Errorf("listed %d locks, stale: %v", len(locks.Locks), locks.Stale)

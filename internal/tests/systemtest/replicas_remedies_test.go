@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -102,7 +102,7 @@ func TestRemedyForADamagedLeader(t *testing.T) {
 		}},
 		"the runbook": {0, func(t *testing.T, c *Cluster, damaged *Node) {
 			ms := maxLease.Milliseconds()
-			if err := damaged.Change("/v1/pause", admin.Change{PauseMS: &ms}); err != nil {
+			if err := damaged.Change("/v1/pause", adminapi.Change{PauseMS: &ms}); err != nil {
 				t.Fatal(err)
 			}
 			damaged.Stop()

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
@@ -198,9 +198,9 @@ func TestIntactNodesAreNeverOutvoted(t *testing.T) {
 					func(n *Node) { n.PauseDisk(2 * drift.Interval) },
 					func(n *Node) { c.Transfer(n) },
 					func(n *Node) {
-						check(t, c.Leader().Change("/v1/members/remove", admin.Change{Node: n.ID}))
+						check(t, c.Leader().Change("/v1/members/remove", adminapi.Change{Node: n.ID}))
 						time.Sleep(3 * drift.Interval)
-						check(t, c.WaitLeader(n).Change("/v1/members/add", admin.Change{Node: n.ID, Addr: n.Peer}))
+						check(t, c.WaitLeader(n).Change("/v1/members/add", adminapi.Change{Node: n.ID, Addr: n.Peer}))
 					},
 					func(n *Node) {
 						url := c.URL(c.Leader().Admin, "/v1/snapshot/restore")

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -107,12 +107,12 @@ func TestDamagedTableIsReported(t *testing.T) {
 // checkDifferenceIsShown looks at the status, the page, the metrics and the log. n1 must be the leader.
 func checkDifferenceIsShown(t *testing.T, n *Node, groups string, damaged time.Time) {
 	t.Helper()
-	var status admin.Status
+	var status adminapi.Status
 	n.GetJSON("/v1/status", &status)
 	if !status.Ready || !problem.Has(status.Problems, problem.ReplicasDiffer) || !strings.Contains(fmt.Sprint(status.Problems), groups) {
 		t.Errorf("%s has the status %+v", n.ID, status)
 	}
-	var overview admin.Overview
+	var overview adminapi.Overview
 	n.GetJSON("/v1/overview", &overview)
 	if overview.Health.Title != "Replicas differ" {
 		t.Errorf("the page of %s says %+v", n.ID, overview.Health)
@@ -184,7 +184,7 @@ func TestDifferenceEndsWithMembership(t *testing.T) {
 		awaitGroups(t, c, "n1, n2 | n3")
 
 		c.Net.Heal()
-		check(t, c.WaitReady().Change("/v1/members/remove", admin.Change{Node: "n3"}))
+		check(t, c.WaitReady().Change("/v1/members/remove", adminapi.Change{Node: "n3"}))
 		awaitGroups(t, c, "")
 	})
 }

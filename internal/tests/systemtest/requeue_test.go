@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -108,7 +108,7 @@ func TestSlowFormerLeaderRedirectsHTTPWaiters(t *testing.T) {
 				go func() { granted <- acquireOverHTTP(old, `{"key":"job","wait":"1h"}`) }()
 				awaitWaiters(t, Prompt, old.Dial(), "job", 1)
 				if slowFsync(c, old); !handsOver {
-					check(t, old.Change("/v1/leader/transfer", admin.Change{}))
+					check(t, old.Change("/v1/leader/transfer", adminapi.Change{}))
 				}
 				next := c.WaitLeader(old)
 				time.Sleep(time.Second)

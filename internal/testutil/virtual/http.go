@@ -7,7 +7,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // HTTPClient returns a client for the admin API and the HTTP API. It follows redirects.
@@ -46,14 +46,14 @@ func (n *Node) GetJSON(path string, into any) {
 }
 
 // Locks lists the locks that the node has applied. query is empty or of the form "?limit=10".
-func (n *Node) Locks(query string) (l admin.LockList) {
+func (n *Node) Locks(query string) (l adminapi.LockList) {
 	n.c.t.Helper()
 	n.GetJSON("/v1/locks"+query, &l)
 	return l
 }
 
 // Digest fetches the digest of the node's state.
-func (n *Node) Digest() (d admin.Digest) {
+func (n *Node) Digest() (d adminapi.Digest) {
 	n.c.t.Helper()
 	n.GetJSON("/v1/digest", &d)
 	return d
@@ -61,7 +61,7 @@ func (n *Node) Digest() (d admin.Digest) {
 
 // Change sends an operator's request, such as /v1/members/remove, to the node's admin port. It may be called
 // from any goroutine.
-func (n *Node) Change(path string, change admin.Change) error {
+func (n *Node) Change(path string, change adminapi.Change) error {
 	request, _ := json.Marshal(change) // it has only strings
 	code, body, err := ReadResponse(n.c.HTTPClient().Post(n.c.URL(n.Admin, path), "application/json", bytes.NewReader(request)))
 	if err == nil && code != http.StatusOK {
@@ -73,7 +73,7 @@ func (n *Node) Change(path string, change admin.Change) error {
 // Transfer makes a node the leader, as an operator would, and waits until the cluster is ready.
 func (c *Cluster) Transfer(to *Node) {
 	c.t.Helper()
-	check(c.t, c.WaitLeader().Change("/v1/leader/transfer", admin.Change{Node: to.ID}))
+	check(c.t, c.WaitLeader().Change("/v1/leader/transfer", adminapi.Change{Node: to.ID}))
 	if leader := c.WaitReady(); leader != to {
 		c.t.Fatalf("%s leads after the transfer to %s", leader.ID, to.ID)
 	}

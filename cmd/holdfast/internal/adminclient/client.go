@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
@@ -87,7 +87,7 @@ func (c *Client) leader(ctx context.Context, change bool) (NodeStatus, error) {
 	for _, s := range statuses {
 		switch {
 		case s.Leader.Node == "":
-		case change && s.Role == string(cluster.RoleFollower):
+		case change && s.Role == adminapi.RoleFollower:
 			return s, nil
 		default:
 			follower = s
@@ -172,7 +172,7 @@ func (c *Client) checkAcceptsChanges(ctx context.Context, addr string) error {
 }
 
 // change sends a change to the leader. Every change is idempotent, so it is safe to retry.
-func (c *Client) change(ctx context.Context, path string, change admin.Change) (done admin.Changed, err error) {
+func (c *Client) change(ctx context.Context, path string, change adminapi.Change) (done adminapi.Changed, err error) {
 	body, err := json.Marshal(change)
 	if err != nil {
 		return done, err
@@ -181,7 +181,7 @@ func (c *Client) change(ctx context.Context, path string, change admin.Change) (
 }
 
 // send posts content to the leader, with limit as the timeout of each attempt.
-func (c *Client) send(ctx context.Context, path, contentType string, content []byte, limit time.Duration) (done admin.Changed, err error) {
+func (c *Client) send(ctx context.Context, path, contentType string, content []byte, limit time.Duration) (done adminapi.Changed, err error) {
 	lost := false     // a response was lost, so the change may have been applied
 	rejected := false // the leader examined the change and rejected it
 	err = c.onLeader(ctx, true, func(ctx context.Context, addr string) (bool, error) {
@@ -189,7 +189,7 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 		defer cancel()
 		header := c.header()
 		header.Set("Content-Type", contentType)
-		header.Set("Holdfast-Operator", admin.Visible(c.Operator))
+		header.Set("Holdfast-Operator", escape.Text(c.Operator))
 		code, body, err := c.roundTrip(ctx, http.MethodPost, addr, path, bytes.NewReader(content), header)
 		if err == nil && lacksGracefulBreak(path, code, body) {
 			return false, Errorf(ErrRefused, "%s or its leader runs a release without graceful breaks: "+

@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 )
 
@@ -79,7 +79,7 @@ func TestAdminRequestRouting(t *testing.T) {
 			{[]string{removed}, "leader", "leader"}, // a removed node cannot forward changes
 		} {
 			c := &Client{Dial: hosts.dial, Endpoints: tc.admins, Timeout: time.Second}
-			done, err := c.change(t.Context(), "/v1/leader/transfer", admin.Change{})
+			done, err := c.change(t.Context(), "/v1/leader/transfer", adminapi.Change{})
 			if err != nil || done.Done != tc.change {
 				t.Errorf("%v: the change went to %q, want %s: %v", tc.admins, done.Done, tc.change, err)
 			}
@@ -128,7 +128,7 @@ func TestTruncatedDownloadIsAnOutage(t *testing.T) {
 			w.Header().Set("Content-Length", "100")
 			_, _ = w.Write([]byte("half"))
 		})
-		err := (&Client{Dial: hosts.dial}).Download(t.Context(), NodeStatus{Endpoint: addr, Address: addr, Status: new(admin.Status)}, io.Discard)
+		err := (&Client{Dial: hosts.dial}).Download(t.Context(), NodeStatus{Endpoint: addr, Address: addr, Status: new(adminapi.Status)}, io.Discard)
 		if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "incomplete backup download") {
 			t.Errorf("got %v", err)
 		}
@@ -193,7 +193,7 @@ func TestLostResponseIsIndeterminate(t *testing.T) {
 			_, _ = w.Write([]byte(`{"node": "n1", "role": "leader", "ready": true, "term": 2}`))
 		})
 		c := &Client{Dial: hosts.dial, Endpoints: []string{addr}, Timeout: time.Second}
-		_, err := c.change(context.Background(), "/v1/break", admin.Change{})
+		_, err := c.change(context.Background(), "/v1/break", adminapi.Change{})
 		if !errors.Is(err, ErrIndeterminate) {
 			t.Errorf("got %v, want an indeterminate outcome", err)
 		}

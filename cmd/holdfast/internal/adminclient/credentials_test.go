@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func TestRejectionByAnOlderNode(t *testing.T) {
@@ -21,7 +21,7 @@ func TestRejectionByAnOlderNode(t *testing.T) {
 		})
 		node := httptest.NewServer(routes)
 		t.Cleanup(node.Close)
-		statuses := []NodeStatus{{Endpoint: node.URL, Status: &admin.Status{Node: "n1"}}}
+		statuses := []NodeStatus{{Endpoint: node.URL, Status: &adminapi.Status{Node: "n1"}}}
 		new(Client).AddSettings(t.Context(), statuses, time.Minute)
 		if got := statuses[0].RejectedFiles; len(got) != stale {
 			t.Errorf("with %d stale files, the status has %v", stale, got)

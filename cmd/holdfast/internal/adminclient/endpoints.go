@@ -11,8 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/wire"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
@@ -68,7 +69,7 @@ var errOtherCluster = errors.New("appears to belong to another cluster")
 func (c *Client) advertisedClientAddrs(ctx context.Context, addr string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	var m admin.Members
+	var m adminapi.Members
 	if err := c.getJSON(ctx, addr, "/v1/members", nil, &m); err != nil {
 		return nil, err
 	}
@@ -140,7 +141,7 @@ func (c *Client) probeEndpoint(ctx context.Context, endpoint string, local []Nod
 			if redirect != "" && slices.Contains(advertised, redirect) {
 				return nil
 			} else if redirect != "" {
-				return fmt.Errorf("%w (its leader is %s)", errOtherCluster, admin.Visible(redirect))
+				return fmt.Errorf("%w (its leader is %s)", errOtherCluster, escape.Text(redirect))
 			}
 			addr = conn.RemoteAddr().String() // a lookup may be slow, so do not repeat it
 		}
@@ -204,7 +205,7 @@ func (c *Client) pingEndpoint(ctx context.Context, endpoint, addr string) (conn 
 		err = wire.NewReplyReader(conn).Read(&reply)
 	}
 	if err == nil && reply.Op == wire.OpRefused {
-		err = errors.New(admin.Visible(string(reply.Text)))
+		err = errors.New(escape.Text(string(reply.Text)))
 	}
 	if err != nil {
 		_ = conn.Close()

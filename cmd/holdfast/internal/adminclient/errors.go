@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
@@ -99,7 +100,7 @@ func responseError(code int, body []byte) error {
 
 // errorText extracts the error message from a response body.
 func errorText(body []byte) string {
-	var failure struct{ Error string }
+	var failure adminapi.ErrorBody
 	if err := json.Unmarshal(body, &failure); err == nil && failure.Error != "" {
 		return failure.Error
 	}

@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -90,7 +90,7 @@ func (p *LeaderProber) ClientPort(ctx context.Context, addr string) error {
 		case otherCluster || r.Op == wire.OpMoved:
 			return ErrOtherNode
 		case r.Op == wire.OpRefused:
-			return errors.New(admin.Visible(string(r.Text)))
+			return errors.New(escape.Text(string(r.Text)))
 		case r.Op == wire.OpPong:
 			return nil
 		}
@@ -138,5 +138,5 @@ func (p *LeaderProber) get(ctx context.Context, addr, path string, withTLS bool)
 	case resp.StatusCode == http.StatusPreconditionFailed, strings.Contains(string(body), `"not_leader"`):
 		return ErrOtherNode
 	}
-	return errors.New("HTTP " + admin.Visible(resp.Status))
+	return errors.New("HTTP " + escape.Text(resp.Status))
 }

@@ -10,7 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
@@ -34,7 +35,7 @@ func (c *Client) MemberStatuses(ctx context.Context, peers []string, timeout tim
 	missing := slices.Clone(local.Members)
 	for i, s := range guessed {
 		before := len(missing)
-		missing = slices.DeleteFunc(missing, func(m admin.Member) bool {
+		missing = slices.DeleteFunc(missing, func(m adminapi.Member) bool {
 			return (s.Responded() && s.sameCluster(local) && m.Incarnation == s.Incarnation) || (!s.Responded() && m.PeerAddr == peers[i])
 		})
 		if s.Responded() || s.Refused || len(missing) < before {
@@ -52,7 +53,7 @@ func (c *Client) VoterStatuses(ctx context.Context, timeout time.Duration) (stat
 	}
 
 	via := nodes[max(slices.IndexFunc(nodes, NodeStatus.HasLeader), 0)]
-	var missing []admin.Member
+	var missing []adminapi.Member
 	for _, m := range via.Members {
 		i := slices.IndexFunc(nodes, func(s NodeStatus) bool { return s.Incarnation == m.Incarnation })
 		switch {
@@ -67,14 +68,14 @@ func (c *Client) VoterStatuses(ctx context.Context, timeout time.Duration) (stat
 }
 
 // relayedStatuses fetches the status of members through the node at addr.
-func (c *Client) relayedStatuses(ctx context.Context, addr string, members []admin.Member, timeout time.Duration) []NodeStatus {
+func (c *Client) relayedStatuses(ctx context.Context, addr string, members []adminapi.Member, timeout time.Duration) []NodeStatus {
 	get := func(path string, into any) error {
 		ctx, cancel := withResponseTimeout(ctx, timeout)
 		defer cancel()
 		return c.getJSON(ctx, addr, path, nil, into)
 	}
 	// Every version reports a member's role here, or why it is unreachable.
-	roster := sync.OnceValue(func() (all admin.Members) {
+	roster := sync.OnceValue(func() (all adminapi.Members) {
 		_ = get("/v1/members", &all) // the member's own error is reported instead
 		return all
 	})
@@ -85,13 +86,13 @@ func (c *Client) relayedStatuses(ctx context.Context, addr string, members []adm
 			s := &statuses[i]
 			s.Endpoint = addr + through(m.Node)
 			s.Address = redact.URL(s.Endpoint)
-			status := new(admin.Status)
+			status := new(adminapi.Status)
 			err := get(through(m.Node)+"/v1/status", status)
 			if err == nil && status.Incarnation == m.Incarnation {
 				s.Status = status
 				return
 			}
-			s.Member = &admin.MemberState{Member: m}
+			s.Member = &adminapi.MemberState{Member: m}
 			s.Error = fmt.Sprint(err)
 			for _, state := range roster().Members {
 				if state.Incarnation != m.Incarnation {
@@ -99,7 +100,7 @@ func (c *Client) relayedStatuses(ctx context.Context, addr string, members []adm
 				}
 				s.Member = &state
 				if state.Problem != "" {
-					s.Error = fmt.Sprintf("%s: %s", m.PeerAddr, admin.Visible(state.Problem))
+					s.Error = fmt.Sprintf("%s: %s", m.PeerAddr, escape.Text(state.Problem))
 				} else {
 					s.Error = "only its role is known; for the rest, run this command on its host, or upgrade all nodes"
 				}
@@ -120,7 +121,7 @@ func (c *Client) readMember(ctx context.Context, member, path string, into any) 
 		return err
 	}
 	via := nodes[max(slices.IndexFunc(nodes, func(s NodeStatus) bool { return s.Node == member }), 0)]
-	if via.Node != member && !slices.ContainsFunc(via.Members, func(m admin.Member) bool { return m.Node == member }) {
+	if via.Node != member && !slices.ContainsFunc(via.Members, func(m adminapi.Member) bool { return m.Node == member }) {
 		return Errorf(ErrUnavailable, "%q is not a member: see holdfast member list", member)
 	}
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -21,7 +21,7 @@ func TestOneAdminPortDescribesTheCluster(t *testing.T) {
 		nothing := local.Host + ":7432"
 		admins := &Client{Endpoints: []string{local.Admin, nothing}, Dial: c.Net.Host(virtual.ClientHost).Dial}
 
-		var all admin.Overview
+		var all adminapi.Overview
 		if err := admins.read(t.Context(), "/v1/overview", &all); err != nil || all.Status.Node != leader.ID {
 			t.Errorf("read the overview of %q, want the leader's: %v", all.Status.Node, err)
 		}

@@ -7,17 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // quorumDelay is how long a node may take to confirm a problem.
 const quorumDelay = 1500 * time.Millisecond
-
-// Quorum is a node's count of the voters that could take over.
-type Quorum struct {
-	Tolerated int      `json:"failures_tolerated"`
-	Problems  []string `json:"problems"`
-}
 
 // AddQuorum fills in the Quorum of the leader, or else of one node that follows it.
 func (c *Client) AddQuorum(ctx context.Context, statuses []NodeStatus, timeout time.Duration) {
@@ -30,7 +25,7 @@ func (c *Client) AddQuorum(ctx context.Context, statuses []NodeStatus, timeout t
 	}
 	ctx, cancel := withResponseTimeout(ctx, timeout+quorumDelay)
 	defer cancel()
-	if q := new(Quorum); c.getJSON(ctx, s.Endpoint, "/v1/quorum", nil, q) == nil { // older versions lack the route
+	if q := new(adminapi.Quorum); c.getJSON(ctx, s.Endpoint, "/v1/quorum", nil, q) == nil { // older versions lack the route
 		s.Quorum = q
 	}
 }

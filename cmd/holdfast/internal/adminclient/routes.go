@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
@@ -49,22 +49,22 @@ func (q Query) encode(limit int) string {
 }
 
 // Overview returns what the status page shows.
-func (c *Client) Overview(ctx context.Context) (admin.Overview, error) {
-	return get[admin.Overview](ctx, c.read, "/v1/overview")
+func (c *Client) Overview(ctx context.Context) (adminapi.Overview, error) {
+	return get[adminapi.Overview](ctx, c.read, "/v1/overview")
 }
 
 // Members lists the members and the nodes that ask to join.
-func (c *Client) Members(ctx context.Context) (admin.Members, error) {
-	return get[admin.Members](ctx, c.read, "/v1/members")
+func (c *Client) Members(ctx context.Context) (adminapi.Members, error) {
+	return get[adminapi.Members](ctx, c.read, "/v1/members")
 }
 
 // LeaderMembers is Members before a change: it waits for a leader, and fixes the cluster.
-func (c *Client) LeaderMembers(ctx context.Context) (admin.Members, error) {
-	return get[admin.Members](ctx, c.readLeader, "/v1/members")
+func (c *Client) LeaderMembers(ctx context.Context) (adminapi.Members, error) {
+	return get[adminapi.Members](ctx, c.readLeader, "/v1/members")
 }
 
 // MembersAt is Members according to the node at addr.
-func (c *Client) MembersAt(ctx context.Context, addr string) (m admin.Members, err error) {
+func (c *Client) MembersAt(ctx context.Context, addr string) (m adminapi.Members, err error) {
 	err = c.readFrom(ctx, addr, "/v1/members", &m)
 	return m, err
 }
@@ -79,13 +79,13 @@ func (c *Client) Scope(ctx context.Context) activity.Scope {
 }
 
 // Locks lists the grants, by key and then by token.
-func (c *Client) Locks(ctx context.Context, q Query) (admin.LockList, error) {
-	return get[admin.LockList](ctx, c.read, "/v1/locks?"+q.encode(q.Limit))
+func (c *Client) Locks(ctx context.Context, q Query) (adminapi.LockList, error) {
+	return get[adminapi.LockList](ctx, c.read, "/v1/locks?"+q.encode(q.Limit))
 }
 
 // LeaderLocks is to Locks what LeaderMembers is to Members.
-func (c *Client) LeaderLocks(ctx context.Context, q Query) (admin.LockList, error) {
-	return get[admin.LockList](ctx, c.readLeader, "/v1/locks?"+q.encode(q.Limit))
+func (c *Client) LeaderLocks(ctx context.Context, q Query) (adminapi.LockList, error) {
+	return get[adminapi.LockList](ctx, c.readLeader, "/v1/locks?"+q.encode(q.Limit))
 }
 
 // Clients lists the leader's clients, busiest first.
@@ -145,28 +145,28 @@ func (c *Client) Ready(ctx context.Context, addr string, timeout time.Duration) 
 }
 
 // AddMember adds a node as a non-voter. peerAddr may be empty if the node has asked to join.
-func (c *Client) AddMember(ctx context.Context, node, peerAddr string) (admin.Changed, error) {
-	return c.change(ctx, "/v1/members/add", admin.Change{Node: node, Addr: peerAddr})
+func (c *Client) AddMember(ctx context.Context, node, peerAddr string) (adminapi.Changed, error) {
+	return c.change(ctx, "/v1/members/add", adminapi.Change{Node: node, Addr: peerAddr})
 }
 
 // ReplaceMember is AddMember for a node that takes the place of the member with its name.
-func (c *Client) ReplaceMember(ctx context.Context, node, peerAddr string) (admin.Changed, error) {
-	return c.change(ctx, "/v1/members/replace", admin.Change{Node: node, Addr: peerAddr})
+func (c *Client) ReplaceMember(ctx context.Context, node, peerAddr string) (adminapi.Changed, error) {
+	return c.change(ctx, "/v1/members/replace", adminapi.Change{Node: node, Addr: peerAddr})
 }
 
 // PromoteMember makes a voter of a member that has caught up.
-func (c *Client) PromoteMember(ctx context.Context, node string) (admin.Changed, error) {
-	return c.change(ctx, "/v1/members/promote", admin.Change{Node: node})
+func (c *Client) PromoteMember(ctx context.Context, node string) (adminapi.Changed, error) {
+	return c.change(ctx, "/v1/members/promote", adminapi.Change{Node: node})
 }
 
 // RemoveMember removes a member.
-func (c *Client) RemoveMember(ctx context.Context, node string) (admin.Changed, error) {
-	return c.change(ctx, "/v1/members/remove", admin.Change{Node: node})
+func (c *Client) RemoveMember(ctx context.Context, node string) (adminapi.Changed, error) {
+	return c.change(ctx, "/v1/members/remove", adminapi.Change{Node: node})
 }
 
 // TransferLeadership makes node the leader or, if that is "", an up-to-date voter.
-func (c *Client) TransferLeadership(ctx context.Context, node string) (admin.Changed, error) {
-	return c.change(ctx, "/v1/leader/transfer", admin.Change{Node: node})
+func (c *Client) TransferLeadership(ctx context.Context, node string) (adminapi.Changed, error) {
+	return c.change(ctx, "/v1/leader/transfer", adminapi.Change{Node: node})
 }
 
 // gracefulSuffix turns the route of a break into that of its graceful form.
@@ -187,12 +187,12 @@ func lacksGracefulBreak(path string, code int, body []byte) bool {
 }
 
 // Break ends one grant: at once or, if graceful is set, with its lease.
-func (c *Client) Break(ctx context.Context, key, token string, graceful bool) (admin.Changed, error) {
-	return c.change(ctx, breakRoute("/v1/locks/break", graceful), admin.Change{Key: key, Token: token})
+func (c *Client) Break(ctx context.Context, key, token string, graceful bool) (adminapi.Changed, error) {
+	return c.change(ctx, breakRoute("/v1/locks/break", graceful), adminapi.Change{Key: key, Token: token})
 }
 
 // BreakAll ends or previews the selected grants. Unless it fails, the result has Matched.
-func (c *Client) BreakAll(ctx context.Context, selection admin.Change, graceful bool) (admin.Changed, error) {
+func (c *Client) BreakAll(ctx context.Context, selection adminapi.Change, graceful bool) (adminapi.Changed, error) {
 	done, err := c.change(ctx, breakRoute("/v1/locks/break-all", graceful), selection)
 	if errors.Is(err, ErrNotHeld) || (err == nil && done.Matched == nil) { // no grant is named, so a 404 is for the route
 		return done, Errorf(ErrRefused, "the cluster's version cannot break several locks at once: upgrade all nodes, or break one KEY at a time")
@@ -201,8 +201,8 @@ func (c *Client) BreakAll(ctx context.Context, selection admin.Change, graceful 
 }
 
 // Restore restores the locks of an uncompressed backup. With mayPause, it refuses a node whose release never pauses.
-func (c *Client) Restore(ctx context.Context, archive []byte, mayPause bool) (admin.Changed, error) {
-	send := func(query string) (admin.Changed, error) {
+func (c *Client) Restore(ctx context.Context, archive []byte, mayPause bool) (adminapi.Changed, error) {
+	send := func(query string) (adminapi.Changed, error) {
 		return c.send(ctx, "/v1/snapshot/restore"+query, "application/x-tar", archive, 10*time.Minute)
 	}
 

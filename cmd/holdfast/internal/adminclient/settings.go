@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
 
@@ -31,7 +31,7 @@ func (c *Client) AddSettings(ctx context.Context, statuses []NodeStatus, timeout
 			ctx, cancel := withResponseTimeout(ctx, timeout)
 			defer cancel()
 			if s.RejectedFiles == nil && c.hasStaleFiles(ctx, s.Endpoint) {
-				s.RejectedFiles = []secure.Rejection{{Node: s.Node, What: "access rules or TLS files"}}
+				s.RejectedFiles = []adminapi.Rejection{{Node: s.Node, What: "access rules or TLS files"}}
 			}
 		})
 	}

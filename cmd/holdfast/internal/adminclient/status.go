@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 )
@@ -19,10 +19,10 @@ type NodeStatus struct {
 	Endpoint string `json:"-"`       // from --admin-endpoints, for requests; it may have a proxy's password
 	Address  string `json:"address"` // Endpoint with the password masked, for output
 	Error    string `json:"error,omitempty"`
-	*admin.Status
+	*adminapi.Status
 
 	// Member is what another node reports about a member whose own status is unknown.
-	Member *admin.MemberState `json:"member,omitempty"`
+	Member *adminapi.MemberState `json:"member,omitempty"`
 
 	// Settings are the node's own values of the settings that must agree.
 	Settings drift.Settings `json:"-"`
@@ -31,7 +31,7 @@ type NodeStatus struct {
 	Differences []drift.Difference `json:"differences,omitempty"`
 
 	// Quorum is set for at most one node.
-	Quorum *Quorum `json:"quorum,omitempty"`
+	Quorum *adminapi.Quorum `json:"quorum,omitempty"`
 
 	Refused bool `json:"-"` // Error is a refusal, not an outage
 }
@@ -49,7 +49,7 @@ func (s NodeStatus) Responded() bool { return s.Status != nil }
 
 // IsLeader reports whether the node is the leader and serves clients.
 func (s NodeStatus) IsLeader() bool {
-	return s.Status != nil && s.Role == string(cluster.RoleLeader)
+	return s.Status != nil && s.Role == adminapi.RoleLeader
 }
 
 // HasLeader reports whether the node is the leader or a ready follower of one.
@@ -59,7 +59,7 @@ func (s NodeStatus) HasLeader() bool {
 
 // isOutsider reports whether the node was removed or has yet to join. It can neither forward a change nor relay a read.
 func (s NodeStatus) isOutsider() bool {
-	return s.Role == string(cluster.RoleRemoved) || s.Role == string(cluster.RoleForming)
+	return s.Role == adminapi.RoleRemoved || s.Role == adminapi.RoleForming
 }
 
 // errNoLeader explains why none of the nodes, which have all responded, leads to a leader.
@@ -68,12 +68,12 @@ func errNoLeader(nodes []NodeStatus) error {
 		return Errorf(ErrUnavailable, "the cluster has no leader")
 	}
 	return Errorf(ErrUnavailable, "no member responds at --admin-endpoints, so run the command on a member; %s is not ready: %s",
-		nodes[0].Node, admin.Visible(nodes[0].NotReady))
+		nodes[0].Node, escape.Text(nodes[0].NotReady))
 }
 
 // NotReadyVoter returns why a node is not a ready voter, or "".
 func (s NodeStatus) NotReadyVoter() string {
-	isSelf := func(m admin.Member) bool { return m.Voter && m.Incarnation == s.Incarnation }
+	isSelf := func(m adminapi.Member) bool { return m.Voter && m.Incarnation == s.Incarnation }
 	switch {
 	case !s.Responded():
 		return s.Error
@@ -131,7 +131,7 @@ func (c *Client) streamStatuses(ctx context.Context, admins []string, timeout ti
 		wg.Go(func() {
 			ctx, cancel := withResponseTimeout(ctx, timeout)
 			defer cancel()
-			st := new(admin.Status)
+			st := new(adminapi.Status)
 			if err := c.getJSON(ctx, addr, "/v1/status", nil, st); err != nil {
 				statuses[i] = failedStatus(addr, err)
 				return

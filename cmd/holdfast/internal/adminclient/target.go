@@ -7,7 +7,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // clusterIdentity identifies a cluster. Names need not be unique, and the ID is empty on a node that has
@@ -18,9 +19,9 @@ func (s NodeStatus) identity() clusterIdentity { return clusterIdentity{s.Cluste
 
 func (c clusterIdentity) String() string {
 	if c.id == "" {
-		return admin.Visible(c.name)
+		return escape.Text(c.name)
 	}
-	return admin.Visible(c.name + " (ID " + c.id + ")")
+	return escape.Text(c.name + " (ID " + c.id + ")")
 }
 
 // matches reports whether nothing distinguishes the two clusters.
@@ -34,10 +35,10 @@ func (s NodeStatus) sameCluster(other NodeStatus) bool { return s.identity().mat
 func (c clusterIdentity) header() http.Header {
 	h := make(http.Header)
 	if c.name != "" {
-		h.Set(admin.ClusterHeader, c.name)
+		h.Set(adminapi.ClusterHeader, c.name)
 	}
 	if c.id != "" {
-		h.Set(admin.ClusterIDHeader, c.id)
+		h.Set(adminapi.ClusterIDHeader, c.id)
 	}
 	return h
 }
@@ -58,7 +59,7 @@ func (c *Client) header() http.Header {
 func (c *Client) checkIdentity(s NodeStatus) error {
 	switch {
 	case c.ClusterName != "" && s.Cluster != c.ClusterName:
-		return Errorf(ErrRefused, "the node belongs to cluster %s, but --cluster-name (HOLDFAST_CLUSTER_NAME) is %q: correct it or --admin-endpoints", admin.Visible(s.Cluster), c.ClusterName)
+		return Errorf(ErrRefused, "the node belongs to cluster %s, but --cluster-name (HOLDFAST_CLUSTER_NAME) is %q: correct it or --admin-endpoints", escape.Text(s.Cluster), c.ClusterName)
 	case c.pinned.name != "" && !c.pinned.matches(s.identity()):
 		return Errorf(ErrRefused, "the node belongs to cluster %s, but the command began with %s: check --admin-endpoints", s.identity(), c.pinned)
 	}
@@ -94,7 +95,7 @@ func (c *Client) checkClientEndpoints(ctx context.Context, s NodeStatus, statuse
 		return !other.Responded() || other.identity() != s.identity()
 	})
 	if err := c.servesEndpoints(ctx, local, c.ClientEndpoints); err != nil {
-		return Errorf(ErrRefused, "not using this machine's cluster %s: %v; set --admin-endpoints (HOLDFAST_ADMIN_ENDPOINTS) to the nodes that you mean", admin.Visible(s.Cluster), err)
+		return Errorf(ErrRefused, "not using this machine's cluster %s: %v; set --admin-endpoints (HOLDFAST_ADMIN_ENDPOINTS) to the nodes that you mean", escape.Text(s.Cluster), err)
 	}
 	c.confirmed = s.identity()
 	return nil

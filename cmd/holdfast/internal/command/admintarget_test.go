@@ -15,9 +15,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -38,10 +38,10 @@ func newOldNode(t *testing.T, name, id, advertise string) *oldNode {
 		advertise = n.client
 	}
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var body any = admin.Status{Node: "n1", Cluster: name, ClusterID: id, Role: "leader", Leader: admin.Leader{Node: "n1", ClientAddr: advertise}, Sessions: int(n.sessions.Load())}
+		var body any = adminapi.Status{Node: "n1", Cluster: name, ClusterID: id, Role: "leader", Leader: adminapi.Leader{Node: "n1", ClientAddr: advertise}, Sessions: int(n.sessions.Load())}
 		switch {
 		case r.URL.Path == "/v1/members":
-			body = admin.Members{Node: "n1", Members: []admin.MemberState{{Member: admin.Member{Node: "n1"}, ClientAddr: advertise}}}
+			body = adminapi.Members{Node: "n1", Members: []adminapi.MemberState{{Member: adminapi.Member{Node: "n1"}, ClientAddr: advertise}}}
 		case r.Method == http.MethodPost:
 			n.changes.Add(1)
 			n.lastHeader.Store(&r.Header)
@@ -103,7 +103,7 @@ func TestClusterNameWithOldNodes(t *testing.T) {
 	if got := fmt.Sprint(prod.changes.Load(), staging.changes.Load(), twin.changes.Load()); got != "2 0 0" {
 		t.Fatalf("changes per cluster: %s, want 2 0 0", got)
 	}
-	if h := prod.lastHeader.Load(); h.Get(admin.ClusterHeader) != "prod" || h.Get(admin.ClusterIDHeader) != "01" {
+	if h := prod.lastHeader.Load(); h.Get(adminapi.ClusterHeader) != "prod" || h.Get(adminapi.ClusterIDHeader) != "01" {
 		t.Errorf("the change did not name its cluster: %v", h)
 	}
 }
@@ -148,7 +148,7 @@ func TestJoinAcceptsEveryAddressForm(t *testing.T) {
 	sent := make(chan string, 1)
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
-			var c admin.Change
+			var c adminapi.Change
 			_ = json.NewDecoder(r.Body).Decode(&c)
 			sent <- c.Addr
 		}

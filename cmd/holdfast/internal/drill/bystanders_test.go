@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rotation"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -222,7 +222,7 @@ func TestProductionStopsWithoutItsLock(t *testing.T) {
 		s.after(sigKill, func(*virtual.Node) {
 			time.Sleep(virtual.Prompt)
 			lock := s.Leader().Locks("?prefix=" + rotation.DrillKey).Locks[0]
-			_ = s.Leader().Change("/v1/locks/break", admin.Change{Key: lock.Key, Token: lock.Token})
+			_ = s.Leader().Change("/v1/locks/break", adminapi.Change{Key: lock.Key, Token: lock.Token})
 		})
 		_, _ = s.expect(Inconclusive, "so another may be running")
 		s.expectCommands("KILL start")

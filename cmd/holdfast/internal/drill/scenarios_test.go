@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -138,9 +138,9 @@ func TestProductionDrill(t *testing.T) {
 		if job.Err() != nil || !strings.Contains(rep.others.String(), "held 2 grants before the drill; 1 expired") {
 			s.t.Errorf("job: %v; %v", job.Err(), rep.others)
 		}
-		var status admin.Status
+		var status adminapi.Status
 		s.Leader().GetJSON("/v1/status", &status)
-		if status.Protocol2 == admin.Protocol2InUse {
+		if status.Protocol2 == adminapi.Protocol2InUse {
 			s.t.Error("the drill has changed the data format")
 		}
 	})

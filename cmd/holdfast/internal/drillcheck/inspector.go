@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
 
@@ -59,7 +59,7 @@ func (in Inspector) CheckFailover(ctx context.Context, clusterID string) error {
 		if !s.IsLeader() {
 			continue
 		}
-		voters := slices.DeleteFunc(slices.Clone(s.Members), func(m admin.Member) bool { return !m.Voter })
+		voters := slices.DeleteFunc(slices.Clone(s.Members), func(m adminapi.Member) bool { return !m.Voter })
 		if len(voters) > in.Nodes {
 			return fmt.Errorf("the cluster has %d voters: list them all in --nodes", len(voters))
 		}

@@ -9,9 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
@@ -20,9 +19,9 @@ import (
 // answers is what the admin ports of three nodes say. Package drill tests the Inspector with real nodes.
 type answers struct {
 	Inspector
-	statuses [3]admin.Status
-	members  admin.Members
-	quorum   adminclient.Quorum
+	statuses [3]adminapi.Status
+	members  adminapi.Members
+	quorum   adminapi.Quorum
 	history  history.List
 	scope    activity.Scope
 	refused  string // a path
@@ -33,12 +32,12 @@ func serve(t *testing.T, change func(*answers)) Inspector {
 	a.Inspector = Inspector{Nodes: 3, Admin: &adminclient.Client{Secret: func() (string, error) { return "s", nil }}}
 	for i, role := range []string{"leader", "follower", "follower"} {
 		name := fmt.Sprint("n", i+1)
-		a.statuses[i] = admin.Status{Node: name, Cluster: "prod", ClusterID: "id", Role: role, Ready: true}
-		a.members.Members = append(a.members.Members, admin.MemberState{Member: admin.Member{Node: name, Voter: true}, Role: role})
-		a.statuses[0].Members = append(a.statuses[0].Members, admin.Member{Node: name, Voter: true})
+		a.statuses[i] = adminapi.Status{Node: name, Cluster: "prod", ClusterID: "id", Role: role, Ready: true}
+		a.members.Members = append(a.members.Members, adminapi.MemberState{Member: adminapi.Member{Node: name, Voter: true}, Role: role})
+		a.statuses[0].Members = append(a.statuses[0].Members, adminapi.Member{Node: name, Voter: true})
 		routes := map[string]any{
 			"/v1/status": &a.statuses[i], "/v1/members": &a.members, "/v1/quorum": &a.quorum,
-			"/v1/history": &a.history, "/v1/identity": &a.scope, "/v1/locks": &admin.LockList{Total: 2},
+			"/v1/history": &a.history, "/v1/identity": &a.scope, "/v1/locks": &adminapi.LockList{Total: 2},
 		}
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
@@ -57,13 +56,13 @@ func serve(t *testing.T, change func(*answers)) Inspector {
 
 func TestCheckFailover(t *testing.T) {
 	for want, change := range map[string]func(*answers){
-		"<nil>":              func(a *answers) { a.statuses[0].CertificatesDue = []secure.Expiry{{Kind: "client"}} },
+		"<nil>":              func(a *answers) { a.statuses[0].CertificatesDue = []adminapi.Expiry{{Kind: "client"}} },
 		"read the status":    func(a *answers) { a.refused = "/v1/status" },
 		"not in the cluster": func(a *answers) { a.statuses[2].ClusterID = "other" },
 		"n3 is not ready":    func(a *answers) { a.statuses[2].Ready = false },
 		"n3 cannot dial":     func(a *answers) { a.statuses[2].Problems = []problem.Problem{{Kind: "new", Text: "n3 cannot dial"}} },
-		"TLS files":          func(a *answers) { a.statuses[1].RejectedFiles = []secure.Rejection{{Node: "n2", What: "TLS files"}} },
-		"n2 expired":         func(a *answers) { a.statuses[0].CertificatesDue = []secure.Expiry{{Kind: "node", Node: "n2"}} },
+		"TLS files":          func(a *answers) { a.statuses[1].RejectedFiles = []adminapi.Rejection{{Node: "n2", What: "TLS files"}} },
+		"n2 expired":         func(a *answers) { a.statuses[0].CertificatesDue = []adminapi.Expiry{{Kind: "node", Node: "n2"}} },
 		"voters is 2":        func(a *answers) { a.members.Members[2].Voter = false },
 		"n2 is catching up":  func(a *answers) { a.members.Members[1].Lag = 1e6 },
 		"all in --nodes":     func(a *answers) { a.Nodes = 2 },

@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 )
@@ -146,16 +146,16 @@ func breakArgs(cmd *cobra.Command, args []string) error {
 const noToken = "0"
 
 // breakLock ends the grant with the given token or, if token is empty, the key's only grant.
-func breakLock(ctx context.Context, o *adminclient.Client, key, token string, graceful bool) (admin.Changed, error) {
+func breakLock(ctx context.Context, o *adminclient.Client, key, token string, graceful bool) (adminapi.Changed, error) {
 	looksFree := false
 	if token == "" {
 		// Locks are sorted by key, so exact matches come first.
 		list, err := o.LeaderLocks(ctx, adminclient.Query{Prefix: key, Limit: maxHoldersNamed + 1})
 		if err != nil {
-			return admin.Changed{}, err
+			return adminapi.Changed{}, err
 		}
 		if token, err = onlyToken(key, list.Locks); err != nil {
-			return admin.Changed{}, err
+			return adminapi.Changed{}, err
 		}
 		looksFree = token == noToken
 	}
@@ -175,8 +175,8 @@ func breakLock(ctx context.Context, o *adminclient.Client, key, token string, gr
 const maxHoldersNamed = 5
 
 // onlyToken returns the token of the key's grant, or noToken. It fails if the key has several.
-func onlyToken(key string, locks []admin.Lock) (string, error) {
-	locks = slices.DeleteFunc(locks, func(l admin.Lock) bool { return l.Key != key })
+func onlyToken(key string, locks []adminapi.Lock) (string, error) {
+	locks = slices.DeleteFunc(locks, func(l adminapi.Lock) bool { return l.Key != key })
 	switch len(locks) {
 	case 0:
 		return noToken, nil
@@ -194,4 +194,4 @@ func onlyToken(key string, locks []admin.Lock) (string, error) {
 }
 
 // holder formats a lock's holder for display.
-func holder(l admin.Lock) string { return escape.Text(clientName(l.HolderLabel, "", l.HolderAddr)) }
+func holder(l adminapi.Lock) string { return escape.Text(clientName(l.HolderLabel, "", l.HolderAddr)) }

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
@@ -27,7 +27,7 @@ type breakAllOptions struct {
 // breakAll shows the selected grants, asks for confirmation, and breaks those grants and no later ones.
 func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, mode breakMode, out *cli.Output) error {
 	graceful := mode.graceful()
-	change := admin.Change{Prefix: opts.prefix, Identity: opts.identity, DryRun: true}
+	change := adminapi.Change{Prefix: opts.prefix, Identity: opts.identity, DryRun: true}
 	preview, err := o.BreakAll(ctx, change, graceful)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, 
 }
 
 // checkSelection returns the check for a break of several grants. Its dry run skips those that were made since.
-func checkSelection(ctx context.Context, o *adminclient.Client, change admin.Change) breakCheck {
+func checkSelection(ctx context.Context, o *adminclient.Client, change adminapi.Change) breakCheck {
 	change.DryRun = true
 	return func() (bool, time.Duration, error) {
 		left, err := o.BreakAll(ctx, change, true)
@@ -86,10 +86,10 @@ func checkSelection(ctx context.Context, o *adminclient.Client, change admin.Cha
 }
 
 // previewLines describes the result of a dry run.
-func previewLines(preview admin.Changed, columns int) (lines []string) {
+func previewLines(preview adminapi.Changed, columns int) (lines []string) {
 	m := preview.Matched
 	if len(m.Locks) > 0 {
-		lines = lockLines(admin.LockList{Locks: m.Locks, Total: m.Grants, Truncated: m.Grants > len(m.Locks)}, size{columns: columns})
+		lines = lockLines(adminapi.LockList{Locks: m.Locks, Total: m.Grants, Truncated: m.Grants > len(m.Locks)}, size{columns: columns})
 	}
 	names := slices.SortedFunc(maps.Keys(m.Identities), func(a, b string) int {
 		return cmp.Or(m.Identities[b]-m.Identities[a], strings.Compare(a, b))

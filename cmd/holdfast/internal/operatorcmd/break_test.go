@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -27,7 +27,7 @@ func TestGracefulBreakOutlastsItsLeader(t *testing.T) {
 
 		leader.Kill()
 		time.Sleep(5 * time.Second)
-		again := decodeOutput[admin.Changed](follower, "break jobs/a --graceful")
+		again := decodeOutput[adminapi.Changed](follower, "break jobs/a --graceful")
 		freeAt := time.Now().Add(time.Duration(*again.FreeInMS) * time.Millisecond)
 		follower.exits(0, "history jobs/a --since 1s", `broken by .*, gracefully with a delay of 2[45]`)
 		follower.exits(0, "break jobs/b --now", "ended the delayed release")

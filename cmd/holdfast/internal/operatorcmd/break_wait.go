@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 type breakCheck func() (ended bool, rest time.Duration, err error)
 
 // restOf returns how long the grants of a graceful break still last.
-func restOf(done admin.Changed) time.Duration {
+func restOf(done adminapi.Changed) time.Duration {
 	if done.FreeInMS == nil {
 		return 0
 	}
@@ -29,7 +29,7 @@ func restOf(done admin.Changed) time.Duration {
 
 // reportBreak prints the result of a break. In the mode that waits, it returns nil only once the grants have ended. The
 // announced time does not prove that, because an outage or a leader change prolongs a lease.
-func reportBreak(ctx context.Context, out *cli.Output, mode breakMode, done admin.Changed, check breakCheck) error {
+func reportBreak(ctx context.Context, out *cli.Output, mode breakMode, done adminapi.Changed, check breakCheck) error {
 	rest := restOf(done)
 	if err := out.Print(done, changeLine(done)); err != nil || mode != breakAndWait {
 		return err

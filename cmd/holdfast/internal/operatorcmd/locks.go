@@ -11,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 )
@@ -55,7 +55,7 @@ once a second, so locks held for less time may be missed.`,
 		if q.Limit < 1 || q.Limit > 10_000 {
 			return exit.Usagef("--limit is %d: use 1 to 10000", q.Limit)
 		}
-		fetch := func(ctx context.Context) (list admin.LockList, err error) {
+		fetch := func(ctx context.Context) (list adminapi.LockList, err error) {
 			err = o.Retry(ctx, func() error { list, err = o.Locks(ctx, q); return err })
 			return list, err
 		}
@@ -95,7 +95,7 @@ once a second, so locks held for less time may be missed.`,
 
 // lockLines renders list as a table that fits in s, shortening keys and holders and omitting the last
 // locks as needed. A dimension of 0 means no limit.
-func lockLines(list admin.LockList, s size) []string {
+func lockLines(list adminapi.LockList, s size) []string {
 	var notes []string
 	if list.Stale {
 		notes = table.Wrap(fmt.Sprintf("reported by %s, which is not the leader; may be stale", list.Node), s.columns)
@@ -116,13 +116,13 @@ func lockLines(list admin.LockList, s size) []string {
 // lockTable returns the most detailed table that fits in columns. Holders' addresses are the first thing to
 // go. Identities make way for values, which go if not even a shortened one would fit. Identities and ages go if
 // shortening is not enough. If columns is 0, the table is for a script, which may rely on which column is the last.
-func lockTable(locks []admin.Lock, columns int) *table.Table {
+func lockTable(locks []adminapi.Lock, columns int) *table.Table {
 	const keyColumn, holderColumn = 0, 4
 	var omitted []string
 	if columns == 0 {
 		omitted = []string{"AGE", "IDENTITY"}
 	}
-	build := func(holder func(admin.Lock) string, valueWidth int) *table.Table {
+	build := func(holder func(adminapi.Lock) string, valueWidth int) *table.Table {
 		t := table.New("KEY", "TOKEN", "REMAINING", "WAITERS", "HOLDER", "MODE", "VALUE", "AGE", "IDENTITY")
 		t.Elastic(holderColumn, keyColumn)
 		for _, l := range locks {
@@ -146,8 +146,8 @@ func lockTable(locks []admin.Lock, columns int) *table.Table {
 	if t := build(holder, math.MaxInt); columns == 0 || t.Width() <= columns {
 		return t
 	}
-	label := func(l admin.Lock) string { return cmp.Or(l.HolderLabel, l.HolderAddr) }
-	hasValue := func(l admin.Lock) bool { return l.Value != "" || l.ValueHidden }
+	label := func(l adminapi.Lock) string { return cmp.Or(l.HolderLabel, l.HolderAddr) }
+	hasValue := func(l adminapi.Lock) bool { return l.Value != "" || l.ValueHidden }
 	if slices.ContainsFunc(locks, hasValue) && build(label, math.MaxInt).Width() > columns {
 		omitted = []string{"IDENTITY"}
 	}
@@ -163,21 +163,21 @@ func lockTable(locks []admin.Lock, columns int) *table.Table {
 
 // lockEvent is one line of a watch.
 type lockEvent struct {
-	At    time.Time  `json:"at"`
-	Event string     `json:"event"` // held, released or over
-	Lock  admin.Lock `json:"lock"`
+	At    time.Time     `json:"at"`
+	Event string        `json:"event"` // held, released or over
+	Lock  adminapi.Lock `json:"lock"`
 }
 
 // followLocks prints a line for each lock that is acquired or ends, until ctx is cancelled or no node
 // responds.
-func followLocks(ctx context.Context, out *cli.Output, fetch func(context.Context) (admin.LockList, error)) error {
-	emit := func(event string, l admin.Lock) error {
+func followLocks(ctx context.Context, out *cli.Output, fetch func(context.Context) (adminapi.LockList, error)) error {
+	emit := func(event string, l adminapi.Lock) error {
 		e := lockEvent{time.Now().UTC(), event, l}
 		return out.Streamf(e, "%s %s %s %s", e.At.Format(time.RFC3339), event, escape.Text(l.Key), describeGrant(l))
 	}
-	known := map[string]admin.Lock{} // by token
-	seen := uint64(0)                // highest applied index of any list so far
-	warned := false                  // that the list is truncated
+	known := map[string]adminapi.Lock{} // by token
+	seen := uint64(0)                   // highest applied index of any list so far
+	warned := false                     // that the list is truncated
 	for {
 		list, err := fetch(ctx)
 		if ctx.Err() != nil {
@@ -204,8 +204,8 @@ func followLocks(ctx context.Context, out *cli.Output, fetch func(context.Contex
 
 // emitChanges emits an event for each lock that ended, was acquired or was released with a delay since
 // known, and returns the locks held now.
-func emitChanges(known map[string]admin.Lock, list admin.LockList, emit func(event string, l admin.Lock) error) (map[string]admin.Lock, error) {
-	now := make(map[string]admin.Lock, len(list.Locks))
+func emitChanges(known map[string]adminapi.Lock, list adminapi.LockList, emit func(event string, l adminapi.Lock) error) (map[string]adminapi.Lock, error) {
+	now := make(map[string]adminapi.Lock, len(list.Locks))
 	for _, l := range list.Locks {
 		now[l.Token] = l
 	}
@@ -237,12 +237,12 @@ func emitChanges(known map[string]admin.Lock, list admin.LockList, emit func(eve
 }
 
 // listedAfter reports whether a follows b in a lock list, which is sorted by key and then by token.
-func listedAfter(a, b admin.Lock) bool {
+func listedAfter(a, b adminapi.Lock) bool {
 	return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(len(a.Token), len(b.Token)), cmp.Compare(a.Token, b.Token)) > 0
 }
 
 // describeGrant formats everything about a grant except its key and its lease.
-func describeGrant(l admin.Lock) string {
+func describeGrant(l adminapi.Lock) string {
 	text := fmt.Sprintf("token %s, %s", l.Token, holder(l))
 	if mode := l.Mode(); mode != "" {
 		text += ", " + mode

@@ -13,27 +13,27 @@ import (
 
 	"github.com/rivo/uniseg"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // controls has one character of each class that must not reach a terminal.
 const controls = "\x1b\r\t\x7f\u009b\u202e\u2066\u2028\u2029"
 
 func TestLockTableAddsColumnsOnlyWhenUsed(t *testing.T) {
-	exclusive := admin.Lock{Key: "a", Token: "395199588793726", RemainingMS: 3_599_000, Limit: 1, HolderAddr: "10.0.0.1:4000"}
+	exclusive := adminapi.Lock{Key: "a", Token: "395199588793726", RemainingMS: 3_599_000, Limit: 1, HolderAddr: "10.0.0.1:4000"}
 	slot, valued := exclusive, exclusive
 	slot.Limit, slot.Slot, valued.Value = 3, 2, controls+strings.Repeat("v", 1000)
-	aged := admin.Lock{Key: "a", AgeMS: 5000, HolderIdentity: "ci\x1b"}
-	for want, locks := range map[string][]admin.Lock{
+	aged := adminapi.Lock{Key: "a", AgeMS: 5000, HolderIdentity: "ci\x1b"}
+	for want, locks := range map[string][]adminapi.Lock{
 		"HOLDER": {exclusive}, "HOLDER MODE": {exclusive, slot}, "HOLDER VALUE": {valued},
 		"HOLDER AGE IDENTITY": {aged},
 		"HOLDER AGE":          {aged, {HolderIdentity: strings.Repeat("i", 60)}},
 		"HOLDER VALUE AGE":    {aged, {Value: "10.0.0.5:5432", HolderIdentity: strings.Repeat("i", 60)}},
 		"HOLDER MODE ":        {slot, valued}, // no room for values
 	} {
-		lines := lockLines(admin.LockList{Total: len(locks), Locks: locks}, size{columns: 80})
+		lines := lockLines(adminapi.LockList{Total: len(locks), Locks: locks}, size{columns: 80})
 		if got := strings.Join(strings.Fields(lines[0]), " "); got != "KEY TOKEN REMAINING WAITERS "+strings.TrimSpace(want) {
 			t.Errorf("header %q, want it to end in %q", got, want)
 		}
@@ -46,7 +46,7 @@ func TestLockTableAddsColumnsOnlyWhenUsed(t *testing.T) {
 }
 
 func TestLockTableKeepsItsLastColumnForScripts(t *testing.T) {
-	list := admin.LockList{Stale: true, Locks: []admin.Lock{{Key: "a", Value: "v", AgeMS: 5000, HolderIdentity: "ci"}}}
+	list := adminapi.LockList{Stale: true, Locks: []adminapi.Lock{{Key: "a", Value: "v", AgeMS: 5000, HolderIdentity: "ci"}}}
 	for columns, want := range map[int]string{0: "VALUE", math.MaxInt: "IDENTITY"} {
 		if header := lockLines(list, size{columns: columns})[0]; !strings.HasSuffix(header, want) {
 			t.Errorf("%d columns: header %q, want it to end in %s", columns, header, want)
@@ -55,22 +55,22 @@ func TestLockTableKeepsItsLastColumnForScripts(t *testing.T) {
 }
 
 func TestLockEventsOfOneKey(t *testing.T) {
-	lock := func(token string) admin.Lock { return admin.Lock{Key: "k", Token: token} }
-	released := admin.Lock{Key: "k", Token: "9", Released: true}
-	var known map[string]admin.Lock
+	lock := func(token string) adminapi.Lock { return adminapi.Lock{Key: "k", Token: token} }
+	released := adminapi.Lock{Key: "k", Token: "9", Released: true}
+	var known map[string]adminapi.Lock
 	for _, step := range []struct {
-		list admin.LockList
+		list adminapi.LockList
 		want []string
 	}{
-		{admin.LockList{Locks: []admin.Lock{lock("9"), lock("10")}}, []string{"held 9", "held 10"}},
-		{admin.LockList{Locks: []admin.Lock{lock("9")}, Truncated: true}, nil}, // 10 is beyond the page, not over
-		{admin.LockList{Locks: []admin.Lock{released, lock("10")}}, []string{"released 9"}},
-		{admin.LockList{Locks: []admin.Lock{released, lock("10")}}, nil},
-		{admin.LockList{Locks: []admin.Lock{lock("10")}, Truncated: true}, []string{"over 9"}},
+		{adminapi.LockList{Locks: []adminapi.Lock{lock("9"), lock("10")}}, []string{"held 9", "held 10"}},
+		{adminapi.LockList{Locks: []adminapi.Lock{lock("9")}, Truncated: true}, nil}, // 10 is beyond the page, not over
+		{adminapi.LockList{Locks: []adminapi.Lock{released, lock("10")}}, []string{"released 9"}},
+		{adminapi.LockList{Locks: []adminapi.Lock{released, lock("10")}}, nil},
+		{adminapi.LockList{Locks: []adminapi.Lock{lock("10")}, Truncated: true}, []string{"over 9"}},
 	} {
 		var got []string
 		var err error
-		known, err = emitChanges(known, step.list, func(event string, l admin.Lock) error {
+		known, err = emitChanges(known, step.list, func(event string, l adminapi.Lock) error {
 			got = append(got, event+" "+l.Token)
 			return nil
 		})
@@ -82,11 +82,11 @@ func TestLockEventsOfOneKey(t *testing.T) {
 
 func TestBreakNeverGuessesAmongHolders(t *testing.T) {
 	for holders, want := range map[int]string{0: noToken, 1: "100", 2: "", maxHoldersNamed + 1: ""} {
-		var locks []admin.Lock
+		var locks []adminapi.Lock
 		for i := range holders {
-			locks = append(locks, admin.Lock{Key: "k", Token: fmt.Sprint(100 + i)})
+			locks = append(locks, adminapi.Lock{Key: "k", Token: fmt.Sprint(100 + i)})
 		}
-		token, err := onlyToken("k", append(locks, admin.Lock{Key: "k2", Token: "7"}))
+		token, err := onlyToken("k", append(locks, adminapi.Lock{Key: "k2", Token: "7"}))
 		e := exit.Of(err)
 		if token != want || (e.Code == exit.Usage) != (holders > 1) {
 			t.Errorf("%d holders: token %q, error %v", holders, token, err)
@@ -100,10 +100,10 @@ func TestBreakNeverGuessesAmongHolders(t *testing.T) {
 // A lock that is missing from a truncated or stale list is not reported as ended.
 func TestWatchHandlesTruncatedAndStaleLists(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		list := func(keys string) admin.LockList {
-			var l admin.LockList
+		list := func(keys string) adminapi.LockList {
+			var l adminapi.LockList
 			for key := range strings.FieldsSeq(keys) {
-				l.Locks = append(l.Locks, admin.Lock{Key: key, Token: "1" + key})
+				l.Locks = append(l.Locks, adminapi.Lock{Key: key, Token: "1" + key})
 			}
 			return l
 		}
@@ -111,11 +111,11 @@ func TestWatchHandlesTruncatedAndStaleLists(t *testing.T) {
 		long.Truncated, long.AppliedIndex = true, 10
 		behind.Stale, behind.AppliedIndex = true, 9
 		follows.Stale, follows.AppliedIndex = true, 11
-		lists := []admin.LockList{list("b c"), long, list("a c"), behind, follows}
+		lists := []adminapi.LockList{list("b c"), long, list("a c"), behind, follows}
 		var out strings.Builder
 		env := cli.New(nil, nil, &out, io.Discard)
 		ended := errors.New("no more")
-		err := followLocks(t.Context(), &cli.Output{Env: env}, func(context.Context) (l admin.LockList, err error) {
+		err := followLocks(t.Context(), &cli.Output{Env: env}, func(context.Context) (l adminapi.LockList, err error) {
 			if len(lists) == 0 {
 				return l, ended
 			}

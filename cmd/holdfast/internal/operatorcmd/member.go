@@ -10,12 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
@@ -40,7 +39,7 @@ func newMemberList(env *cli.Env) *cobra.Command {
 	return report(env, cmd, (*adminclient.Client).Members, memberReport)
 }
 
-func memberTable(m admin.Members) *table.Table {
+func memberTable(m adminapi.Members) *table.Table {
 	t := table.New("NODE", "ROLE", "VOTER", "LAG", "PEER", "ADMIN", "VERSION")
 	for _, s := range m.Members {
 		votes := "no"
@@ -59,7 +58,7 @@ func memberTable(m admin.Members) *table.Table {
 	return t
 }
 
-func memberReport(m admin.Members) (lines, notes []string) {
+func memberReport(m adminapi.Members) (lines, notes []string) {
 	lines = memberTable(m).Lines(0)
 	if m.Node != m.Leader {
 		lines = append(lines, fmt.Sprintf("reported by %s; %s", m.Node, onlyLeader(m.Leader, "pending joiners")))
@@ -82,7 +81,7 @@ func onlyLeader(leader, what string) string {
 
 // joining is a way to add a node.
 type joining struct {
-	send      func(o *adminclient.Client, ctx context.Context, node, peerAddr string) (admin.Changed, error)
+	send      func(o *adminclient.Client, ctx context.Context, node, peerAddr string) (adminapi.Changed, error)
 	verb      string
 	result    string // a format for the node's name
 	unchanged string // replaces result, if set and if the node was a voter with this data directory before
@@ -93,7 +92,7 @@ type joining struct {
 func memberJoin(env *cli.Env, cmd *cobra.Command, how joining) *cobra.Command {
 	wait := 10 * time.Minute
 	env.Flags(cmd).Duration(&wait, "wait", "Maximum time to wait for the node to catch up and become a voter; 0s does not wait")
-	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done admin.Changed, err error) {
+	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done adminapi.Changed, err error) {
 		addr := ""
 		if len(args) > 1 && args[1] != "" {
 			if addr, err = tcp.NormalizeEndpoint(args[1], tcp.DefaultPeerPort); err != nil {
@@ -175,8 +174,8 @@ removed: see "member replace".`,
 
 // memberChange completes a command that makes one change to the named member. It rejects a name that is not a
 // member, which is most likely a typo.
-func memberChange(env *cli.Env, cmd *cobra.Command, send func(*adminclient.Client, context.Context, string) (admin.Changed, error)) *cobra.Command {
-	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done admin.Changed, err error) {
+func memberChange(env *cli.Env, cmd *cobra.Command, send func(*adminclient.Client, context.Context, string) (adminapi.Changed, error)) *cobra.Command {
+	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done adminapi.Changed, err error) {
 		m, err := o.LeaderMembers(ctx)
 		if err != nil {
 			return done, err
@@ -193,8 +192,8 @@ func memberChange(env *cli.Env, cmd *cobra.Command, send func(*adminclient.Clien
 }
 
 // addAndWait sends a change that adds a node, then reports the node's progress until it is a voter.
-func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Client, node, addr string, wait time.Duration) (admin.Changed, error) {
-	var before admin.Members
+func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Client, node, addr string, wait time.Duration) (adminapi.Changed, error) {
+	var before adminapi.Members
 	if j.unchanged != "" {
 		before, _ = o.Members(ctx) // the change reports any failure
 	}
@@ -209,7 +208,7 @@ func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Cl
 		if m, err := o.Members(ctx); errors.Is(err, adminclient.ErrRefused) {
 			return done, exit.Errorf(exit.Refused, "%s %s (cluster %s), but cannot follow its progress: %v", j.verb, node, done.Cluster, err)
 		} else if err == nil {
-			i := slices.IndexFunc(m.Members, func(s admin.MemberState) bool { return s.Node == node })
+			i := slices.IndexFunc(m.Members, func(s adminapi.MemberState) bool { return s.Node == node })
 			switch {
 			case i < 0: // the leader failed before the change was committed
 				if _, err := j.send(o, ctx, node, addr); err != nil {
@@ -238,17 +237,17 @@ func (j joining) addAndWait(ctx context.Context, env *cli.Env, o *adminclient.Cl
 
 // knowsThatItVotes reports whether a member has learned of its promotion. The leader lists it as a voter earlier.
 // A candidate counts too, so that an election does not prolong the wait.
-func knowsThatItVotes(s admin.MemberState) bool {
-	switch cluster.Role(s.Role) {
-	case cluster.RoleForming, cluster.RoleRemoved, cluster.RoleNonvoter:
+func knowsThatItVotes(s adminapi.MemberState) bool {
+	switch s.Role {
+	case adminapi.RoleForming, adminapi.RoleRemoved, adminapi.RoleNonvoter:
 		return false
 	}
 	return s.Voter && s.Problem == ""
 }
 
 // describe says what the change has done to a member that is now a voter.
-func (j joining) describe(before admin.Members, voter admin.Member) string {
-	wasVoter := slices.ContainsFunc(before.Members, func(s admin.MemberState) bool { return s.Member == voter })
+func (j joining) describe(before adminapi.Members, voter adminapi.Member) string {
+	wasVoter := slices.ContainsFunc(before.Members, func(s adminapi.MemberState) bool { return s.Member == voter })
 	if wasVoter {
 		return fmt.Sprintf(j.unchanged, voter.Node)
 	}
@@ -256,7 +255,7 @@ func (j joining) describe(before admin.Members, voter admin.Member) string {
 }
 
 // progress describes how far a new member has caught up.
-func progress(m admin.Members, s admin.MemberState) string {
+func progress(m adminapi.Members, s adminapi.MemberState) string {
 	if s.Problem != "" {
 		return escape.Text(s.Problem)
 	}

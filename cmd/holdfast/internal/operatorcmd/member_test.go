@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -67,7 +67,7 @@ func TestAddedNodePassesTheCheckOfVoters(t *testing.T) {
 
 func TestProgressCountsEntries(t *testing.T) {
 	for lag, want := range map[uint64]string{1: " 1 entry behind", 2: " 2 entries behind"} {
-		if got := progress(admin.Members{CommitIndex: 9}, admin.MemberState{Lag: lag}); !strings.HasSuffix(got, want) {
+		if got := progress(adminapi.Members{CommitIndex: 9}, adminapi.MemberState{Lag: lag}); !strings.HasSuffix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -76,13 +76,13 @@ func TestProgressCountsEntries(t *testing.T) {
 // A pending joiner chooses its own address, so the address must be escaped.
 func TestUntrustedAddressesAreEscaped(t *testing.T) {
 	const bad = "h:1\nn9\x1b[2J"
-	m := admin.Members{
-		Members: []admin.MemberState{{Member: admin.Member{Node: "n1", PeerAddr: bad}, AdminAddr: bad, Version: bad}, {Member: admin.Member{Node: "n2", PeerAddr: bad}, Problem: bad}},
-		Asking:  []admin.PendingJoiner{{Node: "n4", PeerAddr: bad}},
+	m := adminapi.Members{
+		Members: []adminapi.MemberState{{Member: adminapi.Member{Node: "n1", PeerAddr: bad}, AdminAddr: bad, Version: bad}, {Member: adminapi.Member{Node: "n2", PeerAddr: bad}, Problem: bad}},
+		Asking:  []adminapi.PendingJoiner{{Node: "n4", PeerAddr: bad}},
 	}
 	var out, top bytes.Buffer
 	env := cli.New(nil, nil, &out, &out)
-	if err := errors.Join(printReport(&cli.Output{Env: env}, m, memberReport), drawTop(&top, size{80, 60}, admin.Overview{Members: m}, admin.LockList{}, topActivity{})); err != nil {
+	if err := errors.Join(printReport(&cli.Output{Env: env}, m, memberReport), drawTop(&top, size{80, 60}, adminapi.Overview{Members: m}, adminapi.LockList{}, topActivity{})); err != nil {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{"member list": out.String(), "top": top.String(), "progress": progress(m, m.Members[1])} {

@@ -5,10 +5,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func newPause(env *cli.Env) *cobra.Command {
@@ -29,13 +29,13 @@ since the leader's process started. The command also fails if the leader's
   holdfast pause end`,
 		Args: cli.ExactArgs("DURATION|end"),
 	}
-	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (admin.Changed, error) {
+	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (adminapi.Changed, error) {
 		if args[0] == "end" {
 			return o.Pause(ctx, 0)
 		}
 		d, err := cli.ParsePause(args[0], `"holdfast pause end"`)
 		if err != nil {
-			return admin.Changed{}, exit.Usagef("%v", err)
+			return adminapi.Changed{}, exit.Usagef("%v", err)
 		}
 		return o.Pause(ctx, d)
 	})

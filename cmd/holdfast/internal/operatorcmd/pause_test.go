@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -78,7 +78,7 @@ func TestBadPauseChangesNothing(t *testing.T) {
 			all.exits(exit.Usage, "pause "+arg, want)
 		}
 		for _, ms := range []*int64{nil, new(int64(-1)), new(int64(1 << 62))} {
-			if err := c.Leader().Change("/v1/pause", admin.Change{PauseMS: ms}); err == nil || !strings.Contains(err.Error(), "pause_ms") {
+			if err := c.Leader().Change("/v1/pause", adminapi.Change{PauseMS: ms}); err == nil || !strings.Contains(err.Error(), "pause_ms") {
 				all.t.Errorf("an invalid length: %v", err)
 			}
 		}

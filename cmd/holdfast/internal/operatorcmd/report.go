@@ -11,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
@@ -92,7 +92,7 @@ func noMatch(what string, q adminclient.Query) []string {
 }
 
 // change completes a command that changes the cluster through its leader.
-func change(env *cli.Env, cmd *cobra.Command, apply func(ctx context.Context, o *adminclient.Client, args []string) (admin.Changed, error)) *cobra.Command {
+func change(env *cli.Env, cmd *cobra.Command, apply func(ctx context.Context, o *adminclient.Client, args []string) (adminapi.Changed, error)) *cobra.Command {
 	o := connect.LeaderFlags(env, cmd)
 	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -106,7 +106,7 @@ func change(env *cli.Env, cmd *cobra.Command, apply func(ctx context.Context, o 
 }
 
 // changeLine describes a change and the cluster that made it.
-func changeLine(done admin.Changed) string {
+func changeLine(done adminapi.Changed) string {
 	return fmt.Sprintf("%s (cluster %s)", done.Done, escape.Text(done.Cluster))
 }
 

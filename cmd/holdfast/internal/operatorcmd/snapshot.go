@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
@@ -83,7 +83,7 @@ before anything changes. With -, the backup is read from standard input.`,
 	}
 	var noPause bool
 	env.Flags(cmd).Bool(&noPause, "no-pause", "Do not pause grants, even if jobs may hold locks that the backup lacks")
-	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done admin.Changed, err error) {
+	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done adminapi.Changed, err error) {
 		var archive bytes.Buffer
 		if _, _, err := loadBackup(env, args[0], &archive); err != nil {
 			return done, err

@@ -11,8 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -22,6 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
@@ -107,14 +106,14 @@ sessions while another has many.`,
 // allVotersReady reports whether every voter has itself responded that it is ready.
 func allVotersReady(statuses []adminclient.NodeStatus) bool {
 	ready := map[string]bool{}
-	var members []admin.Member
+	var members []adminapi.Member
 	for _, st := range statuses {
 		if st.Responded() {
 			ready[st.Incarnation] = st.Ready
 			members = append(members, st.Members...)
 		}
 	}
-	return !slices.ContainsFunc(members, func(m admin.Member) bool { return m.Voter && !ready[m.Incarnation] })
+	return !slices.ContainsFunc(members, func(m adminapi.Member) bool { return m.Voter && !ready[m.Incarnation] })
 }
 
 func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
@@ -145,7 +144,7 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 		if st.Error != "" && !(st.Refused && adminclient.OnlyRefusals(statuses)) { // the command's error lists those
 			notes = append(notes, fmt.Sprintf("%s: %s", st.Address, st.Error))
 		}
-		if st.Status != nil && st.NotReady != "" && st.Role != string(cluster.RoleSuperseded) { // whose reason is a problem too
+		if st.Status != nil && st.NotReady != "" && st.Role != adminapi.RoleSuperseded { // whose reason is a problem too
 			notes = append(notes, fmt.Sprintf("%s is not ready: %s", escape.Text(st.Node), escape.Text(st.NotReady)))
 		}
 		if st.IsLeader() && st.Protocol2Problem != "" {
@@ -206,7 +205,7 @@ func checkAccess(statuses []adminclient.NodeStatus, want *secure.Access) error {
 		switch {
 		case !st.Responded():
 			problems = append(problems, st.Address+" cannot be asked")
-		case slices.ContainsFunc(st.RejectedFiles, func(r secure.Rejection) bool { return r.Node == st.Node }):
+		case slices.ContainsFunc(st.RejectedFiles, func(r adminapi.Rejection) bool { return r.Node == st.Node }):
 			problems = append(problems, st.Node+" has rejected its new files (see its log)")
 		case rules == "":
 			problems = append(problems, st.Node+" does not report its rules (retry, or upgrade it)")

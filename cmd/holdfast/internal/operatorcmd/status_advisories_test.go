@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -17,7 +17,7 @@ import (
 func (o operator) expectSummary(level, text string, advisories int) {
 	o.t.Helper()
 	time.Sleep(2*drift.Interval + time.Second)
-	var got admin.Overview
+	var got adminapi.Overview
 	o.c.Nodes[0].GetJSON("/v1/overview", &got)
 	if got.Health.Level != level || !strings.Contains(got.Health.Text, text) || len(got.Status.Advisories) != advisories {
 		o.t.Errorf("%+v with %+v, want %s, %q and %d advisories", got.Health, got.Status.Advisories, level, text, advisories)

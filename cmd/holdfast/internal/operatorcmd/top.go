@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func newTop(env *cli.Env) *cobra.Command {
@@ -34,8 +34,8 @@ out; "holdfast locks" prints them in full.`,
 	o := connect.RetryFlags(env, cmd, 0)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		draw := func(ctx context.Context, w io.Writer, s size) error {
-			var all admin.Overview
-			var locks admin.LockList
+			var all adminapi.Overview
+			var locks adminapi.LockList
 			err := o.Retry(ctx, func() (err error) {
 				if all, err = o.Overview(ctx); err == nil {
 					locks, err = o.Locks(ctx, adminclient.Query{Limit: max(s.rows, 10)})
@@ -57,7 +57,7 @@ out; "holdfast locks" prints them in full.`,
 
 // drawTop draws one frame that fits in s. The summary and the members come first. The locks are entitled to half of
 // the remaining rows, and also get those that the other sections do not use. If s.columns is 0, nothing is shortened.
-func drawTop(out io.Writer, s size, all admin.Overview, locks admin.LockList, more topActivity) error {
+func drawTop(out io.Writer, s size, all adminapi.Overview, locks adminapi.LockList, more topActivity) error {
 	lines := summaryLines(all, s.columns)
 	if more.restriction != "" {
 		lines = append(lines, table.Wrap(more.restriction, s.columns)...)
@@ -74,7 +74,7 @@ func drawTop(out io.Writer, s size, all admin.Overview, locks admin.LockList, mo
 	return cli.WriteLines(out, append(lines, lockLines(locks, size{s.columns, max(s.rows-len(lines), 1)})...))
 }
 
-func summaryLines(all admin.Overview, columns int) []string {
+func summaryLines(all adminapi.Overview, columns int) []string {
 	st := all.Status
 	lines := table.Wrap(fmt.Sprintf("%s: %s. %s", st.Cluster, all.Health.Title, all.Health.Text), columns)
 	if st.Node != st.Leader.Node {

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
@@ -43,11 +43,11 @@ func readTopActivity(ctx context.Context, o *adminclient.Client) (a topActivity)
 
 // sections renders the lists between the members and the locks, the most important first. Each is a heading and
 // a line per row.
-func (a topActivity) sections(all admin.Overview, columns int) [][]string {
+func (a topActivity) sections(all adminapi.Overview, columns int) [][]string {
 	return [][]string{a.contentionLines(all.Hot, columns), a.clientLines(columns), eventLines(all.Events, columns), a.waiterLines(columns), a.historyLines(columns)}
 }
 
-func (a topActivity) contentionLines(hot []admin.HotKey, columns int) []string {
+func (a topActivity) contentionLines(hot []adminapi.HotKey, columns int) []string {
 	const title = "MOST CONTENDED KEYS"
 	if len(a.contention.Keys) > 0 && !a.contention.Stale {
 		return contentionTable(title, a.contention.Keys).Lines(columns)
@@ -70,7 +70,7 @@ func (a topActivity) clientLines(columns int) []string {
 	return t.Lines(columns)
 }
 
-func eventLines(events []admin.Event, columns int) []string {
+func eventLines(events []adminapi.Event, columns int) []string {
 	lines := []string{"RECENT EVENTS"}
 	for _, e := range events[:min(len(events), maxListed)] {
 		lines = append(lines, e.At.Local().Format(time.TimeOnly)+"  "+table.ShortenWords(e.Text, columns-len(time.TimeOnly)-table.Gap))

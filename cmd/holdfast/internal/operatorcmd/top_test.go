@@ -7,20 +7,20 @@ import (
 
 	"github.com/rivo/uniseg"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 func TestTopFitsTheTerminal(t *testing.T) {
 	const token = "18446744073709551615"
 	for _, key := range []string{strings.Repeat("k", 500), strings.Repeat("漢🔒", 60), strings.Repeat(controls, 20)} {
-		var all admin.Overview
+		var all adminapi.Overview
 		all.Health.Text = strings.Repeat("word ", 25)
-		all.Members.Members = make([]admin.MemberState, 3)
-		locks := admin.LockList{Total: 30}
+		all.Members.Members = make([]adminapi.MemberState, 3)
+		locks := adminapi.LockList{Total: 30}
 		for i := range locks.Total {
-			locks.Locks = append(locks.Locks, admin.Lock{Key: fmt.Sprint(key, i), Token: token, HolderLabel: key})
-			all.Events = append(all.Events, admin.Event{Text: "lease of " + key + " expired (was held by " + key + ")"})
-			all.Hot = append(all.Hot, admin.HotKey{Key: key, Waiters: 1})
+			locks.Locks = append(locks.Locks, adminapi.Lock{Key: fmt.Sprint(key, i), Token: token, HolderLabel: key})
+			all.Events = append(all.Events, adminapi.Event{Text: "lease of " + key + " expired (was held by " + key + ")"})
+			all.Hot = append(all.Hot, adminapi.HotKey{Key: key, Waiters: 1})
 		}
 		for _, s := range []size{{80, 24}, {81, 25}, {132, 50}} {
 			var b strings.Builder
@@ -51,7 +51,7 @@ func TestTopFitsTheTerminal(t *testing.T) {
 func TestTopShortensNothingWithoutATerminal(t *testing.T) {
 	key := strings.Repeat("k", 500)
 	var b strings.Builder
-	err := drawTop(&b, size{rows: 60}, admin.Overview{}, admin.LockList{Total: 1, Locks: []admin.Lock{{Key: key}}}, topActivity{})
+	err := drawTop(&b, size{rows: 60}, adminapi.Overview{}, adminapi.LockList{Total: 1, Locks: []adminapi.Lock{{Key: key}}}, topActivity{})
 	if err != nil || !strings.Contains(b.String(), key) {
 		t.Errorf("error %v, output:\n%s", err, b.String())
 	}
@@ -61,7 +61,7 @@ func TestTopKeepsTheWordsOfAnEventWhole(t *testing.T) {
 	const text = "broke lock nightly-report held by cron@host-1 at 192.168.100.200:54321, token 1797000000000000001, by ops from 127.0.0.1:40000"
 	for columns := 40; columns < 140; columns++ {
 		var b strings.Builder
-		if err := drawTop(&b, size{columns, 24}, admin.Overview{Events: []admin.Event{{Text: text}}}, admin.LockList{}, topActivity{}); err != nil {
+		if err := drawTop(&b, size{columns, 24}, adminapi.Overview{Events: []adminapi.Event{{Text: text}}}, adminapi.LockList{}, topActivity{}); err != nil {
 			t.Fatal(err)
 		}
 		_, line, _ := strings.Cut(b.String(), "RECENT EVENTS\n")

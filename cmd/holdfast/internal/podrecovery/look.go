@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 const (
@@ -107,7 +107,7 @@ func (s *site) askNodes() error {
 }
 
 // status asks inside the pod, whose environment has the admin port's address and credentials.
-func (s *site) status(id string) (_ *admin.Status, whyNot string) {
+func (s *site) status(id string) (_ *adminapi.Status, whyNot string) {
 	ctx, cancel := context.WithTimeout(s.ctx, statusTimeout)
 	defer cancel()
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 const (
@@ -330,11 +330,11 @@ func (w *world) hasLeader(p pod) bool {
 	return d.ClusterID != "" && votes > len(d.Voters)/2
 }
 
-func (w *world) status(p pod) *admin.Status {
+func (w *world) status(p pod) *adminapi.Status {
 	d := w.dataOf(p)
-	st := &admin.Status{Node: p.Name, Incarnation: d.Incarnation, ClusterID: d.ClusterID, Term: d.Term, LastIndex: d.Index, NotReady: "no leader"}
+	st := &adminapi.Status{Node: p.Name, Incarnation: d.Incarnation, ClusterID: d.ClusterID, Term: d.Term, LastIndex: d.Index, NotReady: "no leader"}
 	for id, incarnation := range d.Voters {
-		st.Members = append(st.Members, admin.Member{Node: id, Incarnation: incarnation, Voter: true})
+		st.Members = append(st.Members, adminapi.Member{Node: id, Incarnation: incarnation, Voter: true})
 	}
 	if w.hasLeader(p) {
 		st.Ready = true

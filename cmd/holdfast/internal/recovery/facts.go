@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // Request is what the operator has stated.
@@ -47,7 +47,7 @@ type Node struct {
 	NoDisk    bool // the site proves that the node has no disk, as for a pod without a bound claim
 	Copy      Comparison
 
-	Status      *admin.Status // nil unless the admin port has reported
+	Status      *adminapi.Status // nil unless the admin port has reported
 	StatusError string
 	Refuses     bool // the admin port answers, but with a refusal
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
@@ -216,12 +216,12 @@ func (s *fakeSite) Look() (nodes []Node) {
 	return nodes
 }
 
-func (s *fakeSite) status(h *fakeHost) *admin.Status {
+func (s *fakeSite) status(h *fakeHost) *adminapi.Status {
 	d := h.Data[h.from]
-	st := &admin.Status{Incarnation: d.Incarnation, ClusterID: d.ClusterID, Term: d.Term, LastIndex: d.Index}
+	st := &adminapi.Status{Incarnation: d.Incarnation, ClusterID: d.ClusterID, Term: d.Term, LastIndex: d.Index}
 	st.PauseLeftMS = timeLeft(s.pauseEnds[d.ClusterID], s.now).Milliseconds()
 	for id, incarnation := range d.Voters {
-		st.Members = append(st.Members, admin.Member{Node: id, Incarnation: incarnation, Voter: true})
+		st.Members = append(st.Members, adminapi.Member{Node: id, Incarnation: incarnation, Voter: true})
 	}
 	if s.hasLeader(h) {
 		st.Leader.Node = h.id

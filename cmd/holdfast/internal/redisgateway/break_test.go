@@ -3,7 +3,7 @@ package redisgateway
 import (
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -29,9 +29,9 @@ func TestBreakFollowsAdoptionsButSparesTheNextLock(t *testing.T) {
 						t.Fatal("the token has not changed")
 					}
 
-					change := admin.Change{Key: "k", Token: selected}
+					change := adminapi.Change{Key: "k", Token: selected}
 					if route != "break" && route != "break-graceful" {
-						change = admin.Change{Prefix: "k", ThroughToken: selected}
+						change = adminapi.Change{Prefix: "k", ThroughToken: selected}
 					}
 					err := c.Leader().Change("/v1/locks/"+route, change)
 					if extended := holder.do(extendLock...) == ":1"; extended == sameLock {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
@@ -47,7 +47,7 @@ type Grant struct {
 }
 
 // observe returns the grant of a row in a new list, updated from that row.
-func (s *Sample) observe(lock admin.Lock, clock time.Duration) *Grant {
+func (s *Sample) observe(lock adminapi.Lock, clock time.Duration) *Grant {
 	g := s.grants[lock.Token]
 	sinceRead := clock - s.clock
 	lease := millis(lock.LeaseMS)
@@ -90,7 +90,7 @@ func (g *Grant) mayRenewTwiceIn(d time.Duration) bool {
 }
 
 // Holder names the holder of a lock for a message.
-func Holder(lock admin.Lock) string {
+func Holder(lock adminapi.Lock) string {
 	if lock.HolderLabel == "" {
 		return escape.Text(lock.HolderAddr)
 	}

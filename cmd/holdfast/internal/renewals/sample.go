@@ -12,9 +12,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -90,7 +90,7 @@ func (s *Sample) readWhile(ctx context.Context, limit time.Duration, condition f
 	return nil
 }
 
-func (s *Sample) readPages(ctx context.Context) (pages []admin.LockList, err error) {
+func (s *Sample) readPages(ctx context.Context) (pages []adminapi.LockList, err error) {
 	query := adminclient.Query{Limit: pageRows}
 	for range maxPages {
 		page, err := s.Admin.Locks(ctx, query)
@@ -116,7 +116,7 @@ func (s *Sample) readPages(ctx context.Context) (pages []admin.LockList, err err
 
 // endOfGroup returns the key after which the next page starts. If a page ends among keys like "billing/1", it skips the
 // rest of them, so that one application with many locks does not hide the others.
-func endOfGroup(page []admin.Lock) string {
+func endOfGroup(page []adminapi.Lock) string {
 	last := page[len(page)-1].Key
 	end := strings.LastIndexAny(commonPrefix(page[len(page)/2].Key, last), "/:.-_") + 1
 	if end == 0 || end+utf8.UTFMax > fsm.MaxKeyLen {
@@ -133,7 +133,7 @@ func commonPrefix(a, b string) string {
 	return a[:n]
 }
 
-func (s *Sample) update(pages []admin.LockList) {
+func (s *Sample) update(pages []adminapi.LockList) {
 	listed := 0
 	current := map[string]*Grant{}
 	for _, page := range pages {

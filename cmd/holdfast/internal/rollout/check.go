@@ -10,8 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 )
 
@@ -119,7 +120,7 @@ func (plan Plan) judge(pods []pod) verdict {
 		}
 		if p.Cluster != plan.Cluster {
 			return verdict{refused: true, text: fmt.Sprintf("%s belongs to cluster %s, and a cluster's name cannot change to %s: keep the name",
-				p.Address, admin.Visible(p.Cluster), plan.Cluster)}
+				p.Address, escape.Text(p.Cluster), plan.Cluster)}
 		}
 		if len(p.Members) > 0 && (best == nil || p.newerThan(*best)) {
 			best = &pods[i]
@@ -131,7 +132,7 @@ func (plan Plan) judge(pods []pod) verdict {
 	var surplus []string
 	for _, m := range best.Members {
 		if !slices.Contains(plan.Nodes, m.Node) {
-			surplus = append(surplus, admin.Visible(m.Node))
+			surplus = append(surplus, escape.Text(m.Node))
 		}
 	}
 	slices.Sort(surplus)
@@ -199,12 +200,12 @@ func (p pod) cause() string {
 
 // judgeRestarts finds the rollout's worst moment, which is when the highest running voter stops. By then, the
 // controller has waited for the pods above it, but those below it that are down still are.
-func (plan Plan) judgeRestarts(pods []pod, members []admin.Member) verdict {
+func (plan Plan) judgeRestarts(pods []pod, members []adminapi.Member) verdict {
 	voters := 0
 	first := ""
 	var down []string
 	for i, node := range slices.Backward(plan.Nodes) {
-		if !slices.ContainsFunc(members, func(m admin.Member) bool { return m.Node == node && m.Voter }) {
+		if !slices.ContainsFunc(members, func(m adminapi.Member) bool { return m.Node == node && m.Voter }) {
 			continue
 		}
 		voters++

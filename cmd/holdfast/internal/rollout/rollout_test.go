@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -20,9 +20,9 @@ var errNoSuchHost = &net.DNSError{Err: "no such host", IsNotFound: true}
 // podsOf describes pods n1, n2 and so on by one letter each: r is ready, d is in its ready delay, l has no leader,
 // x does not respond, and - does not exist. The first voters of them are the members.
 func podsOf(states string, voters int) (pods []pod) {
-	var members []admin.Member
+	var members []adminapi.Member
 	for i := range voters {
-		members = append(members, admin.Member{Node: fmt.Sprint("n", i+1), Voter: true})
+		members = append(members, adminapi.Member{Node: fmt.Sprint("n", i+1), Voter: true})
 	}
 	for i, state := range states {
 		p := pod{ready: state == 'r'}
@@ -31,9 +31,9 @@ func podsOf(states string, voters int) (pods []pod) {
 		case '-':
 			p.lookup = errNoSuchHost
 		case 'r', 'd':
-			p.Status = &admin.Status{Cluster: "test", Members: members, Ready: true, Leader: admin.Leader{Node: "n1"}}
+			p.Status = &adminapi.Status{Cluster: "test", Members: members, Ready: true, Leader: adminapi.Leader{Node: "n1"}}
 		case 'l':
-			p.Status = &admin.Status{Cluster: "test", Members: members}
+			p.Status = &adminapi.Status{Cluster: "test", Members: members}
 		}
 		pods = append(pods, p)
 	}

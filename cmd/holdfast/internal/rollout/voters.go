@@ -5,23 +5,23 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // countVoters returns the number of voters, and a description of each that cannot help to commit.
-func countVoters(members []admin.MemberState) (voters int, problems []string) {
+func countVoters(members []adminapi.MemberState) (voters int, problems []string) {
 	for _, m := range members {
 		if !m.Voter {
 			continue
 		}
 		voters++
-		switch node := admin.Visible(m.Node); {
+		switch node := escape.Text(m.Node); {
 		case m.Problem != "":
 			problems = append(problems, node+" is unreachable")
-		case m.Role != string(cluster.RoleLeader) && m.Role != string(cluster.RoleFollower):
+		case m.Role != adminapi.RoleLeader && m.Role != adminapi.RoleFollower:
 			problems = append(problems, node+" follows no leader")
-		case m.Lag > cluster.InFlight:
+		case m.Lag > adminapi.MaxLag:
 			problems = append(problems, node+" is catching up")
 		}
 	}
@@ -29,7 +29,7 @@ func countVoters(members []admin.MemberState) (voters int, problems []string) {
 }
 
 // CheckVoters returns nil if there are exactly want voters and all are healthy.
-func CheckVoters(members []admin.MemberState, want int) error {
+func CheckVoters(members []adminapi.MemberState, want int) error {
 	voters, problems := countVoters(members)
 	if voters == want && len(problems) == 0 {
 		return nil

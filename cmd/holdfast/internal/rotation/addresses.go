@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -62,7 +62,7 @@ func checkAddresses(ctx context.Context, o *adminclient.Client, leader adminclie
 }
 
 // check returns nil as soon as the address leads to the leader.
-func (a address) check(ctx context.Context, member admin.MemberState) (worst error) {
+func (a address) check(ctx context.Context, member adminapi.MemberState) (worst error) {
 	if isPerMachine(a.addr, member) {
 		return errors.New("it is a loopback address, which clients on other machines cannot use")
 	}
@@ -84,7 +84,7 @@ func (a address) check(ctx context.Context, member admin.MemberState) (worst err
 }
 
 // isPerMachine reports whether a member's address means something else on each machine of its cluster.
-func isPerMachine(addr string, member admin.MemberState) bool {
+func isPerMachine(addr string, member adminapi.MemberState) bool {
 	return isLoopback(addr) && !isLoopback(member.PeerAddr)
 }
 
@@ -93,12 +93,12 @@ func isLoopback(addr string) bool {
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
-func memberState(ctx context.Context, o *adminclient.Client, node string) (admin.MemberState, error) {
+func memberState(ctx context.Context, o *adminclient.Client, node string) (adminapi.MemberState, error) {
 	ctx, cancel := context.WithTimeout(ctx, warnings.Timeout)
 	defer cancel()
 	members, err := o.Members(ctx)
 	if err != nil {
-		return admin.MemberState{}, err
+		return adminapi.MemberState{}, err
 	}
 
 	for _, m := range members.Members {
@@ -106,5 +106,5 @@ func memberState(ctx context.Context, o *adminclient.Client, node string) (admin
 			return m, nil
 		}
 	}
-	return admin.MemberState{}, errors.New("it does not answer")
+	return adminapi.MemberState{}, errors.New("it does not answer")
 }

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -33,7 +33,7 @@ func findHandover(ctx context.Context, o *adminclient.Client, node string, after
 		overview, _ := o.Overview(ctx) // without one, the reason stays unknown
 		for _, event := range overview.Events {
 			match := handoverEvent.FindStringSubmatch(event.Text)
-			if event.Kind != admin.EventLeader || match == nil {
+			if event.Kind != adminapi.EventLeader || match == nil {
 				continue
 			}
 

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 const (
@@ -235,7 +236,7 @@ func (s *sshSite) Start(id string) error {
 // addIfRemoved lets in a node that a recovery has removed, and then started with an empty directory. It needs no record of
 // that removal, so it also works after an interruption. A node with other access rules stays out: an operator has removed it.
 func (s *sshSite) addIfRemoved(id string, st adminclient.NodeStatus) error {
-	isWaiting := st.Responded() && st.Role == string(cluster.RoleRemoved) && st.ClusterID == ""
+	isWaiting := st.Responded() && st.Role == adminapi.RoleRemoved && st.ClusterID == ""
 	if !isWaiting {
 		return nil
 	}

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rollout"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
 
@@ -73,7 +73,7 @@ func checkVoters(ctx context.Context, o *adminclient.Client, statuses []admincli
 		return err
 	}
 
-	voters := slices.DeleteFunc(members.Members, func(m admin.MemberState) bool { return !m.Voter })
+	voters := slices.DeleteFunc(members.Members, func(m adminapi.MemberState) bool { return !m.Voter })
 	if len(voters) < minVoters {
 		return fmt.Errorf("the number of voters is %d, and it takes %d to tolerate a failure: see holdfast member list", len(voters), minVoters)
 	}

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
@@ -60,8 +59,8 @@ func problems(statuses []adminclient.NodeStatus) (found []Warning) {
 
 	for _, s := range statuses {
 		for _, p := range s.Problems {
-			if p == admin.StoredPauseProblem(s.PauseLeft()) {
-				p = admin.StoredPauseProblem(longestPause)
+			if p == adminapi.StoredPauseProblem(s.PauseLeft()) {
+				p = adminapi.StoredPauseProblem(longestPause)
 			}
 			w := Warning{Blocking, escape.Text(p.Text)}
 			if !slices.Contains(found, w) {
@@ -92,26 +91,26 @@ func differences(statuses []adminclient.NodeStatus) (found []Warning) {
 // credentials warns of failed reloads, and of certificates that should have been renewed.
 func credentials(statuses []adminclient.NodeStatus) (found []Warning) {
 	now := time.Now()
-	var rejected []secure.Rejection
-	var due []secure.Expiry
+	var rejected []adminapi.Rejection
+	var due []adminapi.Expiry
 	for _, s := range statuses {
 		rejected = append(rejected, s.RejectedFiles...)
 		due = append(due, s.CertificatesDue...)
 	}
 
-	for _, text := range secure.RejectionWarnings(rejected) {
+	for _, text := range adminapi.RejectionWarnings(rejected) {
 		found = append(found, Warning{Blocking, text}) // the node may be unable to start with these files
 	}
 
 	// Open connections hide that a node's certificate has expired, until the next failover.
-	expiredNodes := slices.DeleteFunc(slices.Clone(due), func(e secure.Expiry) bool {
-		return e.Kind != secure.KindNode || e.ExpiresAt.After(now)
+	expiredNodes := slices.DeleteFunc(slices.Clone(due), func(e adminapi.Expiry) bool {
+		return e.Kind != adminapi.ExpiryNode || e.ExpiresAt.After(now)
 	})
-	blocking := secure.ExpiryWarnings(expiredNodes, now)
+	blocking := adminapi.ExpiryWarnings(expiredNodes, now)
 	for _, text := range blocking {
 		found = append(found, Warning{Blocking, text})
 	}
-	for _, text := range secure.ExpiryWarnings(due, now) {
+	for _, text := range adminapi.ExpiryWarnings(due, now) {
 		if !slices.Contains(blocking, text) {
 			found = append(found, Warning{Ordinary, text})
 		}
