@@ -24,7 +24,7 @@ func (c *Client) FetchBackup(ctx context.Context, fetch func(NodeStatus) (backup
 }
 
 // ReportSaved tells every node that a backup is stored, so that the record survives the restart of one. Errors
-// are ignored: the backup is good, older nodes lack the route, and a lost report can only raise an alert.
+// are ignored: the backup is good, and a lost report can only raise an alert.
 func (c *Client) ReportSaved(ctx context.Context, m backup.Manifest) {
 	statuses, _ := c.UsableNodes(ctx)
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)

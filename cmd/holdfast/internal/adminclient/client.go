@@ -230,7 +230,7 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 	if lost && !rejected && (errors.Is(err, ErrUnavailable) || errors.Is(err, ErrRefused)) {
 		err = Errorf(ErrIndeterminate, "the change may have been applied by a node that did not respond; last error: %v", err)
 	}
-	// Older nodes do not report these.
+	// After a lost response, done may not come from a node.
 	done.Cluster = c.pinned.name
 	done.ClusterID = c.pinned.id
 	return done, err
@@ -293,9 +293,7 @@ func (c *Client) readLeader(ctx context.Context, path string, into any) error {
 func (c *Client) readFrom(ctx context.Context, addr, path string, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	if err := c.getJSON(ctx, addr, path, c.header(), into); errors.Is(err, errNotFound) {
-		return errOldVersion
-	} else if err != nil {
+	if err := c.getJSON(ctx, addr, path, c.header(), into); err != nil {
 		return nodeError(addr, err)
 	}
 	return nil

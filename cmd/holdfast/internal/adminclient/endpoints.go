@@ -213,19 +213,3 @@ func (c *Client) pingEndpoint(ctx context.Context, endpoint, addr string) (conn 
 	}
 	return conn, string(reply.Text), nil
 }
-
-// ClusterAt returns the name of the cluster to which the client endpoints lead, or "" if none of the admin
-// addresses belongs to it.
-func (c *Client) ClusterAt(ctx context.Context, endpoints []string) string {
-	statuses := c.pollUntilLeader(ctx, c.Endpoints, func(NodeStatus) bool { return true })
-	statuses = slices.DeleteFunc(statuses, func(s NodeStatus) bool { return !s.Responded() })
-	for len(statuses) > 0 {
-		first := statuses[0]
-		members := slices.DeleteFunc(slices.Clone(statuses), func(s NodeStatus) bool { return !s.sameCluster(first) })
-		if c.servesEndpoints(ctx, members, strings.Join(endpoints, ",")) == nil {
-			return first.Cluster
-		}
-		statuses = slices.DeleteFunc(statuses, first.sameCluster)
-	}
-	return ""
-}

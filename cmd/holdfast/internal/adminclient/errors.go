@@ -32,11 +32,6 @@ var (
 	ErrNodeWithoutTLS  = Errorf(ErrRefused, "the node does not use TLS: remove --tls-ca or unset HOLDFAST_TLS_CA")
 )
 
-var (
-	errNotFound   = errors.New("HTTP 404")
-	errOldVersion = Errorf(ErrUnavailable, "the node runs a version without this command: upgrade the cluster")
-)
-
 // isTLSMismatch reports whether a node refused because TLS is on at one end only. err may list several causes.
 func isTLSMismatch(err error) bool {
 	return strings.Contains(err.Error(), ErrNodeWithoutTLS.Error()) || strings.Contains(err.Error(), ErrNodeRequiresTLS.Error())
@@ -91,9 +86,6 @@ func responseError(code int, body []byte) error {
 	}
 	if code == http.StatusBadRequest && json.Valid(body) { // an invalid parameter, such as a key that is too long
 		return Errorf(ErrRefused, "%s", errorText(body))
-	}
-	if code == http.StatusNotFound && json.Valid(body) { // from a node, not a proxy
-		return fmt.Errorf("%w: %s", errNotFound, errorText(body))
 	}
 	return fmt.Errorf("HTTP %d: %s", code, errorText(body))
 }

@@ -29,7 +29,7 @@ type LeaderProber struct {
 
 // LeaderProber returns a prober for the ports of a node, whose status has passed AddSettings.
 func (c *Client) LeaderProber(node NodeStatus) *LeaderProber {
-	clientTLS := c.TLS != nil // an older release does not tell
+	clientTLS := c.TLS != nil // a guess, in case the request for the settings has failed
 	if setting, known := node.Settings["client-tls-cert"]; known {
 		clientTLS = setting == "set"
 	}

@@ -74,7 +74,7 @@ func (c *Client) relayedStatuses(ctx context.Context, addr string, members []adm
 		defer cancel()
 		return c.getJSON(ctx, addr, path, nil, into)
 	}
-	// Every version reports a member's role here, or why it is unreachable.
+	// The list of members has a member's role, or why it is unreachable.
 	roster := sync.OnceValue(func() (all adminapi.Members) {
 		_ = get("/v1/members", &all) // the member's own error is reported instead
 		return all
@@ -102,7 +102,7 @@ func (c *Client) relayedStatuses(ctx context.Context, addr string, members []adm
 				if state.Problem != "" {
 					s.Error = fmt.Sprintf("%s: %s", m.PeerAddr, escape.Text(state.Problem))
 				} else {
-					s.Error = "only its role is known; for the rest, run this command on its host, or upgrade all nodes"
+					s.Error = "only its role is known; for the rest, run this command on its host"
 				}
 			}
 		})

@@ -25,7 +25,7 @@ func (c *Client) AddQuorum(ctx context.Context, statuses []NodeStatus, timeout t
 	}
 	ctx, cancel := withResponseTimeout(ctx, timeout+quorumDelay)
 	defer cancel()
-	if q := new(adminapi.Quorum); c.getJSON(ctx, s.Endpoint, "/v1/quorum", nil, q) == nil { // older versions lack the route
+	if q := new(adminapi.Quorum); c.getJSON(ctx, s.Endpoint, "/v1/quorum", nil, q) == nil {
 		s.Quorum = q
 	}
 }

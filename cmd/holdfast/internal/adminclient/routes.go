@@ -232,5 +232,5 @@ func requireLeader(source activity.Source, what string) error {
 	case source.Leader == "":
 		return Errorf(ErrUnavailable, "%s are unknown because there is no leader", what)
 	}
-	return Errorf(ErrUnavailable, "%s are known only to the leader, %s, which is unreachable or runs an older version", what, source.Leader)
+	return Errorf(ErrUnavailable, "%s are known only to the leader, %s, which is unreachable", what, source.Leader)
 }

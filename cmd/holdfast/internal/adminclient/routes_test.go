@@ -11,11 +11,10 @@ import (
 	"testing"
 )
 
-func TestMissingRouteMeansAnOlderNode(t *testing.T) {
+func TestMissingRouteIsAnOutage(t *testing.T) {
 	for body, want := range map[string]string{
-		`{"error": "there is nothing at /v1/x"}`: "upgrade the cluster", // release 0.1
-		`{"error": "unknown path /v1/x"}`:        "upgrade the cluster",
-		"a proxy's page":                         "HTTP 404: a proxy's page",
+		`{"error": "unknown path /v1/x"}`: "HTTP 404: unknown path /v1/x",
+		"a proxy's page":                  "HTTP 404: a proxy's page",
 	} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/v1/status" {

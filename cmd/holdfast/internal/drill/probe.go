@@ -28,7 +28,7 @@ func (s state) String() string {
 	return [...]string{"is down", "does not answer", "knows no leader", "follows the leader", "leads"}[s]
 }
 
-// observation is what a node's client port shows at one moment. Older releases tell only the state.
+// observation is what a node's client port shows at one moment. Only the state is always known.
 type observation struct {
 	state              state
 	process            uint64 // a random number that changes with each start
@@ -49,8 +49,6 @@ func (o observation) survivedSince(before observation) bool {
 	return o.process != 0 && o.process == before.process
 }
 
-var errVersion1 = errors.New("the node speaks only protocol version 1")
-
 // probe observes the node at addr. It asks for a standby session, on which followers identify their process too.
 func (o *observer) probe(ctx context.Context, addr string) observation {
 	requests := []wire.Request{{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner}}
@@ -60,9 +58,6 @@ func (o *observer) probe(ctx context.Context, addr string) observation {
 	requests = append(requests, wire.Request{Op: wire.OpPing, Owner: wire.ProbeOwner})
 
 	seen, err := o.exchange(ctx, addr, requests)
-	if errors.Is(err, errVersion1) {
-		seen, err = o.exchange(ctx, addr, requests[1:]) // without the hello
-	}
 	if failure, ok := errors.AsType[net.Error](err); ok && failure.Timeout() {
 		seen.state = stateSilent
 	}
@@ -98,8 +93,6 @@ func (o *observer) exchange(ctx context.Context, addr string, requests []wire.Re
 		}
 
 		switch {
-		case r.Op == wire.OpRefused && r.Code == wire.CodeBadVersion:
-			return seen, errVersion1
 		case r.Op == wire.OpRefused:
 			return seen, fmt.Errorf("refused: %s", r.Text)
 		case r.Op == wire.OpWelcome && r.ClusterID != [16]byte{}:
@@ -113,7 +106,7 @@ func (o *observer) exchange(ctx context.Context, addr string, requests []wire.Re
 	}
 }
 
-// stateOf interprets any release's reply to a probe.
+// stateOf interprets the reply to a probe.
 func stateOf(r *wire.Reply) state {
 	switch {
 	case r.Op == wire.OpPong, r.Op == wire.OpLeader, r.Role == wire.RoleLeader:

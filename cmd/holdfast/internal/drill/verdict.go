@@ -139,7 +139,7 @@ func (r *Report) explain() string {
 	if allow := r.passingAllow(); allow > 0 {
 		remedy = fmt.Sprintf("this run would have passed with --allow %v", allow)
 	} else if r.violates(checkHandover) {
-		remedy = "a slow leader was not replaced in time: upgrade all nodes, leave --leader-handover on, and check that the followers have CPU to spare"
+		remedy = "a slow leader was not replaced in time: leave --leader-handover on, and check that the followers have CPU to spare"
 	}
 	return fmt.Sprintf("%v in %s: %s; %s", worst, where, verdicts[worst].meaning, remedy)
 }

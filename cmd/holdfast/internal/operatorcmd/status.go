@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -132,7 +131,7 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 			continue
 		}
 		var grants any = st.Grants
-		longest := settings.FormatDuration(cmp.Or(st.LongestLease(), client.MaxLease)) // an older node reports none
+		longest := settings.FormatDuration(st.LongestLease())
 		if st.Replaying {
 			grants = "unknown"
 			longest = "unknown"
@@ -208,7 +207,7 @@ func checkAccess(statuses []adminclient.NodeStatus, want *secure.Access) error {
 		case slices.ContainsFunc(st.RejectedFiles, func(r adminapi.Rejection) bool { return r.Node == st.Node }):
 			problems = append(problems, st.Node+" has rejected its new files (see its log)")
 		case rules == "":
-			problems = append(problems, st.Node+" does not report its rules (retry, or upgrade it)")
+			problems = append(problems, st.Node+" does not report its rules (retry)")
 		case rules != "digest "+want.Digest():
 			problems = append(problems, st.Node+" enforces other rules (install the current file there)")
 		}

@@ -29,7 +29,7 @@ func (r *rotation) excludeUnfit(ctx context.Context, voters []*Voter, statuses [
 			reasons = append(reasons, reason)
 		}
 
-		limit, _ := time.ParseDuration(own["max-lease"]) // 0 if an older node does not tell
+		limit, _ := time.ParseDuration(own["max-lease"]) // 0 if the request for the settings has failed
 		leadersLimit, _ := time.ParseDuration(leader.Settings["max-lease"])
 		if limit > 0 && limit < leadersLimit {
 			reason := fmt.Sprintf("its --max-lease of %v is lower than that of %s", limit, leader.Node)
