@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
-// Graceful breaks have routes of their own, because every release refuses an unknown route. An older leader would
-// ignore a new field in a forwarded Change, and break the lock at once.
+// Graceful breaks have routes of their own, because a leader refuses a route that it does not know. It would
+// ignore an unknown field in a forwarded change, and break the lock at once.
 const (
 	gracefulPath    = "/v1/locks/break-graceful"
 	gracefulAllPath = "/v1/locks/break-all-graceful"

@@ -115,7 +115,7 @@ func assessHealth(o adminapi.Overview, known quorum.View) adminapi.Health {
 		voter := known[m.Node]
 		// The list of members comes from new connections. A voter that still answers pings is part of the quorum.
 		onlyDialsFail := ownLinks[m.Node].Undialable && voter.Problem != quorum.Unreachable
-		// An older release reports no links, and does not judge its own lag.
+		// A voter without links has not answered a ping yet, so it has not judged its own lag.
 		reportsHealthy := voter.Links != nil && voter.Problem == ""
 		switch {
 		case !m.Voter:

@@ -24,8 +24,8 @@ const (
 	relayTimeout    = 20 * time.Second
 )
 
-// relayedRead is a read in the form in which members relay it. It shares no field with a command, so a
-// version that relays only changes finds no change in it.
+// relayedRead is a read in the form in which members relay it. It shares no field with a command, so that
+// Server.Relayed can tell them apart.
 type relayedRead struct {
 	URL      string `json:"read"`
 	Identity string `json:"identity"` // as authenticated by the relaying node; empty if none
@@ -100,7 +100,7 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 		h.cache.outdated.Store(true) // the client may ask /v1/members for the reason
 		writeError(w, http.StatusBadGateway, "%v", err)
 	case json.Unmarshal(answer, &res) != nil || !isFinalStatus(res.Status):
-		writeError(w, http.StatusBadGateway, "%s runs a version that serves reads only on its own admin port", printable(member))
+		writeError(w, http.StatusBadGateway, "decode the response of %s: use its own admin port", printable(member))
 	default:
 		maps.Copy(w.Header(), res.Headers)
 		w.WriteHeader(res.Status)

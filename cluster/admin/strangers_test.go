@@ -139,7 +139,7 @@ func TestRelayKeepsTheCallersOrigin(t *testing.T) {
 		}
 	}
 
-	// An older node does not say where its caller is.
+	// A caller is a stranger unless the relaying node says otherwise.
 	for path, want := range map[string]int{"/v1/status": http.StatusOK, "/v1/locks": http.StatusForbidden} {
 		var res relayedResponse
 		err := json.Unmarshal(strict.srv.Relayed(t.Context(), "n1", []byte(`{"read":"`+path+`","identity":""}`)), &res)

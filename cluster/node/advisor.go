@@ -17,7 +17,7 @@ type advisor struct {
 
 	mu       sync.Mutex
 	disk     advisory.Disk
-	byMember map[string]*advisory.Report // nil for a member that is unreachable or runs an older release
+	byMember map[string]*advisory.Report // nil for a member that is unreachable
 }
 
 // watchDisk runs until ctx ends. It measures in the background, so that a file system that hangs blocks no request.

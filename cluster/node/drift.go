@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/monitor/replicacheck"
 )
 
-// settingsRequest asks a member for its memberReport. To older versions it is a relayed read of an unknown route.
+// settingsRequest asks a member for its memberReport. It has the form of a relayed read.
 const settingsRequest = `{"read":"/peer/settings"}`
 
 // memberReport is the answer to settingsRequest.
@@ -25,7 +25,7 @@ type memberReport struct {
 	credentialReport
 	Advisory *advisory.Report `json:"advisory,omitempty"`
 	// Replica has the results of fsm.Frozen.Hash. Another hash function would need another field.
-	Replica *replicacheck.Report `json:"replica,omitempty"`
+	Replica replicacheck.Report `json:"replica"`
 }
 
 // monitoredMember is a cluster member that polls the others for their settings, certificates, advisories and
@@ -76,15 +76,17 @@ func (m *monitoredMember) names() (names []string) {
 }
 
 func (m *monitoredMember) fetch(ctx context.Context, node string) drift.Settings {
+	var report memberReport
 	answer, err := m.RelayTo(ctx, node, json.RawMessage(settingsRequest))
+	if err == nil {
+		err = json.Unmarshal(answer, &report)
+	}
 	if err != nil {
 		m.credentials.forgetConnections(node)
 		m.advisor.learn(node, nil)
 		return nil
 	}
-	// A version that lacks --no-grants-until would grant during the pause, so it must show up as a difference.
-	report := memberReport{Report: drift.Report{Settings: drift.Settings{"no-grants-until": drift.Unset}}}
-	_ = json.Unmarshal(answer, &report) // an older version's answer has no settings
+
 	m.credentials.learn(node, report.credentialReport)
 	m.advisor.learn(node, report.Advisory)
 	m.replicas.comparer.Learn(node, report.Replica)

@@ -21,8 +21,8 @@ func newReplicaWatch(member *cluster.Node, cfg *Config, log *slog.Logger) *repli
 	return &replicaWatch{member, cfg.Cluster.Version, sampler, replicacheck.NewComparer(log)}
 }
 
-func (w *replicaWatch) local() *replicacheck.Report {
-	return &replicacheck.Report{Incarnation: w.member.Status().Incarnation, Version: w.version, Samples: w.sampler.Samples()}
+func (w *replicaWatch) local() replicacheck.Report {
+	return replicacheck.Report{Incarnation: w.member.Status().Incarnation, Version: w.version, Samples: w.sampler.Samples()}
 }
 
 // compare ends a round, once the other members have been polled.

@@ -33,7 +33,7 @@ type Lock struct {
 	RemainingMS    int64  `json:"remaining_ms"` // rounded up, by the applied cluster clock
 	Waiters        *int   `json:"waiters"`      // of the key, so the same for all its holders; null if unknown
 
-	Limit    int    `json:"limit"` // the most holders that this one tolerates; 0 if Shared, or from an older node
+	Limit    int    `json:"limit"` // the most holders that this one tolerates; 0 if Shared
 	Shared   bool   `json:"shared"`
 	Slot     int    `json:"slot"`
 	Value    string `json:"value"`

@@ -39,8 +39,6 @@ type Status struct {
 	Sessions int `json:"sessions"` // client connections of this node
 	Watchers int `json:"watchers"` // watch requests waiting at this node
 
-	// Older nodes send none of the following. They are omitted if empty, so that such a node is never
-	// reported to have a longest lease of 0.
 	LongestLeaseMS   int64  `json:"longest_lease_ms,omitempty"`  // of any grant or delayed release so far; 255 s at least
 	Protocol2        string `json:"protocol2,omitempty"`         // one of the Protocol2 constants
 	Protocol2Problem string `json:"protocol2_problem,omitempty"` // why it is unavailable, and the remedy
@@ -54,7 +52,7 @@ type Status struct {
 
 	// CertificatesDue are the certificates of all members, CAs and clients that should have been renewed by now.
 	CertificatesDue []Expiry `json:"certificates_due,omitempty"`
-	// RejectedFiles are the failed reloads of all members. An older node sends none, not even an empty list.
+	// RejectedFiles are the failed reloads of all members. A node sends the list even if it is empty.
 	RejectedFiles []Rejection `json:"rejected_files,omitzero"`
 	// Problems are the conditions of this node that need an operator although it keeps running.
 	Problems []problem.Problem `json:"problems,omitempty"`

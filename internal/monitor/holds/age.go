@@ -92,7 +92,7 @@ func (a *Ages) GrantAge(token uint64) (age time.Duration, exact bool) {
 }
 
 // FormatAge returns an age in whole seconds as one word, such as "1m30s", or ">=1m30s" for a lower bound. It is
-// empty if nothing is known, as with an older node.
+// empty if nothing is known.
 func FormatAge(ms int64, exact bool) string {
 	age := time.Duration(ms/1000) * time.Second
 	switch {

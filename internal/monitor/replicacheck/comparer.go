@@ -60,16 +60,11 @@ func NewComparer(log *slog.Logger) *Comparer {
 	return &Comparer{log: log, reports: map[Member]Report{}, verdicts: map[Member]comparison{}}
 }
 
-// Learn records a node's answer for the next round. report is nil if the node runs an older release. Its verdict is then
-// dropped, because no later comparison could revise it.
-func (c *Comparer) Learn(node string, report *Report) {
+// Learn records a node's answer for the next round.
+func (c *Comparer) Learn(node string, report Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if report == nil {
-		maps.DeleteFunc(c.verdicts, func(peer Member, _ comparison) bool { return peer.Node == node })
-		return
-	}
-	c.reports[Member{node, report.Incarnation}] = *report
+	c.reports[Member{node, report.Incarnation}] = report
 }
 
 // Result returns the result of the last round.

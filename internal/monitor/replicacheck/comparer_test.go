@@ -16,7 +16,7 @@ func samples(text string) (list []Sample) {
 	return list
 }
 
-// step is one round on n1. A peer's text is its samples, or "down", "older", "removed" or "replaced".
+// step is one round on n1. A peer's text is its samples, or "down", "removed" or "replaced".
 type step struct {
 	n1, n2, n3 string
 
@@ -39,14 +39,13 @@ func TestComparer(t *testing.T) {
 		"all differ":                  {{"1a", "1b", "1c", "n1 | n2 | n3", 0, "last_agreement=none"}},
 		"a peer lags":                 {{"1a 2b 3c", "3c 4d", "1a", "", 1, "replicas agree"}},
 		"an intact peer is down":      {agreement, {"2b", "2b", "down", "", 1, ""}},
-		"never compared":              {{"2b", "1x 3y", "down", "", 0, ""}, {"2b", "2b", "older", "", 0, ""}},
+		"never compared":              {{"2b", "1x 3y", "down", "", 0, ""}, {"2b", "2b", "down", "", 0, ""}},
 		"alone":                       {{"1a", "removed", "removed", "", 0, ""}},
 
-		"a differing peer is down":       {agreement, difference, stands("7g", "7g", "down")},
-		"a differing peer restarts":      {agreement, difference, stands("1a 2b", "2b", ""), stands("1a 2b", "2b", "1a")},
-		"a differing peer is removed":    {agreement, difference, {"3c", "3c", "removed", "", 3, "replicas agree"}},
-		"a differing peer is replaced":   {agreement, difference, {"2b", "2b", "replaced", "", 1, unknown}},
-		"a differing peer is downgraded": {agreement, difference, {"2b", "2b", "older", "", 1, unknown}},
+		"a differing peer is down":     {agreement, difference, stands("7g", "7g", "down")},
+		"a differing peer restarts":    {agreement, difference, stands("1a 2b", "2b", ""), stands("1a 2b", "2b", "1a")},
+		"a differing peer is removed":  {agreement, difference, {"3c", "3c", "removed", "", 3, "replicas agree"}},
+		"a differing peer is replaced": {agreement, difference, {"2b", "2b", "replaced", "", 1, unknown}},
 		"an earlier agreement forms no group": {
 			agreement,
 			{"1a 2x", "1a 2b", "1a", "n1 | n2; not compared: n3", 1, "replicas differ"},
@@ -79,13 +78,11 @@ func (s step) run(c *Comparer) {
 		case "removed":
 			continue
 		case "down":
-		case "older":
-			c.Learn(node, nil)
 		case "replaced":
-			c.Learn(node, &Report{Incarnation: "first", Samples: samples("2x")}) // a late answer
+			c.Learn(node, Report{Incarnation: "first", Samples: samples("2x")}) // a late answer
 			peer.Incarnation = "second"
 		default:
-			c.Learn(node, &Report{Incarnation: "first", Samples: samples(text)})
+			c.Learn(node, Report{Incarnation: "first", Samples: samples(text)})
 		}
 		round.Peers = append(round.Peers, peer)
 	}

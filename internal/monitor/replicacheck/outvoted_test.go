@@ -29,7 +29,7 @@ func playRound(c *Comparer, text string) {
 		}
 		if trait != "down" {
 			report.Samples = samples(hashes)
-			c.Learn(peer.Node, &report)
+			c.Learn(peer.Node, report)
 		}
 
 		round.Peers = append(round.Peers, peer)

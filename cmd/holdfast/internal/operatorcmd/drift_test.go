@@ -120,8 +120,6 @@ func TestGrantPauseIsReported(t *testing.T) {
 		shows("/", "Grants are paused</h2>")
 		shows("/metrics", "\nholdfast_grant_pause_remaining_seconds 29.")
 
-		// n3 answers like a release without the setting.
-		c.Nodes[2].Parts().Cluster.OnRelay(c.Nodes[2].Parts().Admin.Relayed)
 		time.Sleep(2 * drift.Interval)
 		operator{t: t, c: c}.at(n1).exits(0, "status --expect-voters 3",
 			`warning: node n1 grants no new locks until 2026-06-01T00:00:40Z .* in 19s by its clock`,
