@@ -119,7 +119,7 @@ func TestConfigurationIsChecked(t *testing.T) {
 			t.Errorf("%v, want %q", err, text)
 		}
 	}
-	if got := strings.Join(Possible(good.StopCmd), " "); got != "stop-leader rolling-restart" {
+	if got := strings.Join(good.Possible(), " "); got != "stop-leader rolling-restart" {
 		t.Errorf("scenarios for a stop command without {signal}: %s", got)
 	}
 }

@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-// Possible returns the names of the scenarios that can run with a stop command.
-func Possible(stopCmd string) []string { return (&Config{StopCmd: stopCmd}).Possible() }
-
 // Possible returns the names of the scenarios that the commands and the mode allow.
 func (c *Config) Possible() (names []string) {
 	for _, s := range scenarios {

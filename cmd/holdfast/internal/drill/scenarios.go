@@ -74,7 +74,8 @@ func Scenarios() (names []string, about map[string]string) {
 	for _, s := range scenarios {
 		about[s.name] = s.about
 	}
-	return Possible("{signal}"), about
+	withSignals := Config{StopCmd: "{signal}"}
+	return withSignals.Possible(), about
 }
 
 // onNode causes a fault on one node, lets the cluster run without it, and reverts the fault.
