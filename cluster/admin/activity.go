@@ -63,12 +63,12 @@ func withSlot(r *http.Request, slots chan struct{}, f func() error) error {
 	}
 }
 
-// withFrontEnd calls f with the front end, unless that does not respond. One such call runs at a time.
-func (h *handler) withFrontEnd(r *http.Request, f func(Clients)) error {
+// withFrontEnd calls f, which reads the front end, unless that does not respond. One such call runs at a time.
+func (h *handler) withFrontEnd(r *http.Request, f func()) error {
 	return withSlot(r, h.inspecting, func() error {
 		err := h.cfg.Clients.Alive(aliveTimeout)
 		if err == nil {
-			f(h.cfg.Clients)
+			f()
 		}
 		return err
 	})
@@ -163,10 +163,10 @@ func (h *handler) listWaiters(r *http.Request, q listQuery) (list activity.Waite
 		return list, err
 	}
 
-	err = h.withFrontEnd(r, func(c Clients) {
+	err = h.withFrontEnd(r, func() {
 		list.Source = h.source()
 		selected := func(key string) bool { return q.matches(key) && visible(key) }
-		list.Waiters, list.Total = c.Queues(selected, q.offset, q.limit)
+		list.Waiters, list.Total = h.cfg.Clients.Queues(selected, q.offset, q.limit)
 		list.Truncated = list.Total > q.offset+q.limit
 	})
 	return list, err
@@ -178,9 +178,9 @@ func (h *handler) listContention(r *http.Request, q listQuery) (list activity.Co
 		return list, err
 	}
 
-	err = h.withFrontEnd(r, func(c Clients) {
+	err = h.withFrontEnd(r, func() {
 		excluded := func(k activity.ContendedKey) bool { return !q.matches(k.Key) || !visible(k.Key) }
-		keys := slices.DeleteFunc(c.Contention(), excluded)
+		keys := slices.DeleteFunc(h.cfg.Clients.Contention(), excluded)
 		list = activity.ContentionList{
 			Source:   h.source(),
 			WindowMS: activity.ContentionWindow.Milliseconds(),
@@ -202,8 +202,8 @@ func (h *handler) listClients(r *http.Request, q listQuery) (list activity.Clien
 
 	who, _ := h.identify(r)
 	everyKey := visible("") // only the empty prefix matches it
-	err = h.withFrontEnd(r, func(c Clients) {
-		all := append(c.ClientActivity(), h.grantsByClient()...)
+	err = h.withFrontEnd(r, func() {
+		all := append(h.cfg.Clients.ClientActivity(), h.grantsByClient()...)
 		all = slices.DeleteFunc(all, func(c activity.Client) bool { return !everyKey && c.Identity != who })
 		all = activity.Group(all, groupings[q.by])
 		list = activity.ClientList{

@@ -54,6 +54,14 @@ func newMonitoredMember(member *cluster.Node, cfg *Config, sessions func() int) 
 	return m
 }
 
+// start measures and polls in the background until ctx ends.
+func (m *monitoredMember) start(ctx context.Context, cfg *Config) {
+	go m.monitor.Run(ctx)
+	go m.Ages.Run(ctx)
+	go m.replicas.sampler.Run(ctx)
+	go m.advisor.watchDisk(ctx, cfg)
+}
+
 // Drift implements admin.Monitor.
 func (m *monitoredMember) Drift() drift.Report { return m.monitor.Report() }
 

@@ -21,7 +21,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/httpapi"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
-	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 	"github.com/holdfast-lock/holdfast/internal/monitor/replicacheck"
 )
@@ -63,15 +62,12 @@ type Node struct {
 	Admin    *admin.Server
 	HTTP     *httpapi.Server
 
-	cfg      Config
-	drift    *drift.Monitor
-	ages     *holds.Ages
-	advisor  *advisor
-	replicas *replicaWatch
-	failed   chan error
-	stopping atomic.Bool     // from here on, a listener that ends is no failure
-	ctx      context.Context // ends when the node has stopped
-	cancel   context.CancelFunc
+	cfg       Config
+	monitored *monitoredMember
+	failed    chan error
+	stopping  atomic.Bool     // from here on, a listener that ends is no failure
+	ctx       context.Context // ends when the node has stopped
+	cancel    context.CancelFunc
 }
 
 // Open opens the data directory and the peer port. The node sends and answers nothing until Start.
@@ -84,10 +80,7 @@ func Open(cfg Config) (*Node, error) {
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	monitored := newMonitoredMember(member, &n.cfg, func() int { return n.FrontEnd.Stats().Sessions })
 	n.FrontEnd = frontend.New(cfg.FrontEnd, member.Table(), monitored)
-	n.ages = monitored.Ages
-	n.drift = monitored.monitor
-	n.advisor = monitored.advisor
-	n.replicas = monitored.replicas
+	n.monitored = monitored
 	web := cfg.Admin
 	web.Node = member
 	web.Monitor = monitored
@@ -100,7 +93,7 @@ func Open(cfg Config) (*Node, error) {
 	web.Issuers = secure.Issuers{Peer: cfg.Cluster.PeerTLS, Client: cfg.FrontEnd.TLS}
 	web.PlainSecrets = cfg.FrontEnd.PlainSecrets
 	web.Registry.MustRegister(&prefixCollector{
-		prefixes: cfg.Prefixes, table: member.Table(), ages: n.ages, frontEnd: n.FrontEnd, ready: member.Ready,
+		prefixes: cfg.Prefixes, table: member.Table(), ages: monitored.Ages, frontEnd: n.FrontEnd, ready: member.Ready,
 	})
 	n.HTTP = httpapi.New(httpapi.Config{
 		Node: member, Clients: n.FrontEnd, Limits: cfg.FrontEnd, Addr: cfg.Cluster.AdvertiseHTTPAddr, Registry: web.Registry,
@@ -120,10 +113,7 @@ func (n *Node) Start(ln Listeners) error {
 	if files := n.cfg.Admin.Files; files != nil {
 		go files.Run(n.ctx)
 	}
-	go n.drift.Run(n.ctx)
-	go n.ages.Run(n.ctx)
-	go n.replicas.sampler.Run(n.ctx)
-	go n.advisor.watchDisk(n.ctx, &n.cfg)
+	n.monitored.start(n.ctx, &n.cfg)
 	n.serve(n.FrontEnd.Serve, ln.Client)
 	n.serve(n.Admin.Serve, ln.Admin)
 	n.serve(n.HTTP.Serve, ln.HTTP)
@@ -161,7 +151,7 @@ func (n *Node) fail(err error) {
 }
 
 // Replicas returns the result of the node's last comparison with the other members.
-func (n *Node) Replicas() replicacheck.Result { return n.replicas.comparer.Result() }
+func (n *Node) Replicas() replicacheck.Result { return n.monitored.Replicas() }
 
 // Failed delivers an error when the storage, the state machine or a listener has failed. A process must then
 // exit; any other caller calls Kill.
