@@ -173,7 +173,8 @@ type result struct {
 func (h *handler) execute(ctx context.Context, cmd command) result {
 	f := h.changes()[cmd.Path]
 	if f == nil {
-		return result{http.StatusNotFound, adminapi.ErrorBody{Error: "unknown change " + printable(cmd.Path) + ": the leader's version does not support it"}}
+		text := "unknown change " + printable(cmd.Path) + ": the leader's version does not support it"
+		return result{http.StatusNotFound, adminapi.ErrorBody{Error: text}}
 	}
 
 	done, err := f(ctx, cmd)

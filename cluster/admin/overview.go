@@ -62,7 +62,10 @@ func (h *handler) members(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) newMembers(r cluster.Roster) adminapi.Members {
 	s := h.cfg.Node.Status()
-	res := adminapi.Members{Node: s.NodeID, Leader: s.LeaderID, CommitIndex: r.CommitIndex, Members: []adminapi.MemberState{}, Asking: []adminapi.PendingJoiner{}}
+	res := adminapi.Members{
+		Node: s.NodeID, Leader: s.LeaderID, CommitIndex: r.CommitIndex,
+		Members: []adminapi.MemberState{}, Asking: []adminapi.PendingJoiner{},
+	}
 	for _, m := range r.Members {
 		state := adminapi.MemberState{
 			Member:  adminapi.Member{Node: m.NodeID, Incarnation: m.Incarnation, PeerAddr: m.PeerAddr, Voter: m.Voter},
@@ -104,6 +107,10 @@ func (h *handler) newOverview(r *http.Request) adminapi.Overview {
 	o.Health = withProblems(o.Health, o.Status.Problems)
 	o.Health = withAdvisories(o.Health, o.Status.Advisories)
 	return o
+}
+
+func newHealth(level, title, text string) adminapi.Health {
+	return adminapi.Health{Level: level, Title: title, Text: text}
 }
 
 // assessHealth counts the voters that could take over. known has what the voters report beyond the list of members.
@@ -152,22 +159,22 @@ func assessHealth(o adminapi.Overview, known quorum.View) adminapi.Health {
 
 	switch {
 	case o.Status.Role == string(cluster.RoleRemoved):
-		return adminapi.Health{Level: "bad", Title: "This node was removed", Text: "It serves no clients. Stop it, or add it again on a member: holdfast member add " + o.Status.Node}
+		return newHealth("bad", "This node was removed", "It serves no clients. Stop it, or add it again on a member: holdfast member add "+o.Status.Node)
 	case o.Status.Role == string(cluster.RoleSuperseded):
-		return adminapi.Health{Level: "bad", Title: "This node is superseded", Text: "It neither votes nor grants locks."}
+		return newHealth("bad", "This node is superseded", "It neither votes nor grants locks.")
 	case voters == 0:
-		return adminapi.Health{Level: "warn", Title: "No cluster yet", Text: "This node is waiting for " + o.Status.Waiting}
+		return newHealth("warn", "No cluster yet", "This node is waiting for "+o.Status.Waiting)
 	case reachable < needed:
-		return adminapi.Health{Level: "bad", Title: "No quorum visible from this node", Text: fmt.Sprintf("%s%s sees %d of %d voters, and a quorum is %d. The other nodes may still have a quorum: check their status pages before you start a recovery. "+
-			"Without a quorum, locks are neither granted nor revoked.", detail, o.Status.Node, reachable, voters, needed)}
+		return newHealth("bad", "No quorum visible from this node", fmt.Sprintf("%s%s sees %d of %d voters, and a quorum is %d. The other nodes may still have a quorum: check their status pages before you start a recovery. "+
+			"Without a quorum, locks are neither granted nor revoked.", detail, o.Status.Node, reachable, voters, needed))
 	case o.Status.Leader.Node == "":
-		return adminapi.Health{Level: "bad", Title: "No leader", Text: "An election is in progress."}
+		return newHealth("bad", "No leader", "An election is in progress.")
 	case voters == 1:
-		return adminapi.Health{Level: "ok", Title: title, Text: "It is the only voter: the cluster stops if it fails."}
+		return newHealth("ok", title, "It is the only voter: the cluster stops if it fails.")
 	case tolerated <= 0:
-		return adminapi.Health{Level: "warn", Title: title, Text: detail + "If one more node fails, the cluster stops."}
+		return newHealth("warn", title, detail+"If one more node fails, the cluster stops.")
 	case len(problems) > 0:
-		return adminapi.Health{Level: "warn", Title: title, Text: fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "more node failure"))}
+		return newHealth("warn", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "more node failure")))
 	}
-	return adminapi.Health{Level: "ok", Title: title, Text: fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "node failure"))}
+	return newHealth("ok", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural.Count(tolerated, "node failure")))
 }

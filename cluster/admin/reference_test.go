@@ -84,7 +84,8 @@ func TestJSONFieldsAreDocumented(t *testing.T) {
 			}
 		}
 	}
-	for _, body := range []any{adminapi.Overview{}, adminapi.LockList{}, adminapi.Digest{}, adminapi.Change{}, adminapi.Changed{}, adminapi.ErrorBody{}, drift.Report{}, activity.Scope{},
+	for _, body := range []any{adminapi.Overview{}, adminapi.LockList{}, adminapi.Digest{}, adminapi.Change{},
+		adminapi.Changed{}, adminapi.ErrorBody{}, drift.Report{}, activity.Scope{},
 		history.List{}, activity.WaiterList{}, activity.ClientList{}, activity.ContentionList{}, adminapi.Quorum{}} {
 		walk(reflect.TypeOf(body))
 	}
