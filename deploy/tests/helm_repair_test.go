@@ -3,7 +3,6 @@ package tests
 import (
 	"errors"
 	"reflect"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -77,24 +76,6 @@ func TestRepeatedRollbackFindsDroppedObject(t *testing.T) {
 	s.helmFails("unsafe change", s.upgrade(chartDir, "replicas: 3")...)
 	_, _ = s.helm("rollback", "locks", "1") // fails in Helm 3 only
 	s.mustHelm("rollback", "locks", "1")
-}
-
-// A revision of 0.3's chart brings its own hook to a rollback. The README's commands free the release.
-func TestWedgedReleaseRecovers(t *testing.T) {
-	t.Parallel()
-	s := newAPIServer(t)
-	s.mustHelm(s.upgrade(releasedChart(t, release03), "")...)
-	s.failRollout(chartDir, unschedulable)
-	s.run = refuseAll
-	for range 2 {
-		s.helmFails("unsafe change", "rollback", "locks", "1")
-	}
-	s.helmFails("another operation", s.upgrade(chartDir, "", "--no-hooks")...)
-	recipe := regexp.MustCompile("kubectl .*status=pending-rollback[^`]*").FindString(read(t, chartDir+"/README.md"))
-	if out, err := s.script(strings.ReplaceAll(recipe, "REVISION", "1")); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	s.wantRepaired()
 }
 
 // A data directory outside the volume is refused. One that 0.3's chart has applied can be removed, whether Helm

@@ -47,7 +47,7 @@ groups:
       - alert: HoldfastNoSpareNode
         # With a bare quorum, the next failure stops the cluster. Only ready nodes supply the voter count,
         # because a removed node that is still running reports an outdated configuration. The nodes' own count
-        # also covers disks and the links between followers; releases up to 0.3 do not report it.
+        # also covers disks and the links between followers.
         expr: |
           (
             sum by (job) (holdfast_ready) <= floor(max by (job) (holdfast_members{suffrage="voter"} and on (job, instance) holdfast_ready == 1) / 2) + 1
