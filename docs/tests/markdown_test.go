@@ -82,6 +82,8 @@ func matches(pattern, text string) (groups []string) {
 	return groups
 }
 
+const declaredAnchor = `<a name="([^"]+)">`
+
 // anchors returns the anchors that GitHub generates for a page's headings, and those that the page declares.
 func anchors(page string) (all []string) {
 	punctuation := regexp.MustCompile(`[^\pL\pN _-]`)
@@ -95,7 +97,7 @@ func anchors(page string) (all []string) {
 		}
 		all = append(all, anchor)
 	}
-	return append(all, matches(`<a name="([^"]+)">`, page)...)
+	return append(all, matches(declaredAnchor, page)...)
 }
 
 // links returns the targets of a page's relative links.

@@ -10,15 +10,38 @@ import (
 
 const releasedLinksFile = "docs/tests/testdata/released-links.txt"
 
-// TestReleasedLinksResolve checks the pages and anchors that releases refer to. Their alert rules and manifests stay
-// in use after the manual has changed, so never remove a line from the list.
+// TestReleasedLinksResolve checks the pages and anchors that the last release refers to. Its alert rules, messages and
+// manifests stay in use after the manual has changed.
 func TestReleasedLinksResolve(t *testing.T) {
 	for _, link := range releasedLinks(t) {
 		page, anchor, _ := strings.Cut(link, "#")
 		if !exists(page) {
-			t.Errorf("a release links to %s: keep that page, with a link to the new place", link)
+			t.Errorf("the last release links to %s: keep that page, with a link to the new place", link)
 		} else if anchor != "" && !slices.Contains(anchors(read(t, page)), anchor) {
-			t.Errorf("a release links to %s: keep that heading, or add <a name=%q></a>", link, anchor)
+			t.Errorf("the last release links to %s: keep that heading, or add <a name=%q></a>", link, anchor)
+		}
+	}
+}
+
+// TestAnchorsAreUsed keeps the anchors of moved sections from outliving the release that linked to them.
+func TestAnchorsAreUsed(t *testing.T) {
+	pages := files(t, ".md")
+	used := releasedLinks(t)
+	for _, page := range pages {
+		for _, link := range links(read(t, page)) {
+			if strings.HasPrefix(link, "#") {
+				used = append(used, page+link)
+			} else {
+				used = append(used, path.Join(path.Dir(page), link))
+			}
+		}
+	}
+
+	for _, page := range pages {
+		for _, anchor := range matches(declaredAnchor, read(t, page)) {
+			if !slices.Contains(used, page+"#"+anchor) {
+				t.Errorf("%s: neither a page nor the last release links to the anchor %q: delete it", page, anchor)
+			}
 		}
 	}
 }
