@@ -66,8 +66,8 @@ def test_jeopardy_begins_with_an_overdue_renewal_and_ends_with_its_answer() -> N
     world, changes = World(), []
     call = world.acquire(lease=15)
     world.reply("A", 7, 0)
-    lease, = call.leases
-    lease.jeopardy.on_change = lambda: changes.append(lease.jeopardy.cause is not None)
+    renewer, = call.renewers
+    renewer.jeopardy.on_change = lambda: changes.append(renewer.jeopardy.cause is not None)
     world.advance(5.9)
     assert not changes
     world.advance(3)
@@ -80,8 +80,8 @@ def test_jeopardy_begins_with_an_overdue_renewal_and_ends_with_its_answer() -> N
 def test_several_keys_are_in_jeopardy_once(cluster: Cluster, key: str) -> None:
     events: list[tuple[object, ...]] = []
     with Client(cluster.endpoints, hooks=recording(events)) as client, client.lock_all([key, key + "/2"]) as lock:
-        for lease in lock._call.leases:
-            lock._call.network.post(lambda lease=lease: lease.jeopardy.enter(holdfast.Unavailable("overdue")))
+        for renewer in lock._call.renewers:
+            lock._call.network.post(lambda each=renewer: each.jeopardy.enter(holdfast.Unavailable("overdue")))
         lock.renew()
         until(lambda: ("safe", lock) in events)
     assert [e[0] for e in events if e[1] is lock] == ["jeopardy", "safe"]

@@ -68,4 +68,4 @@ def test_a_release_leaves_no_timer_behind() -> None:
     leader, (lease,) = enter_block(1, at_most=7 * 86400)
     lease.discard(used=True)
     leader.serve(0.1)
-    assert lease.maximum.task.done and not lease.failure()
+    assert lease.maximum_timer.done and not lease.failure()

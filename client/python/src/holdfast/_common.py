@@ -170,15 +170,15 @@ class Call(Acquire):
 
         def changed() -> None:
             nonlocal in_jeopardy
-            causes = [lease.jeopardy.cause for lease in self.leases if lease.jeopardy.cause]
+            causes = [renewer.jeopardy.cause for renewer in self.renewers if renewer.jeopardy.cause]
             if causes and not in_jeopardy:
                 network.notify(network.hooks.jeopardy, subject(), causes[0])
             elif in_jeopardy and not causes:
                 network.notify(network.hooks.safe, subject())
             in_jeopardy = bool(causes)
 
-        for lease in self.leases:
-            lease.jeopardy.on_change = changed
+        for renewer in self.renewers:
+            renewer.jeopardy.on_change = changed
         changed()  # a renewal may be overdue already
 
     def expiring(self) -> bool:
@@ -266,10 +266,10 @@ class BaseLock:
         self.check()
 
         def steps() -> Steps[None]:
-            for each in self._call.leases:
-                until = each.engine.now() + TRANSPORT_TIMEOUT
+            for renewer in self._call.renewers:
+                until = self._call.engine.now() + TRANSPORT_TIMEOUT
                 try:
-                    yield from each.renewer.renew(length or each.renewer.length, until)
+                    yield from renewer.renew(length or renewer.lease.renewal_length, until)
                 except LockLost:
                     self._call.mark_told()
                     raise
@@ -431,7 +431,7 @@ def release_token(engine: Engine, key: str, token: int | str, delay: Duration) -
     grant = Grant(engine, options.key(key), options.token(token), engine.generation)
 
     def steps() -> Steps[None]:
-        held_here = [each for each in engine.leases if each.grant.token == grant.token and each.grant.key == grant.key]
+        held_here = [each for each in engine.leases if each.has_token(grant.key, grant.token)]
         for lease in held_here:
             lease.lose("it was released by its token")  # or its holder would keep working
         yield from grant.release(hold_until)

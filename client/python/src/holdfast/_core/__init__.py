@@ -18,11 +18,11 @@ A job is the block or function that runs under a lock. Concepts and rules have t
     background_releases  releases that got no reply in time
     engine               retries and closing
     grant                the requests that renew and release a token
-    lease                whether a lock is held, and how it ends
-    renewer              its renewals, and its minimum hold
-    maximum              its maximum hold
-    jeopardy             reports of overdue renewals
     still_renewed        warnings about a job that does not stop
+    lease                whether a lock is held, and how it ends
+    maximum              its maximum hold
+    jeopardy             reports of its overdue renewals
+    renewer              its renewals, and its minimum hold
     acquire              the acquire and its new attempts
     orphans              the search for grants to indeterminate attempts
     holders              listing and watching

@@ -10,9 +10,10 @@ from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
 from .grant import Grant
 from .lease import Group, Lease
-from .maximum import MaximumHold
+from .maximum import start_maximum_hold
 from .options import Spec
 from .orphans import Orphans
+from .renewer import Renewer
 from .scheduler import Steps, Task
 from .session import Request, Session, new_owner, refusal
 from .sessions import RECENT_CALL
@@ -45,6 +46,7 @@ class Acquire:
         self.enclosing: dict[bytes, dict[int, int]] = {}  # by key, the tokens and owners of parent processes
         self.group = Group()
         self.leases = self.group.leases
+        self.renewers: list[Renewer] = []  # one for each lease
         self.current_key = keys[0]  # the latest that the call has asked for
         self.task = Task(self._run())
         self.delivered = False
@@ -62,12 +64,14 @@ class Acquire:
                 self.current_key = key
                 lease = yield from self._acquire(key)
 
+                renewer = Renewer(lease)
+                self.renewers.append(renewer)
                 self.leases.append(lease)
                 lease.listeners.append(partial(engine.cancel, self.task))  # its loss ends the wait for the other keys
-                lease.hold()
+                lease.hold(renewer.task)
 
             self._start_holding()
-            if any(lease.renewer.minimum_waiter for lease in self.leases):
+            if any(renewer.minimum_waiter for renewer in self.renewers):
                 yield from self._await_minimum()
         except Error as error:
             lost = self.failure()
@@ -84,16 +88,17 @@ class Acquire:
         spec = self.spec
         last = self.leases[-1]
         now = self.engine.now()
-        for lease in self.leases:
-            lease.renewer.renews = spec.renew
+        for renewer in self.renewers:
+            lease = renewer.lease
+            lease.renews = spec.renew
             lease.hold_until = now + spec.at_least
             if spec.at_most:
-                lease.maximum = MaximumHold(lease, now + spec.at_most)
+                start_maximum_hold(lease, now + spec.at_most)
 
             # The first lease of the last key covers the minimum. An earlier key's is shorter, or partly used.
-            stale = not spec.renew and lease.renewer.renewed_at < last.renewer.renewed_at - STALE_AFTER
+            stale = not spec.renew and lease.renewed_at < last.renewed_at - STALE_AFTER
             if lease is not last and (spec.at_least or stale):
-                lease.renewer.request_minimum()
+                renewer.request_minimum()
 
     def _await_minimum(self) -> Steps[None]:
         """Give the cluster a moment to record the minimum hold.
@@ -105,14 +110,14 @@ class Acquire:
         deliver_by = min(self.deadline, *(lease.valid_until for lease in self.leases))
         until = now + min((deliver_by - now) / 2, TRANSPORT_TIMEOUT)
 
-        while any(lease.renewer.minimum_waiter for lease in self.leases) and engine.now() < until:
+        while any(renewer.minimum_waiter for renewer in self.renewers) and engine.now() < until:
             yield until
             if self.task.cancelled:
                 raise engine.interruption()
-            for lease in self.leases:
-                refused = lease.renewer.minimum_refusal
+            for renewer in self.renewers:
+                refused = renewer.minimum_refusal
                 if refused:
-                    refused.args = (f"{self._name(lease.grant.key)}: at_least: {refused}",)
+                    refused.args = (f"{self._name(renewer.lease.grant.key)}: at_least: {refused}",)
                     raise refused
 
     def failure(self) -> LockLost | None:

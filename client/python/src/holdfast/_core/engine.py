@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from logging import DEBUG, ERROR, WARNING
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ..errors import Cancelled, Closed, Error, Indeterminate, NotHeld, Unavailable, Unsupported
 from . import wire
@@ -13,9 +13,6 @@ from .connector import Connector
 from .options import Config
 from .scheduler import Scheduler, Steps, Task
 from .session import Network, Request, Session, new_owner, refusal
-
-if TYPE_CHECKING:
-    from .lease import Lease
 
 TRANSPORT_TIMEOUT = 5.0  # for finding the leader and getting its reply, besides any wait for a key
 MAX_ATTEMPT_TIMEOUT = 1.0  # before a request that the server answers at once is sent again
@@ -43,15 +40,40 @@ class Outcome:
     retried: bool  # another attempt may have been executed
 
 
+class HeldGroup(Protocol):
+    """What closing needs to know about the code that holds a lease. See lease.Group."""
+
+    job: object
+    campaigning: bool
+
+
+class HeldLease(Protocol):
+    """What the engine needs to end a lease. See lease.Lease."""
+
+    valid_until: float
+    release_sent: bool
+
+    @property
+    def group(self) -> HeldGroup: ...
+
+    def has_token(self, key: bytes, token: int) -> bool: ...
+
+    def lose(self, reason: str) -> None: ...
+
+    def client_closed(self) -> None: ...
+
+    def discard(self, used: bool = False) -> None: ...
+
+
 class Engine(Scheduler):
     def __init__(self, config: Config, network: Network, now: Callable[[], float]) -> None:
         super().__init__(now)
         self.config = config
         self.connector = Connector(config, self, network, self._renamed)
         self.sessions = self.connector.sessions
-        self.leases: set["Lease"] = set()  # held, or lost but still taken for a block
+        self.leases: set[HeldLease] = set()  # held, or lost but still taken for a block
         self.background_releases = BackgroundReleases(self)
-        self.awaited: list["Lease"] = []  # lost by closing, and to be released when their blocks end
+        self.awaited: list[HeldLease] = []  # lost by closing, and to be released when their blocks end
         self.generation = 0  # counts replaced clusters; a token is valid only within its generation
         self.closing = False
         self.fault: str | None = None  # why the core has stopped running, if it was not closed

@@ -2,17 +2,14 @@
 
 from collections.abc import Callable
 from logging import DEBUG, INFO, WARNING
-from typing import TYPE_CHECKING
 
 from ..errors import Error, Unavailable
+from .lease import Lease
 from .scheduler import Steps
-
-if TYPE_CHECKING:
-    from .lease import Lease
 
 
 class Jeopardy:
-    def __init__(self, lease: "Lease") -> None:
+    def __init__(self, lease: Lease) -> None:
         self._lease = lease
         self.cause: Error | None = None  # None while the lock is safe
         self.on_change: Callable[[], object] | None = None  # called in the core

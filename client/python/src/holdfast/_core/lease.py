@@ -5,14 +5,19 @@ from collections.abc import Callable
 from logging import DEBUG, WARNING
 
 from ..errors import Error, LockLost, NotHeld, Refused
+from . import wire
 from .engine import Engine
 from .grant import Grant
-from .jeopardy import Jeopardy
-from .maximum import MaximumHold
 from .options import Spec
-from .renewer import Renewer, lease_deadline
 from .scheduler import Steps, Task
 from .still_renewed import warn_while_renewed
+
+
+def lease_deadline(start: float, lease: int) -> float:
+    """Return when a lock counts as lost. The margin allows for clock drift and late timers."""
+    max_margin = 0.5 + max(lease - wire.MAX_SECONDS_V1, 0) / 1000
+    margin = min(lease / 10, max_margin)
+    return start + (lease - margin)
 
 
 class Group:
@@ -56,6 +61,7 @@ class Lease:
 
         # The validity, which the holder's thread uses too.
         self.valid_until = lease_deadline(began, length)
+        self.maximum_at = math.inf  # the end of the maximum hold
         self.lost_reason: str | None = None
         self.told_to_stop = False
         self.released = False  # the release was requested
@@ -67,15 +73,16 @@ class Lease:
         self.on_lost_at_release: Callable[[LockLost], object] | None = None
         self._must_report_end = False
 
-        self.renewer = Renewer(self, began)
-        self.jeopardy = Jeopardy(self)
-        self.maximum: MaximumHold | None = None
+        # The background work, which forget cancels.
+        self.renews = True  # every key is renewed until its call has the last one
+        self.renewal_length: int = spec.lease
+        self.renewed_at = began
+        self.maximum_timer: Task[None] | None = None
+        self._renewals: Task[None] | None = None
         self._still_renewed_warning: Task[None] | None = None
 
-    @property
-    def maximum_at(self) -> float:
-        """The end of the maximum hold."""
-        return self.maximum.ends_at if self.maximum else math.inf
+    def has_token(self, key: bytes, token: int) -> bool:
+        return self.grant.token == token and self.grant.key == key
 
     def failure(self) -> LockLost | None:
         """Return why the lease was lost, if it was. This compares the clock, so it needs no timer."""
@@ -85,7 +92,7 @@ class Lease:
                 self.lost_reason = "it belongs to the parent process"
             elif engine.fault:
                 self.lost_reason = engine.fault
-            elif self.maximum and self.maximum.has_ended_lock():
+            elif self._reached_maximum():
                 self.lost_reason = f"it has reached its maximum hold of {self.spec.at_most:.10g} s"
             elif engine.now() >= self.valid_until:
                 self.lost_reason = "its lease was not renewed in time" + engine.expiry_hint
@@ -93,6 +100,10 @@ class Lease:
         if self.lost_reason is None:
             return None
         return LockLost(f"lost the lock on {self.grant.key.decode()!r}: {self.lost_reason}")
+
+    def _reached_maximum(self) -> bool:
+        """Report whether the maximum hold has ended, and the lease had not run out before."""
+        return self.maximum_at <= self.valid_until and self.maximum_at <= self.engine.now()
 
     def is_held(self) -> bool:
         return not self.released and not self.failure()
@@ -111,11 +122,11 @@ class Lease:
         self.failure()  # records a loss that came before the release
         self.released = True
 
-    def hold(self) -> None:
+    def hold(self, renewals: Task[None]) -> None:
         """Register the lease, and start its renewals."""
         self._must_report_end = True
         self.engine.leases.add(self)
-        self.engine.start(self.renewer.task)
+        self._renewals = self.engine.start(renewals)
 
     def lose(self, reason: str) -> None:
         """End a grant that cannot be renewed any more."""
@@ -124,7 +135,8 @@ class Lease:
 
     def client_closed(self) -> None:
         """Lose the lock as in an outage: the grant of a job that still runs goes on being renewed."""
-        self.renewer.task.daemon = True  # closing neither cancels it nor waits for it
+        if self._renewals:
+            self._renewals.daemon = True  # closing neither cancels it nor waits for it
         self.group.unaware = False
         self.signal_loss("the client was closed")
 
@@ -141,22 +153,33 @@ class Lease:
     def _renewed_for_job(self) -> bool:
         """Report whether the renewals outlast a loss, because a job may still be running."""
         may_have_job = bool(self.group.job) or self.group.unaware
-        return may_have_job and self.renewer.renews
+        return may_have_job and self.renews
 
     def warn_while_renewed(self) -> None:
         """Start the warnings about a job that was told to stop. Later calls do nothing."""
         still_renewed = self._renewed_for_job() and self in self.engine.leases
-        if still_renewed and not self._still_renewed_warning:
-            self._still_renewed_warning = self.engine.start(Task(warn_while_renewed(self), daemon=True))
+        if not still_renewed or self._still_renewed_warning:
+            return
+
+        event = "was lost" if self.lost_reason else "signaled `expiring`"
+        warnings = warn_while_renewed(self.grant, event, self.renewal_length, self._renewals_ended)
+        self._still_renewed_warning = self.engine.start(Task(warnings, daemon=True))
+
+    def _renewals_ended(self) -> bool:
+        return self._renewals is None or self._renewals.cancelled or self.released
+
+    def end_renewals(self) -> None:
+        if self._renewals:
+            self.engine.cancel(self._renewals)
 
     def forget(self) -> None:
         """Unregister the lease, and end its renewals and timers."""
         self.engine.leases.discard(self)
-        self.engine.cancel(self.renewer.task)
+        self.end_renewals()
         if self._still_renewed_warning:
             self.engine.cancel(self._still_renewed_warning)
-        if self.maximum:
-            self.engine.cancel(self.maximum.task)
+        if self.maximum_timer:
+            self.engine.cancel(self.maximum_timer)
 
     def _report_end(self) -> None:
         if not self._must_report_end:
@@ -164,7 +187,7 @@ class Lease:
         self._must_report_end = False
 
         if self.lost_reason:
-            unexpected = self.renewer.renews and not self.engine.closing
+            unexpected = self.renews and not self.engine.closing
             self.engine.log(WARNING if unexpected else DEBUG, "%s (token %d)", self.failure(), self.grant.token)
         for listener in self.listeners.copy():  # other threads add and remove listeners
             listener()

@@ -1,37 +1,25 @@
 """The renewals of a lease (PROTOCOL.md, "renew", "renew-after-loss", "renew-until-told" and "minimum-hold")."""
 
 import math
-from typing import TYPE_CHECKING
 
 from ..errors import Error, NotHeld, Refused
-from . import wire
 from .engine import TRANSPORT_TIMEOUT
 from .grant import attempt_timeout_for
+from .jeopardy import Jeopardy
+from .lease import Lease, lease_deadline
 from .scheduler import Steps, Task
-
-if TYPE_CHECKING:
-    from .lease import Lease
 
 MAX_RENEWAL_INTERVAL = 85  # a holder learns only from a renewal that its lock was broken
 HOLDER_POLL = 1.0  # between the checks for a lock that was dropped or told to stop, neither of which wakes a task
 
 
-def lease_deadline(start: float, lease: int) -> float:
-    """Return when a lock counts as lost. The margin allows for clock drift and late timers."""
-    max_margin = 0.5 + max(lease - wire.MAX_SECONDS_V1, 0) / 1000
-    margin = min(lease / 10, max_margin)
-    return start + (lease - margin)
-
-
 class Renewer:
     """Renews one lease in the background, and signals its loss when it runs out."""
 
-    def __init__(self, lease: "Lease", began: float) -> None:
-        self._lease = lease
+    def __init__(self, lease: Lease) -> None:
+        self.lease = lease
         self._engine = lease.engine
-        self.length: int = lease.spec.lease
-        self.renewed_at = began
-        self.renews = True  # every key is renewed until its call has the last one
+        self.jeopardy = Jeopardy(lease)
         self.minimum_waiter: Task[None] | None = None  # the caller of request_minimum, until that is answered
         self.minimum_refusal: Refused | None = None
         self.task: Task[None] = Task(self._run())
@@ -43,7 +31,7 @@ class Renewer:
 
     def renew(self, length: int, until: float, minimum: int = 0, tolerated_delay: float = 0) -> Steps[None]:
         """Renew with this length from now on. A greater minimum applies to this renewal only."""
-        lease = self._lease
+        lease = self.lease
         asked = max(length, minimum)
         if lease.is_held():
             try:
@@ -57,26 +45,26 @@ class Renewer:
             raise lease.failure() or NotHeld(f"the lock on {lease.grant.key.decode()!r} was released")
 
     def _apply_renewal(self, sent_at: float, length: int, asked: int) -> None:
-        lease = self._lease
+        lease = self.lease
         if lease.failure():  # a reply after the lease deadline does not revive the lock
             return
 
         # The new lease counts from before the request was sent, and never shortens the previous one.
-        self.length = length
-        self.renewed_at = sent_at
+        lease.renewal_length = length
+        lease.renewed_at = sent_at
         lease.valid_until = max(lease.valid_until, lease_deadline(sent_at, asked))
 
         self._engine.wake(self.task)  # the next renewal is due at another time
-        lease.jeopardy.renewed()
+        self.jeopardy.renewed()
 
     def _next_renewal(self) -> float:
-        return self.renewed_at + min(self.length / 3, MAX_RENEWAL_INTERVAL)
+        return self.lease.renewed_at + min(self.lease.renewal_length / 3, MAX_RENEWAL_INTERVAL)
 
     def _run(self) -> Steps[None]:
-        lease = self._lease
+        lease = self.lease
         while not self.task.cancelled and lease.is_held():
             now = self._engine.now()
-            renew_at = self._next_renewal() if self.renews else math.inf
+            renew_at = self._next_renewal() if lease.renews else math.inf
             if now >= renew_at or self.minimum_waiter:
                 yield from self._renew_in_background()
                 continue
@@ -92,28 +80,28 @@ class Renewer:
 
     def _renew_in_background(self) -> Steps[None]:
         engine = self._engine
-        lease = self._lease
-        attempt_timeout = attempt_timeout_for(self.length)
+        lease = self.lease
+        attempt_timeout = attempt_timeout_for(lease.renewal_length)
         tolerated_delay = engine.sessions.tolerated_delay(lease.valid_until - engine.now())
         overdue_after = max(attempt_timeout, tolerated_delay)
-        overdue_timer = engine.start(Task(lease.jeopardy.enter_after(overdue_after), daemon=True))
+        overdue_timer = engine.start(Task(self.jeopardy.enter_after(overdue_after), daemon=True))
 
         try:
             if self.minimum_waiter:
                 yield from self._renew_for_minimum(self.minimum_waiter)
             else:
-                yield from self.renew(self.length, lease.valid_until, tolerated_delay=tolerated_delay)
+                yield from self.renew(lease.renewal_length, lease.valid_until, tolerated_delay=tolerated_delay)
         except Error as error:
-            lease.jeopardy.enter(error)
+            self.jeopardy.enter(error)
             # A refusal comes at once, so pause before the next renewal.
             yield from engine.sleep(min(engine.now() + attempt_timeout, lease.valid_until))
         engine.cancel(overdue_timer)
 
     def _renew_for_minimum(self, waiter: Task[None]) -> Steps[None]:
-        lease = self._lease
+        lease = self.lease
         left = min(lease.hold_until - self._engine.now(), lease.spec.at_least)
         try:
-            yield from self.renew(self.length, lease.valid_until, minimum=math.ceil(max(left, 0)))
+            yield from self.renew(lease.renewal_length, lease.valid_until, minimum=math.ceil(max(left, 0)))
         except Refused as error:  # asking again and again would lose the lock
             self.minimum_refusal = error
 
@@ -123,7 +111,7 @@ class Renewer:
     def _renew_after_loss(self) -> Steps[None]:
         """Keep others out while the job still runs, after an outage or a close. The lock stays lost."""
         engine = self._engine
-        lease = self._lease
+        lease = self.lease
         while not lease.released and not self.task.cancelled and engine.now() < lease.maximum_at:
             if engine.now() < self._next_renewal():
                 yield self._next_renewal()
@@ -131,8 +119,8 @@ class Renewer:
 
             until = min(engine.now() + TRANSPORT_TIMEOUT, lease.maximum_at)
             try:
-                self.renewed_at = yield from lease.grant.keep(self.length, until)
+                lease.renewed_at = yield from lease.grant.keep(lease.renewal_length, until)
             except NotHeld:
                 lease.forget()
             except Error:
-                yield from engine.sleep(min(engine.now() + self.length / 6, until))
+                yield from engine.sleep(min(engine.now() + lease.renewal_length / 6, until))
