@@ -1,4 +1,5 @@
-import type { Session } from "./session";
+import type { Address } from "./address";
+import type { Term } from "./term";
 import { now } from "./time";
 import type { Reply, Request } from "./wire";
 
@@ -7,6 +8,17 @@ export type Build = (time: number) => Request | undefined;
 
 /** A reply, or its absence: "unsent" was definitely not executed, and "unknown" may have been. */
 export type Outcome = Reply | { op: "unsent" } | { op: "unknown"; cause: Error };
+
+/** What the sender of a request needs of the Session that carries it. */
+interface ExchangeSession {
+  readonly route: { readonly address: Address };
+  readonly generation: number;
+  readonly term: Term;
+  readonly error?: Error;
+  refusalCode?: number;
+  cancel(exchange: Exchange): void;
+  close(cause: Error): void;
+}
 
 /** One request on one session. */
 export class Exchange {
@@ -21,7 +33,7 @@ export class Exchange {
   #resolve?: (outcome: Outcome) => void;
 
   /** An owner of 0 is replaced by a fresh one when the request is written. */
-  constructor(readonly session: Session, readonly build: Build, public owner: bigint) {
+  constructor(readonly session: ExchangeSession, readonly build: Build, public owner: bigint) {
     this.settled = new Promise((resolve) => {
       this.#resolve = resolve;
     });

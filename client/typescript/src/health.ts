@@ -4,9 +4,10 @@
 // early. Closing makes the session's acquires indeterminate, so it needs evidence that another node leads, or
 // DEAD_TIMEOUT_MS. See the rules unresponsive, slow-leader and evidence in wire/PROTOCOL.md.
 
+import type { Address } from "./address";
 import type { Exchange } from "./exchange";
-import type { Session } from "./session";
 import { supersedes } from "./term";
+import type { Term } from "./term";
 import { at, now } from "./time";
 import type { Cancel } from "./time";
 import { waitsForKey } from "./wire";
@@ -22,6 +23,20 @@ const LEGACY_PING_TIMEOUT_MS = 750;
 const REPLACED_TIMEOUT_MS = 1250;
 /** How long a ping may stay unanswered in any case. */
 const DEAD_TIMEOUT_MS = 5000;
+
+/** What the health check needs of its Session, and of the latest one with a leader. */
+interface CheckedSession {
+  readonly route: { readonly address: Address; readonly ip: string };
+  readonly term: Term;
+  readonly promoted: boolean;
+  readonly usable: boolean;
+  readonly calls: readonly Exchange[];
+  readonly health: Health;
+  readonly supervisor?: { readonly latest?: CheckedSession; readonly idleSilenceMs: number };
+  ping(): void;
+  suspect(): void;
+  close(cause: Error): void;
+}
 
 export class Health {
   /** Of the hello or a recent ping, whichever was slower. */
@@ -39,7 +54,7 @@ export class Health {
   #cancelTimer?: Cancel;
 
   /** `pending` is the session's own map of the requests that are written and unanswered. */
-  constructor(private readonly session: Session, private readonly pending: ReadonlyMap<bigint, Exchange>) {}
+  constructor(private readonly session: CheckedSession, private readonly pending: ReadonlyMap<bigint, Exchange>) {}
 
   /** Whether nothing has been read since the latest ping. */
   get pingUnanswered(): boolean {
