@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import shutil
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -51,17 +52,14 @@ def test_errors_name_their_variable(secured: dict[str, str], name: str, value: s
         Client.from_env({**secured, f"HOLDFAST_{name}": value})
 
 
-@pytest.mark.parametrize("memfd", [True, False])
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_files_as_editors_save_them(secured: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
-                                    encoding: str, newline: str, memfd: bool) -> None:
+                                    encoding: str, newline: str) -> None:
     async def ping() -> None:
         async with aio.Client.from_env(variables):
             pass
 
-    if not memfd:
-        monkeypatch.delattr("os.memfd_create", raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
     variables = dict(secured)
     for name in "HOLDFAST_TLS_CA", "HOLDFAST_TLS_CERT", "HOLDFAST_TLS_KEY":
@@ -70,14 +68,37 @@ def test_files_as_editors_save_them(secured: dict[str, str], tmp_path: Path, mon
     asyncio.run(ping())
 
 
-@pytest.mark.parametrize("encoding, comments", [("utf-16", 0), ("utf-8", 20000), ("utf-8-sig", 20000)])
-def test_one_file_with_certificate_and_key_needs_no_memfd(
-        secured: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, encoding: str, comments: int) -> None:
-    """With the comments, the file is larger than a pipe."""
-    monkeypatch.delattr("os.memfd_create", raising=False)
+def test_concatenated_files_have_a_byte_order_mark_each(secured: dict[str, str], tmp_path: Path) -> None:
+    pair = tmp_path / "pair.pem"
+    pair.write_bytes(b"".join(Path(secured[f"HOLDFAST_TLS_{name}"]).read_text().encode("utf-8-sig")
+                              for name in ("CERT", "KEY")))
+    with Client.from_env({**secured, "HOLDFAST_TLS_CERT": str(pair), "HOLDFAST_TLS_KEY": str(pair)}) as client:
+        client.ping()
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "latin-1"])
+@pytest.mark.parametrize("name", ["SECRET_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY"])
+def test_other_encodings_are_refused(secured: dict[str, str], tmp_path: Path, name: str, encoding: str) -> None:
+    file = tmp_path / "file"
+    file.write_text("é" if encoding == "latin-1" else "ASCII", encoding)
+    with pytest.raises(ValueError, match=f"HOLDFAST_{name}: {file} .*save it as UTF-8"):
+        Client.from_env({**secured, f"HOLDFAST_{name}": str(file)})
+
+
+@pytest.mark.parametrize("name, command", [("TLS_CA", "x509"), ("TLS_CERT", "x509"), ("TLS_KEY", "pkey")])
+def test_der_is_refused_with_its_conversion(secured: dict[str, str], tmp_path: Path, name: str, command: str) -> None:
+    der = tmp_path / "der"
+    subprocess.run(["openssl", command, "-in", secured[f"HOLDFAST_{name}"], "-outform", "DER", "-out", der], check=True)
+    with pytest.raises(ValueError, match=f"HOLDFAST_{name}: {der} is not PEM.*openssl {command}"):
+        Client.from_env({**secured, f"HOLDFAST_{name}": str(der)})
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_one_file_with_certificate_and_key_may_be_larger_than_a_pipe(secured: dict[str, str], tmp_path: Path,
+                                                                     encoding: str) -> None:
     pair = tmp_path / "pair.pem"
     text = Path(secured["HOLDFAST_TLS_CERT"]).read_text() + Path(secured["HOLDFAST_TLS_KEY"]).read_text()
-    pair.write_text(text + "# a comment\n" * comments, encoding, newline="\r\n")
+    pair.write_text(text + "# a comment\n" * 20000, encoding, newline="\r\n")
     with Client.from_env({**secured, "HOLDFAST_TLS_CERT": str(pair), "HOLDFAST_TLS_KEY": str(pair)}) as client:
         client.ping()
 
@@ -105,7 +126,7 @@ def test_the_secret_is_read_for_each_connection(tmp_path: Path) -> None:
         client = Client.from_env({"HOLDFAST_ENDPOINTS": node.endpoints[0], "HOLDFAST_SECRET_FILE": str(secret)})
         with pytest.raises(holdfast.Refused, match="code 10"):
             client.ping()
-        secret.write_text(" hf_right\r\n", "utf-16")
+        secret.write_text(" hf_right\r\n", "utf-8-sig")
         with client:
             secret.unlink()
             reconnect(client)

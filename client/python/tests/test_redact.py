@@ -1,4 +1,4 @@
-"""Errors about settings omit secrets, and name the format of a DER file."""
+"""Errors about settings omit secrets."""
 
 from pathlib import Path
 
@@ -7,7 +7,6 @@ import pytest
 from holdfast import Client
 
 SECRET = "hf_SECRET-_" + "a" * 35
-DER_SAMPLES = Path(__file__).parents[3] / "internal/textfile/testdata/der.txt"
 
 
 def variables(name: str, value: str) -> dict[str, str]:
@@ -53,14 +52,3 @@ def test_passwords_in_endpoints(inside: str) -> None:
     assert "'...@b:1,c'" in complaint("ENDPOINTS", endpoints)
     with pytest.raises(ValueError, match=r"^endpoint '\.\.\.@b:1,c'"):
         Client(endpoints.split(","))
-
-
-def test_der_is_named(tmp_path: Path) -> None:
-    file = tmp_path / "file"
-    for line in DER_SAMPLES.read_text().splitlines()[1:]:
-        start, command, *_ = line.split()
-        file.write_bytes(bytes.fromhex(start))
-
-        message = complaint("TLS_CA", str(file))
-        assert str(file) in message
-        assert ("must be a PEM file" if command == "none" else f"openssl {command} -inform DER") in message

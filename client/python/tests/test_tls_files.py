@@ -65,12 +65,8 @@ def test_an_unusable_file_causes_one_warning_each_time(client: Client, tmp_path:
     assert ["last valid" in message and str(path) in message for message in caplog.messages] == [True, True]
 
 
-@pytest.mark.parametrize("memfd", [True, False])
 def test_a_new_ca_replaces_the_old_one_beside_a_kept_key_pair(
-        client: Client, secured: dict[str, str], foreign: Path, tmp_path: Path, memfd: bool,
-        monkeypatch: pytest.MonkeyPatch) -> None:
-    if not memfd:
-        monkeypatch.delattr("os.memfd_create", raising=False)
+        client: Client, secured: dict[str, str], foreign: Path, tmp_path: Path) -> None:
     shutil.copy(foreign / "app.pem", tmp_path)  # renewed without its key
     reconnect(client)
     shutil.copy(foreign / "ca.pem", tmp_path)

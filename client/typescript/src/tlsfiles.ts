@@ -11,9 +11,11 @@ import { readText } from "./textfile";
 const BEGIN = "-----BEGIN";
 /** Also matches a block without its END line, which then fails to parse. */
 const CERTIFICATE_BLOCK = /^-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*(-----END [A-Z0-9 ]*CERTIFICATE-----)?/gm;
+const NOT_PEM = "is not PEM text; save it as UTF-8 or, if it is DER, convert it with "
+  + '"openssl x509 -inform DER -in FILE -out COPY" (for a key, "openssl pkey")';
 
 function readPem(file: string): string {
-  const pem = readText(file);
+  const pem = readText(file, NOT_PEM);
   if (!pem.includes(BEGIN)) throw new Error(`${file} is not a PEM file`);
   return pem;
 }

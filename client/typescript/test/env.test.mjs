@@ -1,7 +1,7 @@
 // Clients from the environment. security.test.mjs connects them with TLS and a secret.
 
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -26,17 +26,24 @@ test("options take precedence, unless they are undefined", () => {
   assert.deepEqual(readEnv(env, given), { endpoints: "a", options: { ...given, clusterName: "prod" }, credentials: {} });
 });
 
-test("a secret is read again, in any encoding, and outlasts its file", () => {
+test("a secret is read again, without its byte-order mark, and outlasts its file", () => {
   const file = join(home, "secret");
   writeFileSync(file, "first\n");
   const { secret } = readEnv(variables({ SECRET_FILE: "~/secret" }), {}).credentials;
-  const encodings = [(text) => text, (text) => Buffer.from(text, "utf16le"), (text) => Buffer.from(text, "utf16le").swap16()];
-  for (const [i, encode] of encodings.entries()) {
-    writeFileSync(file, encode(`\ufeffsecret${i}\r\n`));
-    assert.equal(secret(), `secret${i}`);
-  }
+  writeFileSync(file, "\ufeffsecond\r\n");
+  assert.equal(secret(), "second");
   rmSync(file);
-  assert.equal(secret(), "secret2");
+  assert.equal(secret(), "second");
+});
+
+test("a file that is not UTF-8 is refused", () => {
+  const file = join(home, "encoded");
+  const utf16 = ["\ufeffASCII", "ASCII"].flatMap((text) => [Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]);
+  for (const bytes of [...utf16, Buffer.from("é", "latin1")]) {
+    writeFileSync(file, bytes);
+    refuses({ SECRET_FILE: file }, `${file} is not UTF-8 text; save it as UTF-8`);
+    refuses({ TLS_CA: file }, `${file} is not PEM text; save it as UTF-8`);
+  }
 });
 
 test("an error names its variable", () => {
@@ -98,16 +105,5 @@ test("an error omits a password in the endpoints", () => {
     const list = `a,tcp://user:SECRET-${inside}SECRET-@b:1,c`;
     refuses({ ENDPOINTS: list }, '"...@b:1,c"');
     assert.throws(() => new Client(list.split(",")), { message: /^"\.\.\.@b:1,c"/ });
-  }
-});
-
-test("an error says how to convert DER", () => {
-  const samples = readFileSync(new URL("../../../internal/textfile/testdata/der.txt", import.meta.url), "utf8");
-  const file = join(home, "binary");
-  for (const line of samples.trim().split("\n").slice(1)) {
-    const [start, command] = line.split(" ");
-    writeFileSync(file, start, "hex");
-    const advised = ({ message }) => /binary is .* "openssl (\w+) -inform DER/.exec(message)?.[1] ?? "none";
-    assert.throws(() => readEnv(variables({ TLS_CA: file }), {}), (error) => advised(error) === command, line);
   }
 });

@@ -1,7 +1,7 @@
 // The rule last-valid-files, against a scripted leader with mutual TLS.
 
 import assert from "node:assert/strict";
-import { createPrivateKey, generateKeyPairSync } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -122,6 +122,20 @@ describe("a client does not start, and names the file,", () => {
       return assert.rejects(start(t, { [file]: content }), { name: "RefusedError", message: new RegExp(`client-\\w+/${file}\\b`) });
     });
   }
+});
+
+test("the refusal of DER names the conversion", async (t) => {
+  const cert = new X509Certificate(alice.cert).raw;
+  const key = createPrivateKey(alice.key).export({ type: "pkcs8", format: "der" });
+  for (const [file, der] of Object.entries({ ca: cert, cert, key })) {
+    await assert.rejects(start(t, { [file]: der }), { message: new RegExp(`/${file} is not PEM.*openssl x509 -inform DER.*openssl pkey`) });
+  }
+});
+
+test("files may have CRLF, and a byte-order mark before each part", async (t) => {
+  const saved = (...pems) => pems.map((pem) => `\ufeff${pem.replaceAll("\n", "\r\n")}`).join("");
+  const { reconnect } = await start(t, { ca: saved(otherRoot.cert, root.cert), cert: saved(bob.cert), key: saved(bob.key) });
+  assert.equal(await reconnect(), "bob");
 });
 
 test("a client warns once for each episode", async (t) => {

@@ -13,7 +13,7 @@ from typing import Any, TypedDict
 from ._core import options
 from ._core.options import Duration
 from ._hooks import Hooks
-from ._textfile import absolute_path, blame, plain_text, read_file
+from ._textfile import absolute_path, blame, read_text
 from ._tls import TLS, TLSFiles
 
 _UNITS = {name: seconds for names, seconds in [
@@ -97,7 +97,7 @@ class SecretFile:
 
     def _load(self) -> bytes:
         with blame("HOLDFAST_SECRET_FILE"):
-            secret = plain_text(read_file(self._path)).strip()
+            secret = read_text(self._path).strip()
             if not secret:
                 raise ValueError(f"{self._path} is empty")
             if b"\n" in secret or len(secret) > 255:

@@ -38,13 +38,14 @@ def read_file(path: str) -> bytes:
     return data
 
 
-def plain_text(data: bytes) -> bytes:
-    """Undo what editors on Windows do to a text file: UTF-16, byte-order marks and CRLF."""
-    # Without a byte-order mark, UTF-16 shows in the zero bytes of its first two ASCII characters.
-    if re.match(rb"\xff\xfe|([\x01-\x7f]\0){2}", data):
-        data = data.decode("utf-16-le").encode()
-    elif re.match(rb"\xfe\xff|(\0[\x01-\x7f]){2}", data):
-        data = data.decode("utf-16-be").encode()
+def read_text(path: str, if_binary: str = "is not UTF-8 text; save it as UTF-8") -> bytes:
+    """Return the UTF-8 of a text file, with LF and without byte-order marks."""
+    try:
+        text = read_file(path).decode()
+    except UnicodeDecodeError:
+        raise ValueError(f"{path} {if_binary}") from None
+    if "\0" in text:  # UTF-16 without a byte-order mark passes for UTF-8
+        raise ValueError(f"{path} {if_binary}")
 
-    data = re.sub(rb"\r\n?", b"\n", data)
-    return re.sub(rb"(?m)^\xef\xbb\xbf", b"", data)  # on any line, because files may have been concatenated
+    text = re.sub(r"\r\n?", "\n", text)
+    return re.sub(r"(?m)^\ufeff", "", text).encode()  # on any line, because files may have been concatenated

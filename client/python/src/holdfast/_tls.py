@@ -10,17 +10,14 @@ from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from ._runtime import process, real_lock
-from ._textfile import blame, plain_text, read_file
+from ._textfile import blame, read_file, read_text
 
 _CA = "HOLDFAST_TLS_CA"
 _CERT = "HOLDFAST_TLS_CERT"
 _KEY = "HOLDFAST_TLS_KEY"
 _PEM_BEGIN = b"-----BEGIN "
-
-# These match the start of a file, in hexadecimal.
-_DER_SEQUENCE = "30([0-7].|81..|82....)"  # the tag and the length
-_DER_CERTIFICATE = re.compile(_DER_SEQUENCE * 2 + "(a003|02)")  # its version or, in version 1, its serial number
-_DER_KEY = re.compile(_DER_SEQUENCE + "02010[01]")  # the version 0 or 1 of PKCS #1, PKCS #8 or SEC 1
+_NOT_PEM = ('is not PEM text; save it as UTF-8 or, if it is DER, convert it with '
+            '"openssl x509 -inform DER -in FILE -out COPY" (for a key, "openssl pkey")')
 
 Texts = dict[str, bytes]  # the contents of files, by variable
 
@@ -55,7 +52,7 @@ class _Part:
         texts = {}
         for variable, path in self._paths.items():
             with blame(variable):
-                text = _read_pem(path)
+                text = read_text(path, if_binary=_NOT_PEM)
                 # The complete blocks of a partly written bundle would load, but must not replace a whole one.
                 was_whole = variable in self.last_valid and not _is_cut_off(self.last_valid[variable])
                 if was_whole and _is_cut_off(text):
@@ -150,15 +147,6 @@ class TLSFiles:
                 context.load_cert_chain(cert, key, password=lambda: b"")  # or OpenSSL would ask on the terminal
 
 
-def _read_pem(path: str) -> bytes:
-    data = read_file(path)
-    for pattern, kind, command in (_DER_CERTIFICATE, "certificate", "x509"), (_DER_KEY, "private key", "pkey"):
-        if pattern.match(data[:16].hex()):
-            raise ValueError(f"{path} is a {kind} in DER format; "
-                             f'make a PEM copy with "openssl {command} -inform DER -in FILE -out COPY"')
-    return plain_text(data)
-
-
 def _default_context(cadata: str | None = None) -> ssl.SSLContext:
     context = ssl.create_default_context(cadata=cadata)
     # Python 3.13 turns this on. It rejects a CA without a key usage, as from "openssl req -x509", which nodes accept.
@@ -181,18 +169,12 @@ def _is_cut_off(pem: bytes) -> bool:
 @contextmanager
 def _as_file(text: bytes, path: str) -> Iterator[str]:
     """Python takes a key only from a path. Where possible, give it a converted or kept text without using a disk."""
-    on_disk = None
     path_will_do = False
     with suppress(OSError, ValueError):
-        on_disk = read_file(path)
         # OpenSSL copes with these two by itself, and a file has no limit on its size, unlike a pipe.
-        path_will_do = text == on_disk.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
+        path_will_do = text == read_file(path).removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
 
-    if text != on_disk and hasattr(os, "memfd_create"):
-        with open(os.memfd_create("holdfast"), "wb", buffering=0) as file:
-            file.write(text)
-            yield f"/proc/self/fd/{file.fileno()}"
-    elif not path_will_do and os.name == "posix":
+    if not path_will_do and os.name == "posix":
         with _as_pipe(text) as pipe:
             yield pipe
     else:
@@ -207,5 +189,5 @@ def _as_pipe(text: bytes) -> Iterator[str]:
             os.set_blocking(write_end, False)  # nothing reads yet, so a full pipe would block for ever
             written = writer.write(text)
         if written != len(text):
-            raise ValueError("they are too large to load from memory; save valid ones as UTF-8")
+            raise ValueError("they are too large to load from memory; save valid ones with LF and no byte-order mark")
         yield f"/dev/fd/{read_end}"

@@ -8,8 +8,6 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
-import java.nio.charset.Charset;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
@@ -25,7 +23,6 @@ import java.security.cert.CertificateFactory;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.ArrayList;
 import java.util.Base64;
-import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Supplier;
@@ -47,6 +44,8 @@ final class Credentials {
     /** A secret may stand in the quotes that "docker --env-file" keeps. A part of a longer name does not count. */
     private static final Pattern GENERATED_SECRET = Pattern.compile("(?<![\\w-])hf_[\\w-]{43}(?![\\w-])");
     private static final String REST_OF_BLOCK = "(?<body>[\\w+/=\\s]+)-----END";
+    private static final String NOT_PEM = "is not PEM text; save it as UTF-8 or, if it is DER, convert it with "
+            + "\"openssl x509 -inform DER -in FILE -out COPY\" (for a key, \"openssl pkey\")";
 
     // The tags of DER.
     private static final int INTEGER = 0x02;
@@ -57,19 +56,31 @@ final class Credentials {
 
     /** A file, and the option or variable that names it. */
     record Source(String setting, Path path) {
-        /** Returns its text, which may have been saved with a byte-order mark or in UTF-16. */
         String read() {
+            return readText("is not UTF-8 text; save it as UTF-8");
+        }
+
+        String readPem() {
+            return readText(NOT_PEM);
+        }
+
+        /** Decodes the file as UTF-8, and drops its byte-order marks. */
+        private String readText(String ifBinary) {
             byte[] data = readBytes();
             if (data.length > MAX_FILE) {
                 throw invalid("is larger than 1 MiB; check the path");
             }
 
+            String text;
             try {
-                String text = charset(data).newDecoder().decode(ByteBuffer.wrap(data)).toString();
-                return text.replace("\ufeff", "");
+                text = UTF_8.newDecoder().decode(ByteBuffer.wrap(data)).toString();
             } catch (CharacterCodingException e) {
-                throw invalid(describeBinary(data));
+                throw invalid(ifBinary);
             }
+            if (text.contains("\0")) { // UTF-16 without a byte-order mark passes for UTF-8
+                throw invalid(ifBinary);
+            }
+            return text.replace("\ufeff", "");
         }
 
         private byte[] readBytes() {
@@ -93,35 +104,6 @@ final class Credentials {
     static boolean mayBeSecret(String value) {
         boolean generatedSecret = GENERATED_SECRET.matcher(value).find();
         return generatedSecret || value.contains("-----BEGIN") || value.getBytes(UTF_8).length > MAX_QUOTED_PATH;
-    }
-
-    /** Says what a file that is not text has instead, and how to convert it. */
-    private static String describeBinary(byte[] data) {
-        String start = HexFormat.of().formatHex(data, 0, Math.min(data.length, 16));
-        String sequence = "30([0-7].|81..|82....)"; // the tag and the length
-        String advice = "is a %s in DER format; make a PEM copy with \"openssl %s -inform DER -in FILE -out COPY\"";
-
-        if (start.matches(sequence + sequence + "(a003|02).*")) { // the version or, in version 1, the serial number
-            return advice.formatted("certificate", "x509");
-        }
-        if (start.matches(sequence + "02010[01].*")) { // the version 0 or 1 of PKCS #1, PKCS #8 or SEC 1
-            return advice.formatted("private key", "pkey");
-        }
-        return "is not text; save it as UTF-8";
-    }
-
-    /** Recognizes UTF-16 by its byte-order mark, or by the zero byte of an ASCII character. */
-    private static Charset charset(byte[] data) {
-        if (data.length < 2) {
-            return UTF_8;
-        }
-
-        boolean littleEndian = data[0] == (byte) 0xff || data[1] == 0;
-        boolean bigEndian = data[0] == (byte) 0xfe || data[0] == 0;
-        if (littleEndian) {
-            return StandardCharsets.UTF_16LE;
-        }
-        return bigEndian ? StandardCharsets.UTF_16BE : UTF_8;
     }
 
     /** Returns a supplier that reads the file each time, so that the secret can be rotated. */
@@ -182,6 +164,7 @@ final class Credentials {
         return Pattern.compile("(?m)^-----BEGIN CERTIFICATE-----(?!" + REST_OF_BLOCK + ")").matcher(pem).find();
     }
 
+    /** Parses each block alone. CertificateFactory.generateCertificates fails on a file that also has the key. */
     private static Certificate[] certificates(Source file, String pem) {
         var certificates = new ArrayList<Certificate>();
         try {

@@ -62,7 +62,7 @@ final class TlsFiles {
         }
 
         var bundle = new PemFile(ca);
-        return new LastValid<>(() -> List.of(ca.read()),
+        return new LastValid<>(() -> List.of(ca.readPem()),
                 texts -> bundle.parse(texts.get(0), pem -> Credentials.trust(ca, pem)));
     }
 
@@ -73,7 +73,7 @@ final class TlsFiles {
         }
 
         var chain = new PemFile(certificate);
-        return new LastValid<>(() -> List.of(certificate.read(), key.read()),
+        return new LastValid<>(() -> List.of(certificate.readPem(), key.readPem()),
                 texts -> chain.parse(texts.get(0), pem -> Credentials.keyPair(certificate, pem, key, texts.get(1))));
     }
 

@@ -9,7 +9,6 @@ import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.MessageDigest;
@@ -91,6 +90,28 @@ class SecurityTest {
         }
     }
 
+    @Test
+    void oneFileWorksForAllSettingsWithAByteOrderMarkBeforeEachPart() throws Exception {
+        var text = new StringBuilder();
+        for (String name : List.of("dev.pem", "dev-key.pem", "ca.pem")) {
+            text.append('\ufeff').append(Files.readString(dir.resolve(name)).replace("\n", "\r\n"));
+        }
+        String all = Files.writeString(dir.resolve("all.pem"), text).toString();
+        try (var client = with("TLS_CA", all, "TLS_CERT", all, "TLS_KEY", all).connect()) {
+            client.lock("dev/all").close();
+        }
+    }
+
+    @Test
+    void theRefusalOfDerNamesTheConversion() throws Exception {
+        for (var setting : Map.of("TLS_CA", "ca.pem", "TLS_CERT", "dev.pem", "TLS_KEY", "dev-key.pem").entrySet()) {
+            String base64 = Files.readString(dir.resolve(setting.getValue())).replaceAll("-----.*-----", "");
+            Path der = Files.write(dir.resolve("file.der"), Base64.getMimeDecoder().decode(base64));
+            Node.fails(IllegalArgumentException.class, "openssl x509 -inform DER",
+                    with(setting.getKey(), der.toString())::build);
+        }
+    }
+
     /** Java 17 has the provider SunEC in the module jdk.crypto.ec, which jlink adds only on request. */
     @Test
     void aRuntimeWithoutEllipticCurvesIsNamedAsTheCause() throws Exception {
@@ -145,7 +166,7 @@ class SecurityTest {
         try (var client = with("SECRET_FILE", file.toString()).build()) {
             var refusal = Node.fails(RefusedException.class, "code 10", () -> client.lock("billing/b"));
             assertFalse(refusal.getMessage().contains("hf_wrong"));
-            Files.writeString(file, "\ufeff" + secret + "\r\n", StandardCharsets.UTF_16LE);
+            Files.writeString(file, "\ufeff" + secret + "\r\n");
             client.lock("billing/b").close();
         }
         try (var client = with("SECRET_FILE", file.toString()).build()) {

@@ -1,18 +1,21 @@
 package io.github.holdfastlock;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_16;
+import static java.nio.charset.StandardCharsets.UTF_16BE;
+import static java.nio.charset.StandardCharsets.UTF_16LE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Errors about settings omit secrets, and name the format of a DER file. */
+/** Errors about settings omit secrets, and say how to convert a file that is not text. */
 class SettingErrorsTest {
     private static final String SECRET = "hf_SECRET-_" + "a".repeat(35);
 
@@ -64,14 +67,12 @@ class SettingErrorsTest {
     }
 
     @Test
-    void derIsNamed() throws IOException {
-        List<String> lines = Files.readAllLines(Node.PROJECT.resolve("../../internal/textfile/testdata/der.txt"));
-        for (String line : lines.subList(1, lines.size())) {
-            String[] fields = line.split(" ");
-            Path file = Files.write(dir.resolve("file"), HexFormat.of().parseHex(fields[0]));
-            String command = fields[1];
-            String advice = "none".equals(command) ? "is not text" : "openssl " + command + " -inform DER";
-            refuses(advice, builder().tls(file));
+    void aFileThatIsNotUtf8IsRefused() throws IOException {
+        for (byte[] bytes : List.of("\ufeffASCII".getBytes(UTF_16LE), "ASCII".getBytes(UTF_16),
+                "ASCII".getBytes(UTF_16LE), "ASCII".getBytes(UTF_16BE), "\u00e9".getBytes(ISO_8859_1))) {
+            Path file = Files.write(dir.resolve("file"), bytes);
+            refuses("is not UTF-8 text; save it as UTF-8", builder().secretFile(file));
+            refuses("is not PEM text; save it as UTF-8", builder().tls(file));
         }
     }
 }
