@@ -1,7 +1,6 @@
 """The rule last-valid-files, and which CA files are accepted."""
 
 import pickle
-import re
 import shutil
 import ssl
 import subprocess
@@ -107,11 +106,6 @@ def test_a_bundle_that_is_cut_off_from_the_start_is_accepted(variables: dict[str
 
 def test_a_pickle_contains_no_key(client: Client) -> None:
     assert b"PRIVATE KEY" not in pickle.dumps(client)
-
-
-def test_a_pickle_names_no_module_that_earlier_releases_lack(client: Client) -> None:
-    modules = set(re.findall(rb"(?m)choldfast\.(\S+)$", pickle.dumps(client, protocol=0)))
-    assert modules - {b"_threads", b"_hooks"} == {b"_settings"}
 
 
 def issue_in(directory: Path, name: str, *flags: str) -> None:

@@ -67,8 +67,6 @@ class _Part:
 class TLSFiles:
     """The PEM files of a TLS context, which is built again when they change. Safe for concurrent use."""
 
-    __module__ = "holdfast._settings"  # pickles name the module, and earlier releases have the class there
-
     def __init__(self, ca: str, cert: str = "", key: str = "") -> None:
         if not ca:
             raise ValueError(f'{_CA} is not set: a client certificate also needs a CA file, or "system"')
@@ -92,7 +90,7 @@ class TLSFiles:
 
     def __getstate__(self) -> dict[str, Any]:
         """A copy reads the files for itself, because a pickle with the key could end up on a disk."""
-        return {"_paths": self._paths, "_built": None}  # earlier releases need _built to use the pickle
+        return {"_paths": self._paths}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         self._reset(state["_paths"])
