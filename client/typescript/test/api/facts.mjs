@@ -21,8 +21,7 @@ function* declaredFacts(entry) {
   const program = ts.createProgram([entry], { strict: true, types: [], lib: ["lib.es2022.d.ts", "lib.webworker.d.ts"] });
   const checker = program.getTypeChecker();
   const file = program.getSourceFile(entry);
-  // Older compilers, which recorded some releases, have no type argument for Uint8Array.
-  const spell = (type) => checker.typeToString(type, undefined, ts.TypeFormatFlags.NoTruncation).replaceAll("<ArrayBufferLike>", "");
+  const spell = (type) => checker.typeToString(type, undefined, ts.TypeFormatFlags.NoTruncation);
   for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(file))) {
     const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
     const { name } = exported;
