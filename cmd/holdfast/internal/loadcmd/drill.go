@@ -108,7 +108,7 @@ only while automatic restarts are off (systemd: Restart=no).`,
 	t.String(&cfg.dataDir, "data-dir", "dir", "The --data-dir of the \"holdfast dev\" to use, if it was set")
 	t.Duration(&cfg.Allow, "allow", "Extra time added to each scenario's time budgets, for slow disks and networks")
 	t.Duration(&cfg.Patience, "patience", "Maximum time for the cluster to recover before the drill is aborted")
-	t.Bool(&cfg.ExclusiveOnly, "exclusive-only", "Use no semaphores, read/write locks or delayed releases, so that the cluster can still be downgraded to protocol version 1")
+	t.Bool(&cfg.ExclusiveOnly, "exclusive-only", "Use no semaphores, read/write locks or delayed releases")
 	t.String(&cfg.report, "report", "file", "Path of the HTML report; the JSON report gets the same name with .json")
 	shared := settings.New()
 	shared.Endpoints(&cfg.admins, "admin-endpoints",

@@ -41,8 +41,8 @@ credentials, or belong to another cluster or to several.
 LONGEST-LEASE is the longest lease or delayed release granted so far, 255 s at
 least. PROTOCOL-2 says whether --limit, --shared, --value, --at-least and long
 leases are "unavailable" (until every member supports them), "available", or
-"in-use" (so the cluster can no longer be downgraded). HTTP is the address of the
-node's HTTP API for locks, if it has one.
+"in-use" (after their first use). HTTP is the address of the node's HTTP API for
+locks, if it has one.
 
 Warnings name the nodes whose data files are missing or outdated, those at a limit
 on connections, the running peers that a node cannot dial, the files that a node

@@ -13,8 +13,8 @@ import (
 )
 
 const help = `Recover a cluster on Kubernetes after a majority of its volumes is lost for good.
-The command calls kubectl. It works with the chart and with the manifests, and
-needs an image later than release 0.17. A node's name is that of its pod.
+The command calls kubectl. It works with the chart and with the manifests.
+A node's name is that of its pod.
 
 It examines each volume in a temporary pod, and refuses if the cluster has a leader
 or a quorum still has its data. Without --lost and --reverted, it says what it finds.
