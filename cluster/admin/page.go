@@ -93,7 +93,7 @@ type overviewData struct {
 // overviewPage serves the first page. Each page is complete without its script, which only polls it and patches
 // in the differences.
 func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
-	if r.URL.RawQuery != "" { // a link from an earlier release
+	if r.URL.RawQuery != "" { // the documented short form of /locks
 		h.locksPage(w, r)
 		return
 	}

@@ -30,8 +30,7 @@ type Workload struct {
 
 	// Sharers is the number of clients that use protocol version 2. They acquire Semaphores with mixed
 	// limits and ReadWrite keys as readers and writers, and delay some releases. While the cluster does
-	// not support that, they take exclusive locks on the same keys. Once it has granted them any other
-	// lock, it can no longer be downgraded to a release without version 2.
+	// not support that, they take exclusive locks on the same keys.
 	Sharers    int
 	Semaphores []string
 	ReadWrite  []string

@@ -71,8 +71,7 @@ type Host struct {
 	NoGrantsUntil time.Time     `json:"no_grants_until"`
 	MaxLease      time.Duration `json:"max_lease"`
 
-	// These are zero before release 0.13.
-	Rebuilds     bool `json:"rebuilds"`      // only operators with release 0.17 or earlier read it
+	Rebuilds     bool `json:"rebuilds"`      // only operators with release 0.17 read it
 	MemoryBudget int  `json:"memory_budget"` // as installed, or else the default for its memory
 
 	StoresPause  bool   `json:"stores_pause"`  // its program can write and read a data directory with a pause

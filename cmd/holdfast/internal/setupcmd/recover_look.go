@@ -41,7 +41,7 @@ func (s *sshSite) readStatus(n *recovery.Node) {
 	n.Refuses = st.Refused
 }
 
-// comparedFiles are read from each host and compared here, because the report of release 0.10 has no comparison.
+// comparedFiles are read from each host and compared here with those that the recovery would push.
 var comparedFiles = []string{accessFile, caFile, sumsFile}
 
 // reportMarker precedes each of those files and the report, and thus separates them from whatever a login script prints.
