@@ -689,8 +689,6 @@ refused | drill)
 recover)
 	# No check_sources: the command edits cluster.yaml, so it begins with "holdfast setup" in case it was interrupted.
 	need_holdfast
-	holdfast recover-hosts --help 2>/dev/null | grep -q -e --reverted ||
-		fail 69 "recover needs holdfast 0.10 or later on this machine: upgrade it"
 	exec holdfast recover-hosts --dir "$dir" "$@"
 	;;
 on)

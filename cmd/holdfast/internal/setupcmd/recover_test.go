@@ -78,7 +78,6 @@ func TestRecoverChecksItsInputFirst(t *testing.T) {
 	} {
 		s.run(64, "recover-hosts --dir prod "+flags, want)
 	}
-	s.shell(69, script+" recover", "0.10 or later", "")
 }
 
 func TestInstallKeepsARecovery(t *testing.T) {
