@@ -94,15 +94,17 @@ func listensOnLoopback(ctx context.Context, lookup lookupFunc, addr string) bool
 	return err == nil && len(ips) > 0 && !reachable
 }
 
-var insecureInUnit = regexp.MustCompile(`HOLDFAST_INSECURE|--insecure|EnvironmentFiles=\S`)
+// exposureInUnit matches, as a flag or a variable, each setting that checkExposure reads, and a file that may have one.
+var exposureInUnit = regexp.MustCompile(`(?i)(--|HOLDFAST_)(insecure|access.file|(client|peer).tls.ca|(client|http|peer).addr)|EnvironmentFiles=\S`)
 
-// UnitMaySetInsecure reports whether the systemd unit with these properties may give its node --insecure.
-func UnitMaySetInsecure(properties string) bool { return insecureInUnit.MatchString(properties) }
+// FileDecidesExposure reports whether the systemd unit with these properties leaves it to the configuration file which
+// ports are open.
+func FileDecidesExposure(properties string) bool { return !exposureInUnit.MatchString(properties) }
 
 // checkServiceExposure is checkExposure for a node that is not this process. Only its unit can show that nothing but
-// the file sets --insecure.
+// the file has a say.
 func (c *serveConfig) checkServiceExposure(ctx context.Context, properties string) error {
-	if !c.isStartedBy(parseUnit(properties)) || UnitMaySetInsecure(properties) {
+	if !c.isStartedBy(parseUnit(properties)) || !FileDecidesExposure(properties) {
 		return nil
 	}
 	return c.checkExposure(ctx, net.DefaultResolver.LookupIP)

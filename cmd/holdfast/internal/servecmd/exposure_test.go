@@ -128,6 +128,11 @@ func TestExposureOfAService(t *testing.T) {
 		strings.Replace(start, ";", "--insecure ;", 1):     false,
 		strings.Replace(start, "/etc", "/opt", 1):          false,
 		"": false,
+
+		start + "Environment=HOLDFAST_LOG_LEVEL=debug\n":            true,
+		start + "Environment=HOLDFAST_ACCESS_FILE=/etc/rules\n":     false,
+		start + "Environment=HOLDFAST_CLIENT_ADDR=localhost:7420\n": false,
+		strings.Replace(start, ";", "--client-tls-ca ca.pem ;", 1):  false,
 	} {
 		if err := c.checkServiceExposure(t.Context(), properties); (err != nil) != refused {
 			t.Errorf("got %v with the unit %q", err, properties)

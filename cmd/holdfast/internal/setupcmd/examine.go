@@ -48,7 +48,7 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment,EnvironmentFiles,ExecStart").Output()
 			machine, _ := memlimit.Of(os.DirFS("/"))
 			h.MemoryBudget = cmp.Or(h.MemoryBudget, serviceMemoryBudget(string(unit), machine))
-			h.UnitMaySetInsecure = servecmd.UnitMaySetInsecure(string(unit))
+			h.FileDecidesExposure = servecmd.FileDecidesExposure(string(unit))
 			h.noteStartProblem(cmd.Context(), configDir, "its host's "+configFile) // a push keeps the edits in that file
 			h.Clock = time.Now()
 			return json.NewEncoder(env.Out).Encode(h)
@@ -59,13 +59,14 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 // hostReport is the output of "examine-host".
 type hostReport struct {
 	recovery.Host
-	UnitMaySetInsecure bool `json:"unit_may_set_insecure"`
+	// FileDecidesExposure is missing from the report of release 0.17, whose nodes start with any open port.
+	FileDecidesExposure bool `json:"file_decides_exposure"`
 }
 
 // noteStartProblem records why the host's node would refuse the settings in dir, if that is certain. origin names the
 // file in which to correct them.
 func (h *hostReport) noteStartProblem(ctx context.Context, dir, origin string) {
-	if _, incomplete := readSource(dir); incomplete != nil || h.UnitMaySetInsecure {
+	if _, incomplete := readSource(dir); incomplete != nil || !h.FileDecidesExposure {
 		return
 	}
 	if err := servecmd.CheckExposure(ctx, settings.Sources{File: filepath.Join(dir, configFile)}); err != nil {

@@ -122,6 +122,7 @@ func TestRecoveryFindsAnOpenPortBeforeItsPush(t *testing.T) {
 	const dir = "prod/nodes/n1"
 	secure := s.read(dir + "/holdfast.yaml")
 	open := regexp.MustCompile(`(?m)^peer-tls-.*\n`).ReplaceAllString(secure, "")
+	const olderHost = "a report without the unit"
 	for _, c := range []struct {
 		config, unit string
 		refused      bool
@@ -131,10 +132,15 @@ func TestRecoveryFindsAnOpenPortBeforeItsPush(t *testing.T) {
 		{open + "insecure: true\n", "", false},
 		{open, "Environment=HOLDFAST_INSECURE=true\n", false},
 		{open, "EnvironmentFiles=/etc/default/holdfast (ignore_errors=no)\n", false},
+		{open, "Environment=HOLDFAST_PEER_TLS_CA=/etc/pki/ca.pem\n", false},
+		{open, olderHost, false},
 	} {
 		s.check(os.WriteFile(dir+"/holdfast.yaml", []byte(c.config), 0o600))
-		report, err := json.Marshal(hostReport{UnitMaySetInsecure: servecmd.UnitMaySetInsecure(c.unit)})
+		report, err := json.Marshal(hostReport{FileDecidesExposure: servecmd.FileDecidesExposure(c.unit)})
 		s.check(err)
+		if c.unit == olderHost {
+			report = []byte("{}")
+		}
 		n := recovery.Node{ID: "n1"}
 		site := sshSite{ctx: t.Context(), dir: "prod"}
 		s.check(site.readReport(&n, append(bytes.Repeat([]byte(reportMarker+"\n"), len(comparedFiles)+1), report...)))
