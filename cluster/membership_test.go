@@ -231,6 +231,27 @@ func TestRemovalWaitsForASlowVoter(t *testing.T) {
 	}
 }
 
+// The wait for a silent voter, which the quorum does not need, must leave time for the removal.
+func TestRemovalOutlastsASilentVoter(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 5)
+		for _, tn := range c.nodes {
+			tn.cfg.JoinTimeout = 4 * time.Second
+			tn.setHeartbeatTimeout(tn.cfg.JoinTimeout)
+		}
+		c.start().grant("a")
+		lead := c.leader()
+		others := slices.DeleteFunc(c.running(), func(tn *testNode) bool { return tn == lead })
+		silent, leaving := others[0], others[1]
+
+		c.net.Cut(lead.host(), silent.host())
+		if err := lead.n.RemoveMember(t.Context(), leaving.cfg.NodeID); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // A node that lost its disk and moved cannot prove that its old incarnation is gone, so an operator must
 // confirm that.
 func TestReplacedAtAnotherAddress(t *testing.T) {

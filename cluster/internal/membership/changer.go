@@ -279,8 +279,9 @@ func (m *Changer) checkQuorumWithout(ctx context.Context, leaving raft.Server, c
 		expected[peer.ID] = name
 	}
 
-	// A refusal is final, so a voter that is slow but that Raft can rely on gets the time to answer.
-	timeout := min(max(peers.ProbeTimeout, m.cfg.HeartbeatTimeout), m.cfg.JoinTimeout)
+	// A refusal is final, so a voter that is slow but that Raft can rely on gets the time to answer. A dead one uses
+	// all of that time, so half of the step's limit is kept for the removal itself.
+	timeout := max(peers.ProbeTimeout, min(m.cfg.HeartbeatTimeout, m.cfg.JoinTimeout/2))
 	for _, p := range peers.Concurrently(ctx, timeout, ask, m.cfg.Prober.One) {
 		answered := p.Err == nil && p.Resp.Server == expected[p.Peer.ID] // another incarnation does not have its vote
 		if answered && p.Resp.LastIndex+replica.InFlight >= commit {
