@@ -144,10 +144,11 @@ test-seeds: ## the randomized tests with a fresh seed, or with SEED
 
 ##@ Longer tests
 # This is a step of a release. It ignores KUBECONFIG, which a shell may have set to production.
+# The CPU requests of four test clusters do not fit on a machine with two cores.
 test-kubernetes: ## the chart and the manual's procedures, on the cluster in TEST_KUBECONFIG
 	$(if $(TEST_KUBECONFIG),,$(error name the kubeconfig of a test cluster in TEST_KUBECONFIG; see docs/internals/releasing.md))
 	$(MAKE) build
-	cd deploy/tests && $(TEST),kubernetes -v -timeout 90m -parallel 4 -run '^TestLive(Drill|ManifestsWithTLS)?$$' \
+	cd deploy/tests && $(TEST),kubernetes -v -timeout 2h -parallel 2 -run '^TestLive(Drill|ManifestsWithTLS)?$$' \
 		-live.kubeconfig '$(abspath $(TEST_KUBECONFIG))' -live.load '$(LOAD_IMAGE)'
 
 test-long: ## the fault tests at a larger scale, and all of test-processes with the race detector
