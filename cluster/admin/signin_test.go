@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
 func TestSignInAllowsOnlyReads(t *testing.T) {
@@ -51,4 +53,79 @@ func TestSignInAllowsOnlyReads(t *testing.T) {
 		time.Sleep(signInLife)
 		send("GET", "https://node/v1/waiters", "", http.StatusUnauthorized)
 	})
+}
+
+// signInClient sends requests with a cookie of its choice.
+type signInClient struct{ *site }
+
+func (c signInClient) send(method, target, body string, cookie *http.Cookie) *http.Response {
+	r := httptest.NewRequest(method, target, strings.NewReader(body))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	if cookie != nil {
+		r.AddCookie(cookie)
+	}
+	w := httptest.NewRecorder()
+	c.srv.Handler.ServeHTTP(w, r)
+	return w.Result()
+}
+
+func (c signInClient) signIn(secret string, previous *http.Cookie) *http.Cookie {
+	return c.send("POST", "https://node/session", "secret="+secret, previous).Cookies()[0]
+}
+
+func (c signInClient) accepts(cookie *http.Cookie) bool {
+	return c.send("GET", "https://node/v1/locks", "", cookie).StatusCode == http.StatusOK
+}
+
+func TestAnEndedSignInEndsEveryCopyOfItsCookie(t *testing.T) {
+	for name, end := range map[string]func(signInClient, *http.Cookie){
+		"signing out":      func(c signInClient, cookie *http.Cookie) { c.send("POST", "https://node/sign-out", "", cookie) },
+		"signing in again": func(c signInClient, cookie *http.Cookie) { c.signIn("boss", cookie) },
+		"too many sign-ins": func(c signInClient, _ *http.Cookie) {
+			for range maxSignIns - 1 {
+				c.signIn("boss", nil)
+			}
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, otherNode := signInClient{newSite(t)}, signInClient{newSite(t)}
+			c.rules()
+			otherNode.rules()
+			signIn := func(secret string) *http.Cookie {
+				defer time.Sleep(time.Second)
+				return c.signIn(secret, nil)
+			}
+			otherSecret, cookie, otherBrowser := signIn("oncall"), signIn("boss"), signIn("boss")
+			c.send("POST", "https://node/session", "secret=wrong", cookie)
+			if !c.accepts(cookie) || otherNode.accepts(cookie) {
+				t.Fatal("the cookie is not valid on exactly its own node")
+			}
+
+			end(c, cookie)
+			if c.accepts(cookie) {
+				t.Errorf("a copy of the cookie is valid after %s", name)
+			}
+			if !c.accepts(otherBrowser) || !c.accepts(otherSecret) {
+				t.Errorf("%s has ended another sign-in", name)
+			}
+
+			time.Sleep(signInLife)
+			c.signIn("boss", nil)
+			if n := len(c.srv.h.signIns.entries); n != 1 {
+				t.Errorf("%d sign-ins are retained after all but one have expired", n)
+			}
+		})
+	}
+}
+
+func TestPlainSignInNamesTheWayThatWorks(t *testing.T) {
+	s := newSite(t)
+	s.rules()
+	if body := s.get("/sign-in", http.StatusOK); !strings.Contains(body, "--admin-tls-cert") {
+		t.Errorf("on a node without certificates: %s", body)
+	}
+	s.srv.h.cfg.Issuers.Peer = &secure.Port{}
+	if body := s.get("/sign-in", http.StatusOK); !strings.Contains(body, "https://") {
+		t.Errorf("on a port that also speaks HTTPS: %s", body)
+	}
 }
