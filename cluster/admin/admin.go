@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"crypto/cipher"
 	"errors"
 	"fmt"
 	"log"
@@ -138,7 +137,6 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("admin: %w", err)
 	}
 	h.root = h.routes()
-	h.cookies = newCookieCipher()
 
 	conns := connLimit{max: maxConns}
 	errorLog := log.New(&web.ErrorLog{Out: cfg.Logger}, "", 0)
@@ -159,7 +157,8 @@ func New(cfg Config) (*Server, error) {
 type handler struct {
 	cfg        Config
 	root       http.Handler
-	cookies    cipher.AEAD
+	signIns    signInTable
+	pager      lockPager
 	relays     chan struct{} // semaphore of maxRelays: reads that other members serve
 	scan       chan struct{} // semaphore of 1: scans of the lock table
 	large      chan struct{} // semaphore of maxLargeLists: large lock lists being written

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 
 // site is a Server with a fake node, a fake front end and a real lock table.
 type site struct {
-	t       *testing.T
+	t       testing.TB
 	node    *fakeNode
 	clients *fakeClients
 	table   *fsm.Table
@@ -42,7 +42,7 @@ type site struct {
 	index   uint64
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t testing.TB) *site {
 	s := &site{
 		t: t, table: seeded.NewTable(), reg: prometheus.NewRegistry(),
 		node: &fakeNode{status: cluster.Status{

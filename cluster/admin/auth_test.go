@@ -245,7 +245,7 @@ func TestPortWithACA(t *testing.T) {
 }
 
 // clientPort returns a reloader with a certificate for the client port, for the TLS metrics.
-func clientPort(t *testing.T) *secure.Reloader {
+func clientPort(t testing.TB) *secure.Reloader {
 	t.Helper()
 	ca, err := secure.NewCA("test", time.Hour)
 	if err != nil {

@@ -2,8 +2,6 @@ package admin
 
 import (
 	"bytes"
-	"cmp"
-	"container/heap"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -11,7 +9,6 @@ import (
 	"math"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -122,18 +119,6 @@ func writeLockList(w http.ResponseWriter, list adminapi.LockList) {
 	_, _ = io.WriteString(w, "\n  ]\n}\n")
 }
 
-// position is a place in the order of a lock list.
-type position struct {
-	key   string
-	token uint64
-}
-
-func positionOf(g fsm.Grant) position { return position{g.Key, g.Token} }
-
-func (p position) compare(q position) int {
-	return cmp.Or(strings.Compare(p.key, q.key), cmp.Compare(p.token, q.token))
-}
-
 // lockQuery selects one page of grants.
 type lockQuery struct {
 	prefix string
@@ -181,20 +166,26 @@ func (h *handler) scanLocks(r *http.Request, query lockQuery) (list adminapi.Loc
 	if err := checkReplayed(status); err != nil {
 		return list, err
 	}
+	leads := status.Role == cluster.RoleLeader
 
-	view := h.cfg.Locks.Freeze()
-	defer view.Release()
-	grants, total := firstGrants(view, query, h.keyFilter(r))
+	who, _ := h.identify(r)
+	reader := lockReader{identity: who, stranger: h.isStranger(r), prefix: query.prefix}
+	page := h.pager.page(reader, query, func(q lockQuery) lockPage {
+		view := h.cfg.Locks.Freeze()
+		defer view.Release()
+		grants, total := firstGrants(view, q, h.keyFilter(r))
+		return lockPage{grants: grants, total: total, index: view.Index(), clock: view.Clock(), stale: !leads}
+	})
 	list = adminapi.LockList{
-		Node: status.NodeID, Stale: status.Role != cluster.RoleLeader, LeaderAdminAddr: status.LeaderAdminAddr,
-		AppliedIndex: view.Index(), ClusterClockMS: view.Clock().Milliseconds(),
-		Total: total, Truncated: total > len(grants), Locks: make([]adminapi.Lock, 0, len(grants)),
+		Node: status.NodeID, Stale: page.stale || !leads, LeaderAdminAddr: status.LeaderAdminAddr,
+		AppliedIndex: page.index, ClusterClockMS: page.clock.Milliseconds(),
+		Total: page.total, Truncated: page.total > len(page.grants), Locks: make([]adminapi.Lock, 0, len(page.grants)),
 	}
 
-	waiters := h.waiters(grants, list.Stale)
+	waiters := h.waiters(page.grants, list.Stale)
 	mayQuery := h.queryFilter(r)
-	for i, g := range grants {
-		l := h.heldLock(g, view.Clock())
+	for i, g := range page.grants {
+		l := h.heldLock(g, page.clock)
 		if !mayQuery(g.Key) {
 			hideValue(&l)
 		}
@@ -252,48 +243,6 @@ func (h *handler) waiters(grants []fsm.Grant, stale bool) []int {
 		keys[i] = g.Key
 	}
 	return h.cfg.Clients.Waiters(keys)
-}
-
-// firstGrants returns the first q.limit matching grants, and the total number of matches. A grant matches
-// if it has not expired, sorts after q.after, and its key has the prefix and is visible. At most q.limit
-// grants are held in memory.
-func firstGrants(view *fsm.Frozen, q lockQuery, visible func(key string) bool) (grants []fsm.Grant, total int) {
-	var first maxGrantHeap
-	view.Grants(func(g fsm.Grant) bool {
-		inRange := strings.HasPrefix(g.Key, q.prefix) && positionOf(g).compare(q.after) > 0
-		matches := inRange && g.Deadline > view.Clock() && visible(g.Key)
-		if !matches {
-			return true
-		}
-
-		total++
-		switch {
-		case len(first) < q.limit:
-			heap.Push(&first, g)
-		case compareGrants(g, first[0]) < 0:
-			first[0] = g
-			heap.Fix(&first, 0)
-		}
-		return true
-	})
-
-	slices.SortFunc(first, compareGrants)
-	return first, total
-}
-
-func compareGrants(a, b fsm.Grant) int { return positionOf(a).compare(positionOf(b)) }
-
-// maxGrantHeap is a max-heap by position: the top is the grant to evict when an earlier one arrives.
-type maxGrantHeap []fsm.Grant
-
-func (h maxGrantHeap) Len() int           { return len(h) }
-func (h maxGrantHeap) Less(i, j int) bool { return compareGrants(h[i], h[j]) > 0 }
-func (h maxGrantHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *maxGrantHeap) Push(x any)        { *h = append(*h, x.(fsm.Grant)) }
-func (h *maxGrantHeap) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
 }
 
 func ceilMS(d time.Duration) int64 {

@@ -117,6 +117,14 @@ var identityMutants = []mutant{
 	{"strangers read every route", "cluster/admin/auth.go",
 		" || (!e.public && h.isStranger(r))", "",
 		"./cluster/admin", "TestStrangersGetOnlyPublicRoutes"},
+	// A copy of the cookie shows the locks for up to 12 hours more.
+	{"signing out only deletes the cookie", "cluster/admin/signin_table.go",
+		"delete(t.entries, keyOfCookie(cookie))", "",
+		"./cluster/admin", "TestAnEndedSignInEndsEveryCopyOfItsCookie"},
+	// An identity gets the keys that the node has read ahead for another.
+	{"any reader continues a lock list", "cluster/admin/lockscan.go",
+		" && ahead.reader == reader", "",
+		"./cluster/admin", "TestReadAheadServesOnlyItsReaderAndOnlyBriefly"},
 	// A node with --insecure lets any host read another member's locks.
 	{"a relayed read counts as local", "cluster/admin/origin.go",
 		"return read.Local", "return read.Local || true",

@@ -26,7 +26,7 @@ const (
 	// electionTime is how long a wait does without a leader.
 	electionTime = 10 * time.Second
 
-	// Each page costs the leader a scan of its lock table.
+	// Each page can cost the leader a scan of its lock table.
 	maxPages = 4
 	pageRows = 500
 )
