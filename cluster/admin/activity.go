@@ -166,7 +166,7 @@ func (h *handler) listWaiters(r *http.Request, q listQuery) (list activity.Waite
 	err = h.withFrontEnd(r, func() {
 		list.Source = h.source()
 		selected := func(key string) bool { return q.matches(key) && visible(key) }
-		list.Waiters, list.Total = h.cfg.Clients.Queues(selected, q.offset, q.limit)
+		list.Waiters, list.Total = h.cfg.Clients.Queues(q.key, selected, q.offset, q.limit)
 		list.Truncated = list.Total > q.offset+q.limit
 	})
 	return list, err
@@ -180,7 +180,7 @@ func (h *handler) listContention(r *http.Request, q listQuery) (list activity.Co
 
 	err = h.withFrontEnd(r, func() {
 		excluded := func(k activity.ContendedKey) bool { return !q.matches(k.Key) || !visible(k.Key) }
-		keys := slices.DeleteFunc(h.cfg.Clients.Contention(), excluded)
+		keys := slices.DeleteFunc(h.cfg.Clients.Contention(q.key), excluded)
 		list = activity.ContentionList{
 			Source:   h.source(),
 			WindowMS: activity.ContentionWindow.Milliseconds(),

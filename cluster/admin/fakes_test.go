@@ -129,12 +129,12 @@ func (c *fakeClients) Pause(_ context.Context, d time.Duration) error {
 	return nil
 }
 
-func (c *fakeClients) Queues(match func(string) bool, _, _ int) (list []activity.Waiter, total int) {
+func (c *fakeClients) Queues(_ string, match func(string) bool, _, _ int) (list []activity.Waiter, total int) {
 	list = slices.DeleteFunc(slices.Clone(c.queued), func(w activity.Waiter) bool { return !match(w.Key) })
 	return list, len(list)
 }
 
-func (c *fakeClients) Contention() (keys []activity.ContendedKey) {
+func (c *fakeClients) Contention(string) (keys []activity.ContendedKey) {
 	for _, w := range c.queued {
 		keys = append(keys, activity.ContendedKey{Key: w.Key, Waiters: 1, Failed: 4711})
 	}

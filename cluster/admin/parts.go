@@ -57,10 +57,11 @@ type Clients interface {
 	// The following methods wait for the front end, so the server calls Alive first.
 	Waiters(keys []string) []int // number of queued acquires for each key
 	View(hottest int) frontend.View
-	Queues(match func(key string) bool, offset, limit int) (list []activity.Waiter, total int)
-	Contention() []activity.ContendedKey
 	ClientActivity() []activity.Client
 	Tenants() []activity.Tenant
+	// If key is not empty, these two look at that key alone.
+	Queues(key string, match func(key string) bool, offset, limit int) (list []activity.Waiter, total int)
+	Contention(key string) []activity.ContendedKey
 
 	// The following methods fail with frontend.ErrNotLeading unless the node is the leader. by names the operator.
 	Break(ctx context.Context, key string, token uint64, by string) (fsm.Grant, error)

@@ -49,8 +49,18 @@ func (s *session) nameClient() {
 const scanStep = 1024
 
 // scanQueues calls visit, on the sequencer's goroutine, for each key that has waiters. Requests are served between
-// the steps of the scan, so a queue that is created meanwhile may be missed or, rarely, visited twice.
-func (s *Server) scanQueues(visit func(*keyState)) {
+// the steps of the scan, so a queue that is created meanwhile may be missed or, rarely, visited twice. If only
+// is not empty, it looks at that key alone.
+func (s *Server) scanQueues(only string, visit func(*keyState)) {
+	if only != "" {
+		s.do(func() {
+			if k := s.q.keys[only]; k != nil && k.waiters() > 0 {
+				visit(k)
+			}
+		})
+		return
+	}
+
 	// resetTerm assigns s.q.keys, so the field must not be read here. The closure reads it in the first call of next,
 	// which the sequencer makes.
 	next, stop := iter.Pull(func(yield func(*keyState) bool) { maps.Values(s.q.keys)(yield) })
@@ -83,68 +93,21 @@ func (k *keyState) queue(yield func(*waiter) bool) {
 	}
 }
 
-// queueLengths returns the keys that have waiters, in no particular order.
-func (s *Server) queueLengths() (keys []HotKey) {
-	s.scanQueues(func(k *keyState) { keys = append(keys, HotKey{k.key, k.waiters()}) })
+// queueLengths returns the keys that scanQueues visits, in no particular order.
+func (s *Server) queueLengths(only string) (keys []HotKey) {
+	s.scanQueues(only, func(k *keyState) { keys = append(keys, HotKey{k.key, k.waiters()}) })
 	return keys
 }
 
-// Queues returns at most limit waiters of the keys that match, by key and then in queue order, after skipping offset
-// of them. total counts them all.
-func (s *Server) Queues(match func(key string) bool, offset, limit int) (list []activity.Waiter, total int) {
-	keys := slices.DeleteFunc(s.queueLengths(), func(k HotKey) bool { return !match(k.Key) })
-	slices.SortFunc(keys, func(a, b HotKey) int { return strings.Compare(a.Key, b.Key) })
-	keys = slices.CompactFunc(keys, func(a, b HotKey) bool { return a.Key == b.Key }) // the scan may visit a key twice
-	for _, k := range keys {
-		total += k.Waiters
-	}
-
-	// Skip whole queues here, so that the sequencer walks only those that are listed.
-	for len(keys) > 0 && keys[0].Waiters <= offset {
-		offset -= keys[0].Waiters
-		keys = keys[1:]
-	}
-
-	list = []activity.Waiter{} // not nil, which JSON would encode as null
-	s.do(func() {
-		now := time.Now()
-		for i := 0; i < len(keys) && len(list) < limit; i++ {
-			if k := s.q.keys[keys[i].Key]; k != nil { // the queue may have emptied since the scan
-				position := 0
-				for w := range k.queue {
-					position++
-					if position > offset && len(list) < limit {
-						list = append(list, s.q.describe(w, position, now))
-					}
-				}
-			}
-			offset = 0 // it applies to the first queue only
-		}
-	})
-	return list, total
-}
-
-func (q *sequencer) describe(w *waiter, position int, now time.Time) activity.Waiter {
-	waited := q.mono - w.since
-	d := activity.Waiter{
-		Key: w.key.key, Position: position, Identity: w.sess.identity, Label: *w.sess.label.Load(), Addr: w.sess.addr,
-		LeaseMS: w.lease.Milliseconds(), Since: now.Add(-waited).UTC().Truncate(time.Millisecond),
-		WaitedMS: waited.Milliseconds(),
-	}
-	d.Mode, d.Limit = activity.ModeOf(w.limit)
-	if !w.overdue { // an overdue acquire has no time left, although its waitEnd is never
-		d.TimeoutMS = max(w.waitEnd-q.mono, 0).Milliseconds()
-	}
-	return d
-}
-
-// Contention returns the keys that have waiters or were recently contended, most contended first.
-func (s *Server) Contention() []activity.ContendedKey {
+// Contention returns the keys that have waiters or were recently contended, most contended first. If only is not
+// empty, it looks at that key alone.
+func (s *Server) Contention(only string) []activity.ContendedKey {
 	keys := map[string]activity.Waiting{}
 	s.do(func() { keys = s.q.contention.Sum(s.q.mono) })
+	maps.DeleteFunc(keys, func(key string, _ activity.Waiting) bool { return only != "" && key != only })
 
 	// The sums include only waits that have ended, so add those that are in progress.
-	s.scanQueues(func(k *keyState) {
+	s.scanQueues(only, func(k *keyState) {
 		sum := keys[k.key]
 		sum.Waiters = k.waiters()
 		for w := range k.queue {
@@ -159,7 +122,7 @@ func (s *Server) Contention() []activity.ContendedKey {
 // elements, which activity.Group adds up.
 func (s *Server) ClientActivity() []activity.Client {
 	waiters := make(map[*session]int)
-	s.scanQueues(func(k *keyState) {
+	s.scanQueues("", func(k *keyState) {
 		for w := range k.queue {
 			waiters[w.sess]++
 		}
@@ -202,7 +165,7 @@ type expiry struct {
 // View returns the n keys with the most waiters and the recent expiries. It scans every key with waiters, so
 // call it about once a second and share the result.
 func (s *Server) View(n int) (v View) {
-	hot := s.queueLengths()
+	hot := s.queueLengths("")
 	slices.SortFunc(hot, compareHotKeys)
 	v.Hot = append(v.Hot, hot[:min(n, len(hot))]...)
 

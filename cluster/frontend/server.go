@@ -61,6 +61,7 @@ type Server struct {
 	log        *slog.Logger
 	stats      counters
 	clients    activity.Clients
+	queueScan  queueScan
 	audience   audience.Tracker
 	clocks
 	q *sequencer // owned by run

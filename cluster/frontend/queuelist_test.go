@@ -1,0 +1,61 @@
+package frontend
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+func TestOnlyLaterPagesOfWaitersUseAnEarlierScan(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial()
+		owner := uint64(0)
+		enqueue := func(key string, waiters int) {
+			owner++
+			p.send(acquire(owner, key, 0, 10))
+			p.next(wire.OpAcquired, owner)
+			for range waiters {
+				owner++
+				p.send(acquire(owner, key, 5, 1))
+			}
+			p.wantNoReply()
+		}
+		expect := func(key string, offset int, want string) {
+			t.Helper()
+			list, total := b.srv.Queues(key, func(key string) bool { return key != "hidden" }, offset, 2)
+			got := fmt.Sprint(total, ":")
+			for _, w := range list {
+				got += fmt.Sprint(" ", w.Key, w.Position)
+			}
+			if got != want {
+				t.Errorf("key %q, offset %d: %q, want %q", key, offset, got, want)
+			}
+		}
+
+		enqueue("c", 3)
+		enqueue("hidden", 1)
+		enqueue("d", 2)
+		expect("", 0, "5: c1 c2")
+		enqueue("b", 2)
+		expect("", 2, "5: c3 d1")
+		expect("", 4, "5: d2")
+		expect("b", 1, "2: b2")
+		expect("hidden", 0, "0:")
+		expect("free", 0, "0:")
+		expect("", 0, "7: b1 b2")
+
+		all := b.srv.Contention("")
+		if one := b.srv.Contention("c"); len(all) != 4 || len(one) != 1 || one[0] != all[0] {
+			t.Errorf("the contention of c is %+v, and that of all keys %+v", one, all)
+		}
+
+		enqueue("a", 1)
+		time.Sleep(queueScanLife)
+		synctest.Wait()
+		expect("", 2, "8: b2 c1")
+		time.Sleep(10 * time.Second)
+	})
+}
