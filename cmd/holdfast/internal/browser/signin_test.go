@@ -1,12 +1,16 @@
 package browser
 
 import (
+	"crypto/tls"
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
@@ -94,5 +98,63 @@ func TestSignIn(t *testing.T) {
 		if text := b.text("main"); strings.Contains(text, "billing") || strings.Contains(text, "invoices") {
 			t.Errorf("/%s shows another tenant: %s", page, text)
 		}
+	}
+}
+
+// A sign-in lasts longer than a test can wait, so this one ends it from outside the browser. TestSignInAllowsOnlyReads
+// shows that the node treats an expired cookie the same.
+func TestSignInEndsWhileAPageIsOpen(t *testing.T) {
+	leader, follower := startShared(t)
+	b := openBrowser(t)
+	origin := "https://" + follower.Admin
+	elsewhere := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
+	withCopyOfCookie := func() func(method, path string) int {
+		res, err := chromedp.Call(b.ctx, network.GetCookies, network.GetCookiesParams{})
+		if err != nil || len(res.Cookies) != 1 {
+			t.Fatalf("cookies: %+v, %v", res, err)
+		}
+		return func(method, path string) int {
+			r, _ := http.NewRequest(method, origin+path, nil)
+			r.AddCookie(&http.Cookie{Name: res.Cookies[0].Name, Value: res.Cookies[0].Value})
+			response, err := elsewhere.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer response.Body.Close()
+			return response.StatusCode
+		}
+	}
+	signIn := func() {
+		b.shows("main h2", "Sign in")
+		b.do(chromedp.SendKeys(chromedp.CSS("#secret"), "ops"))
+		b.submit("#secret")
+		b.shows("main", "jobs/nightly")
+		if text := b.text("main"); strings.Contains(text, "invoices/") {
+			t.Errorf("the sign-in has lost the search: %s", text)
+		}
+	}
+
+	page := origin + "/nodes/" + leader.ID + "/locks?prefix=jobs/"
+	clustertest.Within(t, patience, func() error { return chromedp.Do(b.ctx, chromedp.Navigate(page)) })
+	signIn()
+	withCopyOfCookie()(http.MethodPost, "/sign-out")
+	clustertest.Within(t, patience, func() error {
+		// Evaluation fails while the document is being replaced.
+		shown, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool](`!!document.querySelector("#secret") && document.readyState === "complete"`))
+		if err == nil && !shown {
+			err = errors.New("the page shows no form")
+		}
+		return err
+	})
+	if text := b.text("body"); strings.Contains(text, "jobs/nightly") {
+		t.Errorf("the locks are still shown: %s", text)
+	}
+
+	signIn()
+	send := withCopyOfCookie()
+	before := send(http.MethodGet, "/v1/locks")
+	b.submit("header form button")
+	if after := send(http.MethodGet, "/v1/locks"); before != http.StatusOK || after != http.StatusUnauthorized {
+		t.Errorf("a copy of the cookie gets %d before the sign-out, and %d after it", before, after)
 	}
 }
