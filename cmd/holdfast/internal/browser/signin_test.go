@@ -153,6 +153,7 @@ func TestSignInEndsWhileAPageIsOpen(t *testing.T) {
 	signIn()
 	send := withCopyOfCookie()
 	before := send(http.MethodGet, "/v1/locks")
+	b.do(chromedp.Navigate(origin))
 	b.submit("header form button")
 	if after := send(http.MethodGet, "/v1/locks"); before != http.StatusOK || after != http.StatusUnauthorized {
 		t.Errorf("a copy of the cookie gets %d before the sign-out, and %d after it", before, after)
