@@ -1,7 +1,6 @@
 package secure
 
 import (
-	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -9,17 +8,13 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
-	"go.yaml.in/yaml/v3"
-
-	"github.com/holdfast-lock/holdfast/internal/textfile"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // Right is a permission that an identity can have on a key.
@@ -61,50 +56,11 @@ type secretEntry struct {
 	identity string
 }
 
-// accessDoc is the YAML schema of the rules file. Keys are matched by prefix; "*" on its own matches
-// every key.
-type accessDoc struct {
-	Clients      map[string]clientDoc `yaml:"clients"`
-	DefaultQuota quotaDoc             `yaml:"default-quota"`
-	Revoked      map[string]yaml.Node `yaml:"revoked-certificates"`
-}
-
-type clientDoc struct {
-	Secrets stringList `yaml:"secrets"`
-	Acquire stringList `yaml:"acquire"`
-	Query   stringList `yaml:"query"`
-	Break   stringList `yaml:"break"`
-	Admin   bool       `yaml:"admin"`
-	Quota   quotaDoc   `yaml:"quota"`
-}
-
-// stringList is a YAML sequence of strings, or a single string in place of a sequence of one.
-type stringList []string
-
-// UnmarshalYAML rejects a single value that may have been meant as something else. Its errors do not quote
-// the value, which may be a misplaced secret.
-func (l *stringList) UnmarshalYAML(n *yaml.Node) error {
-	unquoted := n.Style == 0
-	switch {
-	case n.Kind != yaml.ScalarNode:
-		return n.Decode((*[]string)(l))
-	case unquoted && n.Decode(new(bool)) == nil:
-		return fmt.Errorf("line %d: expected a string or a list, not a boolean; use \"*\" for every key, or [] for none", n.Line)
-	case unquoted && textfile.HasCurlyQuote(n.Value):
-		return fmt.Errorf("line %d: the value is in typographic quotes; use plain ones", n.Line)
-	case strings.ContainsAny(n.Value, ", \t\n"):
-		return fmt.Errorf("line %d: a value with a comma or white space could be one item or several; write a list, such as [\"a/\", \"b/\"]", n.Line)
-	}
-
-	*l = stringList{n.Value}
-	return nil
-}
-
 // Access loads the rules file at path and reloads it when it changes. The Reloader's ports, except for the peer port,
 // refuse the certificates that it revokes.
 func (r *Reloader) Access(path string) (*Access, error) {
 	a := &Access{}
-	err := r.add(&fileSet{what: "client access rules", paths: []string{path}, load: a.load})
+	err := r.add(&fileSet{what: "client access rules", paths: []string{path}, load: a.load, timeless: true})
 	if err == nil {
 		r.access.Store(a)
 	}
@@ -133,18 +89,10 @@ func (a *Access) load(files [][]byte) error {
 	return nil
 }
 
-var yamlErrorNoise = regexp.MustCompile(" ?`[^`]*`| in type secure\\.\\w+|yaml: |unmarshal errors:\n *|\n")
-
 func parseRules(text []byte) (*rules, error) {
-	var doc accessDoc
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	dec.KnownFields(true)
-	if err := dec.Decode(&doc); err != nil && !errors.Is(err, io.EOF) {
-		// The YAML error quotes the offending value, which may be a misplaced secret. Strip it.
-		return nil, errors.New(yamlErrorNoise.ReplaceAllString(err.Error(), ""))
-	}
-	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, errors.New("the file contains more than one YAML document; keep only one")
+	doc, err := decodeAccess(text)
+	if err != nil {
+		return nil, err
 	}
 	if doc.Clients == nil { // most likely a partial copy or a full disk; accepting it would cost every client its locks
 		return nil, errors.New("the file lists no clients; to deny all clients, write \"clients: {}\"")
@@ -182,7 +130,8 @@ func parseRules(text []byte) (*rules, error) {
 				case p == "*":
 					p = "" // every key has the empty prefix
 				case p == "" || strings.Contains(p, "*"):
-					return nil, fmt.Errorf("client %s: invalid key prefix %q; use a literal prefix such as \"billing/\", or \"*\" for every key", name, p)
+					return nil, fmt.Errorf("client %s: invalid key prefix %q; use a literal prefix such as \"billing/\", or \"*\" for every key",
+						name, escape.Shorten(p, 100))
 				}
 				c.keys[right] = append(c.keys[right], p)
 			}

@@ -17,7 +17,7 @@ func TestBadRules(t *testing.T) {
 		"clients: {'': {acquire: ['*']}}":                                             "empty",
 		"clients: {a: {secrets: ['hf_in-the-clear']}}":                                "holdfast secret",
 		"clients: {a: {secrets: hf_in-the-clear}}":                                    "holdfast secret",
-		"clients: {a: {secrets: {hf_in-the-clear: x}}}":                               "cannot unmarshal",
+		"clients: {a: {secrets: {hf_in-the-clear: x}}}":                               "a list of strings",
 		"clients: {a: {acquire: 'a/, b/'}}":                                           "one item or several",
 		"clients: {a: {break: “a/”}}":                                                 "typographic quotes",
 		"clients: {a: {break: no}}":                                                   "not a boolean",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/duration"
+	"github.com/holdfast-lock/holdfast/internal/yamlfile"
 )
 
 // Quota limits what one identity may take up. A field without a limit has its type's highest value.
@@ -35,23 +36,19 @@ func (a *Access) Quota(identity string) Quota {
 	return noQuota
 }
 
-// quotaDoc is the YAML schema of a quota. A key that is left out inherits its value.
+// quotaDoc has the values of a quota in the file. A key that is left out is nil, and inherits its value.
 type quotaDoc struct {
-	Grants   yaml.Node `yaml:"grants"`
-	Bytes    yaml.Node `yaml:"bytes"`
-	Waiters  yaml.Node `yaml:"waiters"`
-	Lease    yaml.Node `yaml:"lease"`
-	Sessions yaml.Node `yaml:"sessions"`
+	Grants, Bytes, Waiters, Lease, Sessions *yaml.Node
 }
 
 // over returns q with the limits that d sets.
 func (d *quotaDoc) over(q Quota) (Quota, error) {
 	for _, err := range []error{
-		parseLimit(&q.Grants, noQuota.Grants, &d.Grants, parseCount, "grants must be a number such as 10000"),
-		parseLimit(&q.Bytes, noQuota.Bytes, &d.Bytes, bytesize.Parse, "bytes must be a size such as 16MiB"),
-		parseLimit(&q.Waiters, noQuota.Waiters, &d.Waiters, parseCount, "waiters must be a number such as 1000"),
-		parseLimit(&q.Sessions, noQuota.Sessions, &d.Sessions, parseCount, "sessions must be a number such as 500"),
-		parseLimit(&q.Lease, noQuota.Lease, &d.Lease, parseLease, "lease must be a duration of 1s or more, such as 10m"),
+		parseLimit(&q.Grants, noQuota.Grants, d.Grants, parseCount, "grants must be a number such as 10000"),
+		parseLimit(&q.Bytes, noQuota.Bytes, d.Bytes, bytesize.Parse, "bytes must be a size such as 16MiB"),
+		parseLimit(&q.Waiters, noQuota.Waiters, d.Waiters, parseCount, "waiters must be a number such as 1000"),
+		parseLimit(&q.Sessions, noQuota.Sessions, d.Sessions, parseCount, "sessions must be a number such as 500"),
+		parseLimit(&q.Lease, noQuota.Lease, d.Lease, parseLease, "lease must be a duration of 1s or more, such as 10m"),
 	} {
 		if err != nil {
 			return q, err
@@ -63,12 +60,12 @@ func (d *quotaDoc) over(q Quota) (Quota, error) {
 // parseLimit sets a limit from n, if the file has that key. Its error does not quote the value, which may be a
 // misplaced secret.
 func parseLimit[T any](limit *T, unlimited T, n *yaml.Node, parse func(string) (T, error), want string) (err error) {
-	if n.Alias != nil {
-		n = n.Alias
+	if n == nil { // the key is absent, so the inherited limit stays
+		return nil
 	}
 
+	n = yamlfile.Resolve(n)
 	switch {
-	case n.IsZero(): // the key is absent, so the inherited limit stays
 	case strings.EqualFold(n.Value, "unlimited"):
 		*limit = unlimited
 	default:

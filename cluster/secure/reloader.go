@@ -43,6 +43,7 @@ type fileSet struct {
 	load     func(files [][]byte) error  // applies the content, or changes nothing on error
 	loadPart func(files [][]byte) string // after a failed reload, applies what is valid by itself; may be nil
 	onPoll   func(now time.Time)         // called on every poll; may be nil
+	timeless bool                        // content that load has refused once never becomes valid
 
 	lastSum [sha256.Size]byte // hash of the content last read
 	stale   bool              // that content has not been applied
@@ -115,7 +116,8 @@ func (r *Reloader) reload(s *fileSet) {
 		s.logged = false
 		s.stale = true
 	}
-	if !s.stale {
+	isRefusedForGood := s.timeless && s.logged
+	if !s.stale || isRefusedForGood {
 		return
 	}
 

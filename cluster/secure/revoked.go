@@ -10,27 +10,27 @@ import (
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"github.com/holdfast-lock/holdfast/internal/yamlfile"
 )
 
 // Certificates are revoked by name and time rather than by serial number. One entry thus covers every certificate that
 // a client has ever had, including those of which the operator has no record, and renewals need no new entry.
 
 // parseRevocations reads the revoked-certificates section of a rules file.
-func parseRevocations(doc map[string]yaml.Node) (map[string]time.Time, error) {
+func parseRevocations(entries []yamlfile.Entry) (map[string]time.Time, error) {
 	revoked := make(map[string]time.Time)
-	for name, value := range doc {
+	for _, entry := range entries {
+		name := entry.Key
 		if err := checkIdentity(name); err != nil {
 			return nil, err
 		}
 
-		var before time.Time
-		err := value.Decode(&before)
-		if err != nil {
-			before, err = parseOpenSSLTime(value.Value)
+		before, ok := yamlfile.Scalar[time.Time](entry.Value)
+		if !ok {
+			before, _ = parseOpenSSLTime(yamlfile.Resolve(entry.Value).Value) // zero if it is invalid
 		}
-		if err != nil || before.IsZero() {
-			return nil, fmt.Errorf("line %d: expected the time from which the certificates of %s are accepted, such as 2030-01-31T12:00:00Z", value.Line, name)
+		if before.IsZero() {
+			return nil, fmt.Errorf("line %d: expected the time from which the certificates of %s are accepted, such as 2030-01-31T12:00:00Z", entry.Value.Line, name)
 		}
 		revoked[name] = before.UTC()
 	}

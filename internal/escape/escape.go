@@ -20,6 +20,17 @@ import (
 // display would stack them over the neighbouring lines.
 func Text(s string) string { return replace(s, "", maxMarks, textEscape) }
 
+// Shorten replaces the middle of a text that is longer than limit bytes, at a cost that does not depend on its length. It
+// keeps both ends, because a message that quotes a value has the cause before the value and the remedy after it.
+func Shorten(s string, limit int) string {
+	if len(s) <= limit {
+		return s
+	}
+	head := strings.ToValidUTF8(s[:limit/2], "")
+	tail := strings.ToValidUTF8(s[len(s)-limit/2:], "")
+	return head + "…" + tail
+}
+
 // TextWriter returns a writer that escapes like [Text] but preserves newlines, tabs and marks. Each Write
 // must consist of whole characters.
 func TextWriter(w io.Writer) io.Writer { return writer{w, "\n\t", textEscape} }
