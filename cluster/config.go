@@ -232,6 +232,9 @@ func (c Config) validatePeers() (errs []error) {
 	if len(c.Peers) == 0 || len(c.Peers) > maxPeers {
 		bad("--peers has %d entries: list every node of the cluster, this one too, 1 to %d as id=host:port", len(c.Peers), maxPeers)
 	}
+	if len(c.Peers) > maxPeers {
+		return errs // each of thousands of entries could add its own errors
+	}
 
 	outOfRange := c.Founders < 0 || c.Founders > len(c.Peers)
 	// If all initial members lose their disks, they bootstrap a new cluster. The remaining nodes must

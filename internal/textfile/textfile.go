@@ -151,7 +151,3 @@ func diagnoseLine(line string) string {
 	}
 	return ""
 }
-
-// HasCurlyQuote reports whether a value begins with a typographic quotation mark. A word processor puts
-// those in place of plain ones, and YAML takes them for a part of the value.
-func HasCurlyQuote(value string) bool { return strings.IndexAny(value, "“”‘’„") == 0 }

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // Exit codes. Those from 64 to 78 loosely follow sysexits.h.
@@ -75,6 +76,24 @@ var kinds = []struct {
 
 // Of returns the exit code and the message for any command's result.
 func Of(err error) Error {
+	result := classify(err)
+	if result.Code == Config || result.Code == Usage {
+		result.Text = shorten(result.Text)
+	}
+	return result
+}
+
+// shorten limits a message about invalid input, which may quote a value or a list as long as a whole file.
+func shorten(message string) string {
+	const maxMessage, maxWord = 2000, 400
+	words := strings.Split(escape.Shorten(message, maxMessage), " ")
+	for i, word := range words {
+		words[i] = escape.Shorten(word, maxWord)
+	}
+	return strings.Join(words, " ")
+}
+
+func classify(err error) Error {
 	if err == nil {
 		return Error{}
 	}

@@ -5,8 +5,6 @@ import (
 	"os"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -54,12 +52,12 @@ func CheckSettings(file string) error { return new(serveConfig).loadFile(file) }
 
 // CheckText is CheckSettings for a configuration that is derived from the named file.
 func CheckText(file, text string) error {
-	var doc yaml.Node
-	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
+	doc, err := settings.Parse([]byte(text))
+	if err != nil {
 		return err
 	}
 	var c serveConfig
-	if err := serveSettings(&c).LoadMapping(file, &doc); err != nil {
+	if err := serveSettings(&c).LoadMapping(file, doc); err != nil {
 		return err
 	}
 	return c.finish()

@@ -1,18 +1,17 @@
 package settings
 
 import (
-	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
+	"github.com/holdfast-lock/holdfast/internal/yamlfile"
 )
 
 // Sources lists where values come from besides the flags.
@@ -64,65 +63,77 @@ func (t *Table) loadFile(path string) error {
 	if err != nil {
 		return bad(err.Error(), "")
 	}
-	var doc yaml.Node
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil // an empty file sets nothing
-	} else if err != nil {
-		return bad("invalid YAML: "+strings.TrimPrefix(err.Error(), "yaml: "), textfile.Diagnose(text))
-	}
-	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return bad("contains more than one YAML document", "keep one")
+	doc, err := Parse(text)
+	if err != nil {
+		return bad(err.Error(), textfile.Diagnose(text))
 	}
 	if root := doc.Content[0]; root.Kind != yaml.MappingNode && root.Tag != "!!null" {
 		return bad("expected \"name: value\" lines", "for example \"node-id: n1\"")
 	}
-	return t.LoadMapping(path, &doc)
+	return t.LoadMapping(path, doc)
 }
+
+// Parse returns the document in a file of settings. Its aliases may add as much as a file may hold.
+func Parse(text []byte) (*yaml.Node, error) { return yamlfile.Parse(text, textfile.MaxBytes) }
 
 // LoadMapping stores the values of a YAML document, or of a mapping in one. path names the file in errors.
 func (t *Table) LoadMapping(path string, root *yaml.Node) error {
 	if root.Kind == yaml.DocumentNode {
 		root = root.Content[0]
 	}
-	root = resolve(root)
+	root = yamlfile.Resolve(root)
 	if root.IsZero() || root.Tag == "!!null" {
 		return nil
 	}
 	if root.Kind != yaml.MappingNode {
 		return &Error{Source: fmt.Sprintf("%s, line %d", path, root.Line), Reason: "expected \"name: value\" lines"}
 	}
+
+	rows := make(map[string]*Setting)
+	for _, s := range t.rows {
+		if !s.NoFile {
+			rows[Fold(s.Name)] = s
+		}
+	}
+
 	// Go on after an error, because a later key may set the format in which it is logged.
 	var first error
 	seen := make(map[string]bool)
-	for i := 0; i+1 < len(root.Content); i += 2 {
-		key := root.Content[i]
-		value := root.Content[i+1]
-		first = cmp.Or(first, t.loadKey(path, key, value, seen))
+	for pair := range slices.Chunk(root.Content, 2) {
+		key := pair[0]
+		s := rows[Fold(key.Value)]
+		switch {
+		case s != nil:
+			first = cmp.Or(first, loadKey(s, path, key, pair[1], seen))
+		case first == nil: // a suggestion takes too long to look for one for each of many keys
+			first = t.unknownKey(path, key)
+		}
 	}
 	return first
 }
 
-func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool) error {
-	bad := func(reason, fix string) error {
-		source := fmt.Sprintf("%s in %s, line %d", key.Value, path, key.Line)
-		return &Error{Setting: key.Value, Source: source, Reason: reason, Fix: fix}
-	}
-	i := slices.IndexFunc(t.rows, func(s *Setting) bool { return !s.NoFile && fold(s.Name) == fold(key.Value) })
-	if i < 0 {
-		var known []string
-		for _, s := range t.rows {
-			if !s.NoFile {
-				known = append(known, s.Name)
-			}
+func keyError(path string, key *yaml.Node, reason, fix string) error {
+	source := fmt.Sprintf("%s in %s, line %d", yamlfile.Name(key.Value), path, key.Line)
+	return &Error{Setting: key.Value, Source: source, Reason: escape.Shorten(reason, 300), Fix: fix}
+}
+
+func (t *Table) unknownKey(path string, key *yaml.Node) error {
+	var known []string
+	for _, s := range t.rows {
+		if !s.NoFile {
+			known = append(known, s.Name)
 		}
-		fix := "remove it"
-		if near := suggestion(key.Value, known); near != "" {
-			fix = "did you mean " + near + "?"
-		}
-		return bad("unknown setting", fix)
 	}
-	s := t.rows[i]
+
+	fix := "remove it"
+	if near := suggestion(key.Value, known); near != "" {
+		fix = "did you mean " + near + "?"
+	}
+	return keyError(path, key, "unknown setting", fix)
+}
+
+func loadKey(s *Setting, path string, key, value *yaml.Node, seen map[string]bool) error {
+	bad := func(reason, fix string) error { return keyError(path, key, reason, fix) }
 	if seen[s.Name] {
 		return bad("duplicate key", "set "+s.Name+" once")
 	}
@@ -144,11 +155,11 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 		text = strings.Join(items, ",")
 	}
 	if text == "" {
-		s.tilde = resolve(value).Value == "~"
+		s.tilde = yamlfile.Resolve(value).Value == "~"
 		return nil
 	}
-	if value.Style == 0 && textfile.HasCurlyQuote(text) {
-		return bad("the value is in typographic quotes", "use plain ones")
+	if err := checkQuotes(value); err != nil {
+		return bad(err.Error(), "")
 	}
 	if err := s.parse(text); err != nil {
 		return bad(err.Error(), s.hint)
@@ -179,17 +190,19 @@ func (t *Table) BareTilde(name string) bool {
 	return s != nil && s.tilde
 }
 
-// resolve follows an alias.
-func resolve(n *yaml.Node) *yaml.Node {
-	if n.Kind == yaml.AliasNode {
-		return n.Alias
+// checkQuotes looks for typographic quotes around a value, or around any of its items.
+func checkQuotes(n *yaml.Node) error {
+	for _, child := range yamlfile.Resolve(n).Content {
+		if err := checkQuotes(child); err != nil {
+			return err
+		}
 	}
-	return n
+	return yamlfile.CheckQuotes(n)
 }
 
 // scalar returns the text of a single value, which is empty for null.
 func scalar(n *yaml.Node) (text string, ok bool) {
-	n = resolve(n)
+	n = yamlfile.Resolve(n)
 	if n.Tag == "!!null" {
 		return "", true
 	}
@@ -198,14 +211,14 @@ func scalar(n *yaml.Node) (text string, ok bool) {
 
 // listItems converts a sequence or a mapping to the items of the equivalent flag.
 func listItems(n *yaml.Node) (items []string, ok bool) {
-	n = resolve(n)
+	n = yamlfile.Resolve(n)
 	if n.Kind == yaml.MappingNode {
 		return pairs(n)
 	}
 	for _, child := range n.Content {
 		item, ok := scalar(child)
 		if !ok {
-			item, ok = mappingItem(resolve(child))
+			item, ok = mappingItem(yamlfile.Resolve(child))
 		}
 		if !ok {
 			return nil, false
@@ -239,7 +252,7 @@ func mappingItem(n *yaml.Node) (item string, ok bool) {
 	}
 	var id, addr string
 	for _, field := range fields {
-		switch key, value, _ := strings.Cut(field, "="); fold(key) {
+		switch key, value, _ := strings.Cut(field, "="); Fold(key) {
 		case "id", "nodeid", "name":
 			id = value
 		case "address", "addr", "peeraddr":

@@ -127,6 +127,14 @@ func TestRepeatedListFlagIsRejected(t *testing.T) {
 	}
 }
 
+func TestPlainQuotesKeepTypographicOnes(t *testing.T) {
+	var s sample
+	err := s.load(t, nil, nil, "node-id: &name '“a”'\npeers:\n- *name\n- \"“b”\"\n")
+	if got := s.name + strings.Join(s.peers, ""); err != nil || got != "“a”“a”“b”" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
 func TestEmptyFile(t *testing.T) {
 	for _, file := range []string{"# nothing\n", "---\n", "~\n", "node-id:\n"} {
 		var s sample
@@ -157,6 +165,9 @@ func TestErrorsNameSourceAndFix(t *testing.T) {
 		{"two spellings of a key", nil, nil, "node_id: a\nnodeId: b\n", []string{"nodeId", "line 2", "set node-id once"}},
 		{"unknown fields in an item", nil, nil, "peers: [{id: n1, host: h, port: 1}]\n", []string{"peers", "id: address"}},
 		{"typographic quotes", nil, nil, "node-id: “n1”\n", []string{"line 1", "typographic quotes"}},
+		{"typographic quotes in a list", nil, nil, "peers: [n1=a, “n2=b”]\n", []string{"line 1", "typographic quotes"}},
+		{"typographic quotes in a mapping", nil, nil, "peers:\n  “n1”: a\n", []string{"typographic quotes"}},
+		{"typographic quotes in an item", nil, nil, "peers:\n- {id: n1, address: ‘a’}\n", []string{"typographic quotes"}},
 		{"Latin-1", nil, nil, "on: true\n# caf\xe9\n", []string{"line 2", "UTF-8 text"}},
 		{"lists in a list", nil, nil, "peers: [[a]]\n", []string{"peers"}},
 		{"not a mapping", nil, nil, "- a\n", []string{"--config"}},

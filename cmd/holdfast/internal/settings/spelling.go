@@ -10,11 +10,11 @@ func words(name string) []string {
 	return strings.FieldsFunc(strings.ToLower(strings.TrimPrefix(name, Prefix)), func(r rune) bool { return r == '-' || r == '_' })
 }
 
-// fold removes case and separators, so that node-id, node_id and nodeId are equal.
-func fold(name string) string { return strings.Join(words(name), "") }
+// Fold removes case and separators, so that node-id, node_id and nodeId are equal.
+func Fold(name string) string { return strings.Join(words(name), "") }
 
 // SameName reports whether two keys are spellings of the same setting.
-func SameName(a, b string) bool { return fold(a) == fold(b) }
+func SameName(a, b string) bool { return Fold(a) == Fold(b) }
 
 // equivalentWords maps words to those that settings use in their place.
 var equivalentWords = map[string]string{
@@ -43,7 +43,7 @@ func misspelling(wrong string, known []string) string {
 // and separators.
 func Resemble(typed string, known []string) (name string, exact bool) {
 	name = misspelling(typed, known)
-	return name, name != "" && fold(name) == fold(typed)
+	return name, name != "" && Fold(name) == Fold(typed)
 }
 
 // suggestion is a more tolerant misspelling, for a name that is rejected in any case.
@@ -54,13 +54,19 @@ func suggestion(wrong string, known []string) string {
 // closest returns the known name with the fewest differences from wrong, if they are within the limit for
 // a name of its length.
 func closest(wrong string, known []string, limit func(length int) int) (best string) {
+	wrongGist := gist(wrong)
+	wrongFolded := Fold(wrong)
 	fewest := 0
 	for _, name := range known {
+		folded := Fold(name)
 		d := 0
-		if gist(wrong) != gist(name) {
-			d = distance(fold(wrong), fold(name))
+		if wrongGist != gist(name) {
+			if len(wrongFolded)-len(folded) > limit(len(folded)) {
+				continue // the distance is at least the difference in length, and is costly for a long text
+			}
+			d = distance(wrongFolded, folded)
 		}
-		if d <= limit(len(fold(name))) && (best == "" || d < fewest) {
+		if d <= limit(len(folded)) && (best == "" || d < fewest) {
 			best = name
 			fewest = d
 		}

@@ -13,10 +13,10 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/atomicfile"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -118,13 +118,13 @@ func mergeFile(name, base string, edited, next []byte) ([]byte, error) {
 	}
 	if name == configFile {
 		// merge understands only one setting per unindented line.
-		var parsed map[string]any
-		if yaml.Unmarshal([]byte(merged), &parsed) != nil {
+		entries, err := parseEntries(merged)
+		if err != nil {
 			return nil, errManualMerge
 		}
-		own := parseAssignments(merged)
-		for key := range parsed {
-			if own.index(key) < 0 {
+		own := parseAssignments(merged).byName()
+		for _, e := range entries {
+			if _, found := own[settings.Fold(e.Key)]; !found {
 				return nil, errManualMerge
 			}
 		}
@@ -132,19 +132,22 @@ func mergeFile(name, base string, edited, next []byte) ([]byte, error) {
 	return []byte(merged), nil
 }
 
+// listNames joins names from an edited file, which may be many or long.
+func listNames(names []string) string { return escape.Shorten(strings.Join(names, ", "), 500) }
+
 // noteEdits tells the operator that a file differs from the offered version.
 func noteEdits(env *cli.Env, path string, edited, offered []byte) {
 	switch filepath.Base(path) {
 	case configFile:
 		names := differences(parseAssignments(string(edited)), parseAssignments(string(offered)))
 		if len(names) > 0 {
-			env.Warnf("kept your edits of %s; set %s in %s too, or a new node will differ", path, strings.Join(names, ", "), planFile)
+			env.Warnf("kept your edits of %s; set %s in %s too, or a new node will differ", path, listNames(names), planFile)
 		}
 	case envFile:
 		env.Warnf("kept your edits of %s", path)
 		if names := unexported(string(edited)); len(names) > 0 {
 			env.Warnf(`warning: a shell that loads %s does not export %s; add each name after "FOR_SHELLS= export"`,
-				path, strings.Join(names, ", "))
+				path, listNames(names))
 		}
 	case accessFile, caFile:
 		env.Warnf("warning: kept your edits of %s; credentials that it accepts stay valid, even if you have revoked "+

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/yamlfile"
 )
 
 // assignments is the text of holdfast.yaml or holdfast.env, split so that one setting can be changed without touching
@@ -27,19 +26,34 @@ var (
 )
 
 func parseAssignments(text string) (list assignments) {
-	last := -1 // the latest setting
+	var lines []string
 	for line := range strings.Lines(text) {
-		line = strings.TrimRight(line, "\r\n") + "\n"
-		list = append(list, assignment{text: line})
-		if m := assignmentStart.FindStringSubmatch(line); m != nil {
-			last = len(list) - 1
-			list[last].name = m[1]
-		} else if last >= 0 && continuation.MatchString(line) {
-			list[last].text = list[last:].String() // with any comments in between
-			list = list[:last+1]
+		lines = append(lines, strings.TrimRight(line, "\r\n")+"\n")
+	}
+
+	for len(lines) > 0 {
+		a := assignment{}
+		length := 1
+		if m := assignmentStart.FindStringSubmatch(lines[0]); m != nil {
+			a.name = m[1]
+			length = settingLength(lines)
 		}
+		a.text = strings.Join(lines[:length], "")
+		list = append(list, a)
+		lines = lines[length:]
 	}
 	return list
+}
+
+// settingLength returns how many lines the setting on the first one has, with any comments between them.
+func settingLength(lines []string) int {
+	length := 1
+	for i := 1; i < len(lines) && !assignmentStart.MatchString(lines[i]); i++ {
+		if continuation.MatchString(lines[i]) {
+			length = i + 1
+		}
+	}
+	return length
 }
 
 func (list assignments) String() string {
@@ -51,7 +65,17 @@ func (list assignments) String() string {
 }
 
 func (list assignments) index(name string) int {
-	return slices.IndexFunc(list, func(a assignment) bool { return settings.SameName(a.name, name) })
+	folded := settings.Fold(name)
+	return slices.IndexFunc(list, func(a assignment) bool { return settings.Fold(a.name) == folded })
+}
+
+// byName returns what get would, for each folded name.
+func (list assignments) byName() map[string]assignment {
+	named := map[string]assignment{}
+	for _, a := range slices.Backward(list) {
+		named[settings.Fold(a.name)] = a
+	}
+	return named
 }
 
 // get returns a setting, whose text is empty if the list lacks it.
@@ -73,18 +97,40 @@ func (list *assignments) set(a assignment) {
 
 // value returns a YAML setting's value without its quotes and comments, or a variable's line.
 func (a assignment) value() string {
-	var parsed map[string]string
-	if yaml.Unmarshal([]byte(a.text), &parsed) != nil {
-		return strings.Replace(a.text, endOfExports, "", 1)
+	entries, err := parseEntries(a.text)
+	if err == nil && len(entries) == 0 {
+		return ""
 	}
-	return parsed[a.name]
+	if err == nil && entries[0].Key == a.name {
+		if value, ok := yamlfile.Text(entries[0].Value); ok {
+			return value
+		}
+	}
+	return strings.Replace(a.text, endOfExports, "", 1)
+}
+
+// parseEntries returns the settings in YAML text.
+func parseEntries(text string) ([]yamlfile.Entry, error) {
+	doc, err := settings.Parse([]byte(text))
+	if err != nil {
+		return nil, err
+	}
+	return yamlfile.Entries(doc.Content[0])
 }
 
 // differences returns the names of the settings that two files do not agree on.
 func differences(a, b assignments) (names []string) {
+	inA := a.byName()
+	inB := b.byName()
+	compared := map[string]bool{}
 	for _, each := range slices.Concat(a, b) {
-		isListed := slices.ContainsFunc(names, func(name string) bool { return settings.SameName(name, each.name) })
-		if each.name != "" && !isListed && a.get(each.name).value() != b.get(each.name).value() {
+		name := settings.Fold(each.name)
+		if each.name == "" || compared[name] {
+			continue
+		}
+
+		compared[name] = true
+		if inA[name].value() != inB[name].value() {
 			names = append(names, each.name)
 		}
 	}

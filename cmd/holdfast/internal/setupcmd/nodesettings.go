@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
+	"github.com/holdfast-lock/holdfast/internal/yamlfile"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -32,14 +33,16 @@ func (p *plan) nodeConfigs(env *cli.Env, path string) (map[string]string, error)
 	if name := hostSpecific(shared); name != "" && len(p.nodes) > 1 {
 		return nil, exit.Configf("%s: %s names one host, so it cannot apply to all nodes: move it to node-settings", path, name)
 	}
-	var perNode map[string]yaml.Node
-	if p.settings.perNode.Decode(&perNode) != nil {
-		return nil, exit.Configf("%s, line %d: node-settings must list each node once, as in \"n1: {log-level: debug}\"", path, p.settings.perNode.Line)
+	sections, err := yamlfile.Entries(&p.settings.perNode)
+	if err != nil {
+		return nil, exit.Configf("%s, %v; node-settings must list each node once, as in \"n1: {log-level: debug}\"", path, err)
 	}
-	for id := range perNode {
-		if _, found := p.node(id); !found {
-			return nil, exit.Configf("%s: node-settings has %q, which is not in peers: correct the ID or delete the entry", path, id)
+	perNode := make(map[string]yaml.Node)
+	for _, section := range sections {
+		if _, found := p.node(section.Key); !found {
+			return nil, exit.Configf("%s: node-settings has %q, which is not in peers: correct the ID or delete the entry", path, section.Key)
 		}
+		perNode[section.Key] = *section.Value
 	}
 	configs := make(map[string]string)
 	for _, n := range p.nodes {
@@ -69,9 +72,9 @@ func parseSettings(env *cli.Env, path string, section *yaml.Node) (list assignme
 	if err := servecmd.NewSettings().LoadMapping(path, section); err != nil {
 		return nil, exit.Configf("%v", err)
 	}
-	for pair := range slices.Chunk(resolve(section).Content, 2) {
+	for pair := range slices.Chunk(yamlfile.Resolve(section).Content, 2) {
 		name := pair[0].Value
-		value := resolve(pair[1])
+		value := yamlfile.Resolve(pair[1])
 		for _, derived := range []string{"cluster-name", "node-id", "peers"} {
 			if settings.SameName(name, derived) {
 				return nil, exit.Configf("%s in %s, line %d: it follows from cluster-name and peers at the top of the file; change those", name, path, pair[0].Line)

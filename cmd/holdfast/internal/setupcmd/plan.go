@@ -12,8 +12,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
@@ -111,7 +109,7 @@ func (p *plan) with(more plan) (plan, error) {
 		host, port, _ := net.SplitHostPort(peer.Addr)
 		n := node{id: peer.ID, host: host}
 		n.peerPort, _ = strconv.Atoi(port)
-		if i := slices.IndexFunc(sum.nodes, func(o node) bool { return o.id == n.id }); i >= 0 && !listed[n.id] {
+		if i := slices.IndexFunc(p.nodes, func(o node) bool { return o.id == n.id }); i >= 0 && !listed[n.id] {
 			sum.nodes[i] = n
 		} else {
 			sum.nodes = append(sum.nodes, n)
@@ -125,8 +123,10 @@ func (p *plan) with(more plan) (plan, error) {
 }
 
 func union(a, b []string) (all []string) {
+	listed := map[string]bool{}
 	for _, item := range slices.Concat(a, b) {
-		if !slices.Contains(all, item) {
+		if !listed[item] {
+			listed[item] = true
 			all = append(all, item)
 		}
 	}
@@ -162,14 +162,16 @@ func (p *plan) check() error {
 		}
 	}
 	cfg := cluster.DefaultConfig()
-	for i, n := range p.nodes {
+	portOwners := map[string]string{} // by address
+	for _, n := range p.nodes {
 		if n.host == "" || net.ParseIP(n.host).IsUnspecified() || n.peerPort < 2 || n.peerPort > 65533 {
 			return exit.Usagef("--peers: %s needs a host that others can reach, and a port from 2 to 65533", n.id)
 		}
-		for _, o := range p.nodes[:i] {
-			if o.host == n.host && max(o.peerPort-n.peerPort, n.peerPort-o.peerPort) <= connect.HTTPPort {
-				return exit.Usagef("--peers: %s and %s would share ports on %s; use different hosts, or ports at least 4 apart", o.id, n.id, n.host)
+		for offset := range portNames {
+			if other, taken := portOwners[n.addr(offset)]; taken {
+				return exit.Usagef("--peers: %s and %s would share ports on %s; use different hosts, or ports at least 4 apart", other, n.id, n.host)
 			}
+			portOwners[n.addr(offset)] = n.id
 		}
 		cfg.Peers = append(cfg.Peers, cluster.Peer{ID: n.id, Addr: n.addr(connect.PeerPort)})
 	}
@@ -193,8 +195,11 @@ func (p *plan) save(path string, old plan) error {
 		text = []byte(planHeader + "cluster-name: " + strconv.Quote(p.name))
 		err = nil
 	}
-	var doc yaml.Node
-	if err := cmp.Or(err, yaml.Unmarshal(text, &doc)); err != nil {
+	if err != nil {
+		return err
+	}
+	doc, err := settings.Parse(text)
+	if err != nil {
 		return err
 	}
 	changed := false
@@ -210,7 +215,7 @@ func (p *plan) save(path string, old plan) error {
 	if !changed {
 		return nil
 	}
-	if text, err = encode(&doc); err != nil {
+	if text, err = encode(doc); err != nil {
 		return err
 	}
 	return writeFile(path, text, 0o600, -1, -1)

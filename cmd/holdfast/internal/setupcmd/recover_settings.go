@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/yamlfile"
 )
 
 // configured returns a setting in a holdfast.yaml, or "".
@@ -31,14 +32,14 @@ func configuredPause(config string) (until time.Time) {
 
 // withRecovery returns a valid cluster.yaml with the settings of a recovery. It keeps the comments.
 func withRecovery(text []byte, l recovery.Lineage) ([]byte, error) {
-	var doc yaml.Node
-	if err := yaml.Unmarshal(text, &doc); err != nil {
+	doc, err := settings.Parse(text)
+	if err != nil {
 		return nil, err
 	}
 	root := doc.Content[0]
 
 	key, shared := entry(root, "settings")
-	shared = resolve(shared)
+	shared = yamlfile.Resolve(shared)
 	if shared.Kind != yaml.MappingNode {
 		key.LineComment = cmp.Or(key.LineComment, shared.LineComment)
 		*shared = yaml.Node{Kind: yaml.MappingNode}
@@ -48,23 +49,23 @@ func withRecovery(text []byte, l recovery.Lineage) ([]byte, error) {
 			entry(shared, name)
 		}
 	}
-	if dir := findSetting(shared, "data-dir"); isUnset(dir) {
+	if dir := findSetting(shared, "data-dir"); yamlfile.IsNull(dir) {
 		setScalar(dir, dataDir)
 	}
 
 	updateSection(shared, l)
 	if perNode := findSetting(root, "node-settings"); perNode != nil {
-		for pair := range slices.Chunk(resolve(perNode).Content, 2) {
-			updateSection(resolve(pair[1]), l)
+		for pair := range slices.Chunk(yamlfile.Resolve(perNode).Content, 2) {
+			updateSection(yamlfile.Resolve(pair[1]), l)
 		}
 	}
-	return encode(&doc)
+	return encode(doc)
 }
 
 // updateSection changes those settings of a recovery that a section has.
 func updateSection(section *yaml.Node, l recovery.Lineage) {
-	if dir := findSetting(section, "data-dir"); dir != nil && !isUnset(dir) {
-		base, _ := recovery.SplitDir(resolve(dir).Value)
+	if dir := findSetting(section, "data-dir"); dir != nil && !yamlfile.IsNull(dir) {
+		base, _ := recovery.SplitDir(yamlfile.Resolve(dir).Value)
 		setScalar(dir, l.In(base))
 	}
 	if joinOnly := findSetting(section, "join-only"); joinOnly != nil {
@@ -81,8 +82,6 @@ func findSetting(mapping *yaml.Node, name string) *yaml.Node {
 	}
 	return nil
 }
-
-func isUnset(n *yaml.Node) bool { return resolve(n).ShortTag() == "!!null" }
 
 func setScalar(n *yaml.Node, value string) {
 	*n = yaml.Node{

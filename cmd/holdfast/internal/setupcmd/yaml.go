@@ -2,7 +2,6 @@ package setupcmd
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"strings"
 
@@ -34,9 +33,6 @@ func lookup(mapping *yaml.Node, name string) *yaml.Node {
 	}
 	return nil
 }
-
-// resolve follows an alias.
-func resolve(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
 
 // setList sets a key to a sequence. Items that were there keep their comments, by position.
 func setList(mapping *yaml.Node, name string, items []string) {
