@@ -156,13 +156,20 @@ func TestChartGuardsOldClaims(t *testing.T) {
 func TestChartEnvironment(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
-		"resources: {limits: {memory: 512Mi}}":      "GOMEMLIMIT=450MiB",
-		"resources: {limits: {memory: 1.5Gi}}":      "GOMEMLIMIT=1350MiB",
-		"resources: {limits: {memory: 2G}}":         "GOMEMLIMIT=1676MiB",
-		"resources: {limits: {memory: 2147483648}}": "GOMEMLIMIT=1800MiB",
-		"settings: {founders: 0}":                   "HOLDFAST_FOUNDERS=0",
-		chartVariants["customized"]:                 "HOLDFAST_MAX_GRANTS=2000000",
-		chartVariants["minimal"]:                    "HOLDFAST_PEERS=holdfast-0=holdfast-0.holdfast-peers:7421",
+		"resources: {limits: {memory: 512Mi}}":         "GOMEMLIMIT=450MiB",
+		"resources: {limits: {memory: 1.5Gi}}":         "GOMEMLIMIT=1350MiB",
+		"resources: {limits: {memory: 644245094400m}}": "GOMEMLIMIT=539MiB",
+		"resources: {limits: {memory: '2e9'}}":         "GOMEMLIMIT=1676MiB",
+		"resources: {limits: {memory: '+.2E+10'}}":     "GOMEMLIMIT=1676MiB",
+		"resources: {limits: {memory: 2000000k}}":      "GOMEMLIMIT=1676MiB",
+		"resources: {limits: {memory: 524288Ki}}":      "GOMEMLIMIT=450MiB",
+		"resources: {limits: {memory: .5Gi}}":          "GOMEMLIMIT=450MiB",
+		"resources: {limits: {memory: 1Ei}}":           "GOMEMLIMIT=966367641600MiB",
+		"resources: {limits: {memory: 2G}}":            "GOMEMLIMIT=1676MiB",
+		"resources: {limits: {memory: 2147483648}}":    "GOMEMLIMIT=1800MiB",
+		"settings: {founders: 0}":                      "HOLDFAST_FOUNDERS=0",
+		chartVariants["customized"]:                    "HOLDFAST_MAX_GRANTS=2000000",
+		chartVariants["minimal"]:                       "HOLDFAST_PEERS=holdfast-0=holdfast-0.holdfast-peers:7421",
 
 		// Without quotes, these are timestamps in YAML.
 		"settings: {no-grants-until: 2026-01-31T03:15:00Z}":      "HOLDFAST_NO_GRANTS_UNTIL=2026-01-31T03:15:00Z",

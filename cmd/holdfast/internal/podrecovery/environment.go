@@ -172,7 +172,7 @@ func (c container) startProblem(ctx context.Context) string {
 func (c container) defaultMemoryBudget() int {
 	// Each is 0 if it is unset.
 	goLimit, _ := bytesize.Parse(c.Env.named("GOMEMLIMIT").Value)
-	limit, _ := bytesize.Parse(c.Resources.Limits["memory"])
+	limit := quantityBytes(c.Resources.Limits["memory"])
 	return servecmd.DefaultMemoryBudget(goLimit, limit)
 }
 

@@ -3,9 +3,7 @@ package podrecovery
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -165,16 +163,6 @@ func (c *container) limitLike(node container, factor int) {
 		v.Value = multiply(v.Value, factor)
 		c.Env = environment{v}
 	}
-}
-
-var leadingNumber = regexp.MustCompile(`^\d+`)
-
-// multiply takes a whole number with a suffix, which is the form of both GOMEMLIMIT and a stored quantity.
-func multiply(quantity string, factor int) string {
-	return leadingNumber.ReplaceAllStringFunc(quantity, func(digits string) string {
-		n, _ := strconv.Atoi(digits)
-		return strconv.Itoa(n * factor)
-	})
 }
 
 // deleteIdle uses force, because a pod on a lost machine would otherwise remain, and keep its claim from being replaced.

@@ -29,18 +29,19 @@ func withImage(image string) func(*fake) { return noVolume(func(f *fake) { f.nod
 
 func TestRebuildRefusals(t *testing.T) {
 	runVariants(t, map[string]variant{
-		"usable disk":    {fromBackup, "h-0 has cluster ID old", unchanged},
-		"damaged":        {fromBackup, "--from-backup: b.tar.*exit 64$", func(*fake) { _ = os.Truncate("b.tar", 1500) }},
-		"unnamed":        {"--from-backup b.tar --replicas 3", "--lost h-0,h-1,h-2", noVolume(unchanged)},
-		"open ports":     {fromZero, "could not start", noVolume(secured())},
-		"other name":     {fromZero, "is of cluster locks", withSetting("cluster-name", "other")},
-		"unknown name":   {fromZero, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
-		"budget":         {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},
-		"memory limit":   {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200" })},
-		"last release":   {fromZero + " --image new", "0.17: the image cannot store the pause", withImage("0.17")},
-		"old image":      {fromZero, "image cannot store the pause", withImage("0.9")},
-		"mistyped image": {fromZero + " --image typo", "typo: ErrImagePull", noVolume(unchanged)},
-		"no machine":     {fromZero, "timed out.*fits no machine", noVolume(func(f *fake) { delete(f.machines, "m0") })},
+		"usable disk":          {fromBackup, "h-0 has cluster ID old", unchanged},
+		"damaged":              {fromBackup, "--from-backup: b.tar.*exit 64$", func(*fake) { _ = os.Truncate("b.tar", 1500) }},
+		"unnamed":              {"--from-backup b.tar --replicas 3", "--lost h-0,h-1,h-2", noVolume(unchanged)},
+		"open ports":           {fromZero, "could not start", noVolume(secured())},
+		"other name":           {fromZero, "is of cluster locks", withSetting("cluster-name", "other")},
+		"unknown name":         {fromZero, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
+		"budget":               {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},
+		"memory limit":         {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200" })},
+		"limit in thousandths": {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200000m" })},
+		"last release":         {fromZero + " --image new", "0.17: the image cannot store the pause", withImage("0.17")},
+		"old image":            {fromZero, "image cannot store the pause", withImage("0.9")},
+		"mistyped image":       {fromZero + " --image typo", "typo: ErrImagePull", noVolume(unchanged)},
+		"no machine":           {fromZero, "timed out.*fits no machine", noVolume(func(f *fake) { delete(f.machines, "m0") })},
 		"every claim on a lost machine": {fromBackup, "--replicas=0.*pv-data-h-0.*Retain.*--force=true.*exit 78$", func(f *fake) {
 			f.setMachine("m0", "Unknown")
 			f.setMachine("m9", "True")

@@ -39,12 +39,15 @@ has rendered would lead to the original.
 {{/* 900MiB per GiB of the limit. It makes the Go runtime release memory before the container is killed. */}}
 {{- define "holdfast.memoryLimit" -}}
 {{- $limit := include "holdfast.text" . -}}
-{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
-{{- $bytes := mulf (regexFind "^[0-9.]+" $limit) (get $units (regexFind "[A-Za-z]*$" $limit)) | int64 -}}
+{{- $decimal := dict "n" 1e-9 "u" 1e-6 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 -}}
+{{- $binary := dict "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "Ei" 0x1p60 -}}
+{{- $number := regexFind "^[+]?[0-9.]+([eE][+-]?[0-9]+)?" $limit -}}
+{{- $unit := trimPrefix $number $limit -}}
+{{- $bytes := mulf $number (get $decimal $unit | default (get $binary $unit) | default 1) | int64 -}}
 {{- if lt $bytes 33554432 -}}
 {{- fail (printf "resources.limits.memory is %s, too little for a node: give it a unit, as in 512Mi" $limit) -}}
 {{- end -}}
-{{ div (mul $bytes 900) 1073741824 }}MiB
+{{ divf (mulf $bytes 900) 1073741824 | int64 }}MiB
 {{- end }}
 
 {{/*

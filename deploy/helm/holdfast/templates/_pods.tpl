@@ -67,5 +67,5 @@ storageClassName: {{ eq . "-" | ternary "" . | quote }}
 {{- end }}
 resources:
   requests:
-    storage: {{ quote .size }}
+    storage: {{ include "holdfast.text" .size | quote }}
 {{- end }}
