@@ -81,7 +81,7 @@ missing for the oldest entries.`,
 			return err
 		}
 		if len(v.Problems) > 0 {
-			return exit.Errorf(exit.Failed, "%s: %s", args[0], strings.Join(v.Problems, "; "))
+			return exit.Errorf(exit.Failed, "%s: %s", args[0], plural.First(v.Problems, 10, "; "))
 		}
 		return nil
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -133,7 +134,7 @@ func mergeFile(name, base string, edited, next []byte) ([]byte, error) {
 }
 
 // listNames joins names from an edited file, which may be many or long.
-func listNames(names []string) string { return escape.Shorten(strings.Join(names, ", "), 500) }
+func listNames(names []string) string { return escape.Shorten(plural.First(names, 20, ", "), 1000) }
 
 // noteEdits tells the operator that a file differs from the offered version.
 func noteEdits(env *cli.Env, path string, edited, offered []byte) {

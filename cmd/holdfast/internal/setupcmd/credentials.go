@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
@@ -26,10 +28,12 @@ type credentials struct {
 	dir     string
 	store   keyStore
 	rules   *rules
-	revoked []string          // names whose stored credentials must be replaced
-	secrets map[string]string // new ones, by client
-	names   []string          // for namesFile
-	notes   []string          // for the operator, once all is written
+	revoked []string                  // names whose stored credentials must be replaced
+	secrets map[string]string         // new ones, by client
+	proofs  map[string][]secure.Proof // the new lists of the clients that the rules already have
+	earlier []string                  // see earlierNames
+	names   []string                  // for namesFile
+	notes   []string                  // for the operator, once all is written
 }
 
 func (c *credentials) notef(format string, args ...any) {
@@ -39,12 +43,17 @@ func (c *credentials) notef(format string, args ...any) {
 // update brings the rules in line with a change from the plan old to p.
 func (c *credentials) update(old, p plan, r request) error {
 	c.names = p.names()
+	c.earlier = c.earlierNames()
+	c.proofs = map[string][]secure.Proof{}
 	if err := c.revokeRemoved(old, p); err != nil {
 		return err
 	}
 	if err := c.revokeLeaked(p, r.revoke); err != nil {
 		return err
 	}
+
+	oldNames := old.names()
+	var added [][]*yaml.Node
 	for _, name := range p.names() {
 		if c.isRevoked(name) {
 			c.revoked = append(c.revoked, name)
@@ -60,17 +69,24 @@ func (c *credentials) update(old, p plan, r request) error {
 			proofs = append(proofs, proof)
 		}
 		switch listed := c.rules.Knows(name); {
-		case !listed && !slices.Contains(old.names(), name):
-			if err := c.rules.add(name, proofs, isAdmin || !isClient); err != nil {
+		case !listed && !slices.Contains(oldNames, name):
+			identity, err := newIdentity(name, proofs, isAdmin || !isClient)
+			if err != nil {
 				return err
 			}
+			added = append(added, identity)
 		case !listed:
 			c.notef("warning: %s is not in %s, so it may do nothing, but its certificate is not revoked; add it there, or remove it from %s", name, c.rules.path, planFile)
 		case isAdmin && !c.rules.Administers(name):
 			c.notef("warning: %s keeps its rules; to make it an administrator, edit %s", name, c.rules.path)
 		}
 	}
-	return nil
+
+	if err := c.rules.setSecrets(c.proofs); err != nil {
+		return err
+	}
+	slices.Reverse(added) // the file lists the newest first
+	return c.rules.insert("clients", slices.Concat(added...))
 }
 
 // isRevoked reports whether the store has a certificate for the name that the rules refuse.
@@ -79,15 +95,19 @@ func (c *credentials) isRevoked(name string) bool {
 	return !start.IsZero() && start.Before(c.rules.RevokedBefore(name))
 }
 
-// revoke refuses every certificate that has been issued for the name so far.
-func (c *credentials) revoke(name string) error {
-	latest := slices.MaxFunc([]time.Time{
-		time.Now().Add(-secure.Backdate),
-		c.store.notBefore(name), // later if the clock was set back
-		c.rules.RevokedBefore(name),
-	}, time.Time.Compare)
-	c.revoked = append(c.revoked, name)
-	return c.rules.revoke(name, latest.Truncate(time.Second).Add(time.Second))
+// revoke refuses every certificate that has been issued for the names so far.
+func (c *credentials) revoke(names []string) error {
+	before := map[string]time.Time{}
+	for _, name := range names {
+		latest := slices.MaxFunc([]time.Time{
+			time.Now().Add(-secure.Backdate),
+			c.store.notBefore(name), // later if the clock was set back
+			c.rules.RevokedBefore(name),
+		}, time.Time.Compare)
+		before[name] = latest.Truncate(time.Second).Add(time.Second)
+	}
+	c.revoked = append(c.revoked, names...)
+	return c.rules.revoke(before)
 }
 
 func (c *credentials) revokeLeaked(p plan, names []string) error {
@@ -99,16 +119,16 @@ func (c *credentials) revokeLeaked(p plan, names []string) error {
 			return exit.Usagef("--revoke: unknown client %q; use all, or any of %v", name, p.clients)
 		}
 	}
+
+	var leaked []string
 	for _, name := range p.clients {
 		if !selects(names, name) {
 			continue
 		}
-		if err := c.revoke(name); err != nil {
-			return err
-		}
+		leaked = append(leaked, name)
 		c.notef("revoked every earlier certificate and secret of %s; each node accepts them until you install its directory", name)
 	}
-	return nil
+	return c.revoke(leaked)
 }
 
 // selects reports whether the value of --reissue or --revoke includes the name.
@@ -119,13 +139,13 @@ func selects(names []string, name string) bool {
 // revokeRemoved revokes the names that the operator has deleted from both files, so that using a name again does not
 // revive its old credentials.
 func (c *credentials) revokeRemoved(old, p plan) error {
-	for _, name := range c.earlierNames() {
+	oldNames := old.names()
+	var removed []string
+	for _, name := range c.earlier {
 		switch {
-		case slices.Contains(old.names(), name), c.isRevoked(name):
+		case slices.Contains(oldNames, name), c.isRevoked(name):
 		case !c.rules.Knows(name):
-			if err := c.revoke(name); err != nil {
-				return err
-			}
+			removed = append(removed, name)
 			c.notef("revoked the credentials of %s, which you have removed; each node accepts them until you install its directory", name)
 			if !missing(filepath.Join(c.dir, "nodes", name)) {
 				c.notef("warning: the old key of %s still passes the handshake of the peer port; if it may have leaked, replace the CA", name)
@@ -135,7 +155,7 @@ func (c *credentials) revokeRemoved(old, p plan) error {
 			c.notef("warning: %s is no longer in %s, but its credentials stay valid until you delete it from %s too", name, planFile, c.rules.path)
 		}
 	}
-	return nil
+	return c.revoke(removed)
 }
 
 // earlierNames returns the nodes and clients for which setup has issued credentials. Earlier releases wrote no
@@ -189,7 +209,8 @@ func (c *credentials) updateSecret(name string) (secure.Proof, error) {
 		}
 		c.notef("%s has a new secret, but %s; after a leak, use --revoke %[1]s", name, remaining)
 	}
-	return proof, c.rules.setSecrets(name, append(kept, proof))
+	c.proofs[name] = append(kept, proof)
+	return proof, nil
 }
 
 func readProof(path string) (secure.Proof, error) {

@@ -62,7 +62,7 @@ func (s keyStore) prepare(env *cli.Env, old, p plan, r request, c *credentials) 
 		switch {
 		case slices.Contains(c.revoked, name):
 		case !s.hasIssued(name):
-			if slices.Contains(c.earlierNames(), name) { // its files were deleted
+			if slices.Contains(c.earlier, name) { // its files were deleted
 				*renewed = append(*renewed, name)
 			}
 		case selects(r.reissue, name):

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -157,9 +157,9 @@ func (s source) revivedClients(installed map[string][]byte) []revival {
 	return []revival{{
 		file: accessFile,
 		problem: fmt.Sprintf("this directory would make revoked credentials work again, because its %s lacks %s under %s",
-			accessFile, strings.Join(entries, ", "), revokedSection),
+			accessFile, plural.First(entries, 10, ", "), revokedSection),
 		// The entry alone would keep a leaked secret if this copy has renewed the client's certificate since.
-		remedy: fmt.Sprintf(`add that to the %s next to %s, and run "holdfast setup" with --revoke `+
+		remedy: fmt.Sprintf(`copy the missing entries from this host's %s to the one next to %s, and run "holdfast setup" with --revoke `+
 			"for each of those clients that it still has", accessFile, planFile),
 	}}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -27,7 +28,7 @@ const (
 )
 
 // rules is the operator's access file. Its methods change single lines where they can, and otherwise format the file
-// again, with its comments.
+// again, with its comments. Each takes many identities at once, because an edit parses the whole file.
 type rules struct {
 	*secure.Access // text, parsed
 	path           string
@@ -81,31 +82,38 @@ func (r *rules) setDocument(doc *yaml.Node) error {
 	return r.setText(string(text))
 }
 
-// add inserts an identity.
-func (r *rules) add(name string, proofs []secure.Proof, admin bool) error {
+// newIdentity returns the key and the value of an entry under "clients".
+func newIdentity(name string, proofs []secure.Proof, admin bool) ([]*yaml.Node, error) {
 	rule := fmt.Sprintf("acquire: [%q]\n", name+"/")
 	if admin {
 		rule = "acquire: [\"*\"]\nbreak: [\"*\"]\nadmin: true\n"
 	}
 	var value yaml.Node
 	if err := yaml.Unmarshal([]byte(rule), &value); err != nil {
-		return err
+		return nil, err
 	}
 	if len(proofs) > 0 {
 		setProofs(value.Content[0], proofs)
 	}
-	return r.insert("clients", name, value.Content[0])
+	return newEntry(name, value.Content[0]), nil
 }
 
-// insert adds an entry at the top of a section.
-func (r *rules) insert(section, name string, value *yaml.Node) error {
+func newEntry(name string, value *yaml.Node) []*yaml.Node {
 	var key yaml.Node
 	key.SetString(name)
-	added := []*yaml.Node{&key, value}
+	return []*yaml.Node{&key, value}
+}
+
+// insert adds keys and values, which alternate, at the top of a section.
+func (r *rules) insert(section string, added []*yaml.Node) error {
+	if len(added) == 0 {
+		return nil
+	}
+
 	doc := r.document()
 	heading, entries := entry(doc.Content[0], section)
 	if entries.Kind == yaml.AliasNode {
-		return exit.Configf("%s: %s is not a plain mapping: add %s by hand", r.path, section, name)
+		return exit.Configf("%s: %s is not a plain mapping: add %s by hand", r.path, section, added[0].Value)
 	}
 	if (entries.Style|doc.Content[0].Style)&yaml.FlowStyle != 0 {
 		entries.Kind = yaml.MappingNode
@@ -131,43 +139,74 @@ func (r *rules) insert(section, name string, value *yaml.Node) error {
 
 func (r *rules) lines() []string { return strings.SplitAfter(string(r.text), "\n") }
 
-// revoke refuses the certificates of an identity that became valid before a time.
-func (r *rules) revoke(name string, before time.Time) error {
+// revoke refuses the certificates of each identity that became valid before its time.
+func (r *rules) revoke(before map[string]time.Time) error {
+	if len(before) == 0 {
+		return nil
+	}
+
 	root := r.document().Content[0]
-	stamp := before.UTC().Format(time.RFC3339)
 	section := lookup(root, revokedSection)
+	lines := r.lines()
 	if section == nil && root.Style&yaml.FlowStyle == 0 {
-		if err := r.setText(fmt.Sprintf("%s\n%s\n%s:\n", r.text, revokedComment, revokedSection)); err != nil {
-			return err
+		lines = append(lines, fmt.Sprintf("\n%s\n%s:\n", revokedComment, revokedSection))
+	}
+
+	var added []*yaml.Node
+	stamps := map[*yaml.Node]string{} // by the value that each replaces
+	for _, name := range slices.Sorted(maps.Keys(before)) {
+		stamp := before[name].UTC().Format(time.RFC3339)
+		switch old := lookup(section, name); {
+		case old == nil:
+			added = append(added, newEntry(name, &yaml.Node{Kind: yaml.ScalarNode, Value: stamp})...)
+		case old.Kind != yaml.ScalarNode || old.Anchor != "":
+			return exit.Configf("%s, line %d: write the time of %s without an anchor or alias", r.path, old.Line, name)
+		default:
+			stamps[old] = stamp
 		}
 	}
-	old := lookup(section, name)
-	if old == nil {
-		return r.insert(revokedSection, name, &yaml.Node{Kind: yaml.ScalarNode, Value: stamp})
+
+	// A replacement moves the values that follow it on its line, so those come first.
+	fromRight := func(a, b *yaml.Node) int { return b.Column - a.Column }
+	for _, old := range slices.SortedFunc(maps.Keys(stamps), fromRight) {
+		line := []rune(lines[old.Line-1])
+		lines[old.Line-1] = string(line[:old.Column-1]) + strings.Replace(string(line[old.Column-1:]), old.Value, stamps[old], 1)
 	}
-	if old.Kind != yaml.ScalarNode || old.Anchor != "" {
-		return exit.Configf("%s, line %d: write the time of %s without an anchor or alias", r.path, old.Line, name)
+	if err := r.setText(strings.Join(lines, "")); err != nil {
+		return err
 	}
-	lines := r.lines()
-	line := []rune(lines[old.Line-1])
-	lines[old.Line-1] = string(line[:old.Column-1]) + strings.Replace(string(line[old.Column-1:]), old.Value, stamp, 1)
-	return r.setText(strings.Join(lines, ""))
+	return r.insert(revokedSection, added)
 }
 
-// setSecrets replaces the secrets of an identity that has some.
-func (r *rules) setSecrets(name string, proofs []secure.Proof) error {
-	if old := r.Proofs(name); len(old) == 1 && len(proofs) == 1 {
-		err := r.setText(strings.ReplaceAll(string(r.text), old[0].String(), proofs[0].String()))
-		if err != nil || slices.Equal(r.Proofs(name), proofs) { // otherwise the hash is spelled differently
+// setSecrets replaces the secrets of identities that have some.
+func (r *rules) setSecrets(proofs map[string][]secure.Proof) error {
+	var replacements []string
+	for name, next := range proofs {
+		if old := r.Proofs(name); len(old) == 1 && len(next) == 1 {
+			replacements = append(replacements, old[0].String(), next[0].String())
+		}
+	}
+	if len(replacements) > 0 {
+		if err := r.setText(strings.NewReplacer(replacements...).Replace(string(r.text))); err != nil {
 			return err
 		}
 	}
-	doc := r.document()
-	rule := lookup(lookup(doc.Content[0], "clients"), name)
-	if rule == nil || rule.Kind != yaml.MappingNode {
-		return exit.Configf("%s: write the entry of %s without an alias, so that its secrets can be replaced", r.path, name)
+
+	// The others have several hashes, or one that is spelled differently.
+	isDone := func(name string) bool { return slices.Equal(r.Proofs(name), proofs[name]) }
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(proofs)), isDone)
+	if len(others) == 0 {
+		return nil
 	}
-	setProofs(rule, proofs)
+
+	doc := r.document()
+	for _, name := range others {
+		rule := lookup(lookup(doc.Content[0], "clients"), name)
+		if rule == nil || rule.Kind != yaml.MappingNode {
+			return exit.Configf("%s: write the entry of %s without an alias, so that its secrets can be replaced", r.path, name)
+		}
+		setProofs(rule, proofs[name])
+	}
 	return r.setDocument(doc)
 }
 
