@@ -174,7 +174,8 @@ lint test-deploy test-redis-libraries test-generated-clients test-bench test-sca
 ##@ Measure
 bench: ## microbenchmarks in benchstat's format, COUNT times each
 	@$(GO) test -tags $(TAGS) -run '^$$' -bench . -benchmem -count $(or $(COUNT),1) \
-		./client ./cluster/frontend ./cluster/internal/audience ./fsm ./wire
+		./client ./cluster/frontend ./cluster/internal/audience ./fsm ./wire \
+		./cluster/secure ./cmd/holdfast/internal/settings ./cmd/holdfast/internal/setupcmd ./cmd/holdfast/internal/table
 compare: ## throughput, latency and failover beside Redis, etcd and ZooKeeper
 	deploy/bench/compare -parts libraries,rows,failover,renewals,network
 growth: ## the rate as callers and held locks grow

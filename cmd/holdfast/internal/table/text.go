@@ -1,6 +1,7 @@
 package table
 
 import (
+	"sort"
 	"strings"
 
 	"github.com/rivo/uniseg"
@@ -31,14 +32,29 @@ func Shorten(s string, width int) string {
 func ShortenWords(s string, width int) string {
 	const wholeWord = len("255.255.255.255:65535,") // addresses and tokens are useless in part
 	s = escape.Text(s)
-	for limit := width; limit >= wholeWord && uniseg.StringWidth(s) > width; limit-- {
-		words := strings.Split(s, " ")
-		for i, word := range words {
-			words[i] = Shorten(word, limit)
-		}
-		s = strings.Join(words, " ")
+	if width <= 0 {
+		return s
 	}
-	if width > 0 && uniseg.StringWidth(s) > width {
+
+	words := strings.Split(s, " ")
+	var widths []int
+	for _, word := range words {
+		widths = append(widths, uniseg.StringWidth(word))
+	}
+	overflows := func(limit int) bool {
+		total := len(words) - 1
+		for _, w := range widths {
+			total += min(w, limit)
+		}
+		return total > width
+	}
+	limit := max(sort.Search(width+1, overflows)-1, wholeWord)
+	for i, word := range words {
+		words[i] = Shorten(word, limit)
+	}
+
+	s = strings.Join(words, " ")
+	if uniseg.StringWidth(s) > width {
 		return Wrap(s, width-2)[0] + " " + ellipsis
 	}
 	return s
