@@ -79,3 +79,31 @@ func TestNewAddressesOfAllAtOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestNewAddressLeavesNoConnectionsToTheOldOne(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		conns := c.trackDials()
+		c.start()
+		former, lead, mover := c.nodes[0], c.nodes[1], c.nodes[2]
+		c.handOver(former)
+		c.grant("a")
+		c.handOver(lead)
+		term := lead.n.replica.Term()
+
+		old := mover.cfg.PeerAddr
+		mover.kill()
+		mover.move()
+		mover.start()
+		eventually(t, "the node to follow", func() bool { return mover.n.Ready() == nil })
+		eventually(t, "no connection to the old address", func() bool {
+			return len(conns.between(former, old))+len(conns.between(lead, old)) == 0
+		})
+
+		c.grant("b")
+		if now := lead.n.replica.Term(); now != term {
+			t.Errorf("term %d after %d", now, term)
+		}
+	})
+}

@@ -148,6 +148,8 @@ type testNode struct {
 	n     *Node
 	f     *tracker
 	lines *logBuffer
+
+	dialed func(net.Conn) net.Conn // if set, wraps the connections that the node dials
 }
 
 type testCluster struct {
@@ -247,7 +249,14 @@ func (tn *testNode) start() *testNode {
 func (tn *testNode) tryStart() error {
 	cfg := tn.cfg
 	cfg.PeerListener = tn.listen()
-	cfg.Machine.Dial = bubble.Network(tn.t).Host(tn.host()).Dial
+	host := bubble.Network(tn.t).Host(tn.host())
+	cfg.Machine.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := host.Dial(ctx, network, addr)
+		if err == nil && tn.dialed != nil {
+			conn = tn.dialed(conn)
+		}
+		return conn, err
+	}
 	cfg.Machine.Disk = func(fsync bool) {
 		if fsync {
 			time.Sleep(diskLatency)

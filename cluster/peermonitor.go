@@ -75,7 +75,8 @@ func (m *peerMonitor) untilNextPing() time.Duration {
 	return quorum.Interval - time.Since(m.n.started)%quorum.Interval
 }
 
-// connect starts the links that the configuration calls for, and stops the others.
+// connect starts the links that the configuration calls for, and stops the others. It also closes Raft's connections to
+// addresses that have left the configuration.
 func (m *peerMonitor) connect() {
 	n := m.n
 	m.mu.Lock()
@@ -85,6 +86,7 @@ func (m *peerMonitor) connect() {
 	if n.joiner.removed.Load() {
 		servers = nil
 	}
+	n.transport.KeepConnsTo(servers)
 
 	for id, l := range m.links {
 		if !slices.Contains(servers, l.Server) {

@@ -65,12 +65,14 @@ type Timeouts struct {
 
 // Transport implements raft.Transport and raft.WithPreVote. Closing it closes the Stream.
 type Transport struct {
-	*raft.NetworkTransport
+	*raft.NetworkTransport // receives RPCs; those of this node go through pools
+
 	// Sending, if a test sets it, sees each AppendEntries after its batch has been sized.
 	Sending func(*raft.AppendEntriesRequest)
 
 	state       RaftState
 	log         LocalLog
+	pools       pools
 	appends     stepDownFilter
 	heartbeater *heartbeater
 	ballot      ballot
@@ -102,12 +104,17 @@ const snapshotBytesPerTimeout = 32 << 10
 
 // New returns a Transport over s.
 func New(s *Stream, timeouts Timeouts, state RaftState, log LocalLog) *Transport {
-	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: s, MaxPool: pooledConns, Timeout: timeouts.RPC, Logger: logging.NewRaftLogger(s.cfg.Logger),
-	})
-	network.TimeoutScale = snapshotBytesPerTimeout
+	logger := logging.NewRaftLogger(s.cfg.Logger)
+	networkOver := func(layer raft.StreamLayer) *raft.NetworkTransport {
+		network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: layer, MaxPool: pooledConns, Timeout: timeouts.RPC, Logger: logger,
+		})
+		network.TimeoutScale = snapshotBytesPerTimeout
+		return network
+	}
 
-	t := wrap(network, timeouts, s.done, state, log)
+	t := wrap(networkOver(s), timeouts, s.done, state, log)
+	t.pools.open = func() *raft.NetworkTransport { return networkOver(dialOnly{s}) }
 	t.disconnect = s.disconnect
 	t.heartbeater.onAnswer = t.recordRPC
 	t.heartbeater.maxInFlight = func() int { return heartbeatsWithin(s.cfg.MaxConns, state.Members()) }
@@ -134,7 +141,9 @@ func wrap(network *raft.NetworkTransport, timeouts Timeouts, done <-chan struct{
 		stepDowns:  make(chan struct{}, 1),
 		peers:      make(map[raft.ServerID]*follower),
 	}
-	t.appends.network = network
+	t.pools.open = func() *raft.NetworkTransport { return network }
+	t.pools.byAddress = make(map[raft.ServerAddress]*raft.NetworkTransport)
+	t.appends.network = &t.pools
 	t.heartbeater = newHeartbeater(&t.appends, timeouts.Heartbeat, done)
 	return t
 }
@@ -214,7 +223,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 		return errDeposed
 	}
 
-	err := t.NetworkTransport.InstallSnapshot(id, target, req, resp, data)
+	err := t.pools.to(target).InstallSnapshot(id, target, req, resp, data)
 	if err == nil {
 		t.handleAnswer(id, req.Term, resp.Term)
 	}
@@ -228,7 +237,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	}
 
 	t.ballot.beginPreVote(req)
-	err := t.retryStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
+	err := t.retryStaleConns(func() error { return t.pools.to(target).RequestPreVote(id, target, req, resp) })
 	resp.Granted = err == nil && resp.Granted && t.ballot.countPreVote(id, req)
 
 	if resp.Granted {
@@ -243,7 +252,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	t.ballot.beginVote(req)
-	ask := func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) }
+	ask := func() error { return t.pools.to(target).RequestVote(id, target, req, resp) }
 	err := t.retryStaleConns(ask)
 	if err != nil && t.ballot.awaits(id, req.Term) {
 		// The ask again rule: the voter's fsyncs may outlast one RPC, and it repeats a vote that it has saved.
@@ -256,7 +265,7 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 
 // TimeoutNow implements raft.Transport.
 func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return t.retryStaleConns(func() error { return t.NetworkTransport.TimeoutNow(id, target, req, resp) })
+	return t.retryStaleConns(func() error { return t.pools.to(target).TimeoutNow(id, target, req, resp) })
 }
 
 // retryStaleConns retries an RPC that fails immediately, once per pooled connection. After a peer restarts,
