@@ -3,7 +3,6 @@ package secure
 import (
 	"crypto/rand"
 	"crypto/sha256"
-	"crypto/subtle"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
@@ -38,23 +37,19 @@ type Access struct {
 // rules is the parsed, immutable content of one file.
 type rules struct {
 	clients map[string]*client
-	secrets []secretEntry
+	owners  map[blindedProof]string
 	revoked map[string]time.Time // see Access.RevokedBefore
 }
 
 type client struct {
-	keys  [rightCount][]string // prefixes
-	admin bool
-	quota Quota
+	keys   [rightCount][]string // results of shortestPrefixes
+	proofs []Proof
+	admin  bool
+	quota  Quota
 }
 
 // Proof is the SHA-256 hash of a secret. Nodes store only the hash.
 type Proof [sha256.Size]byte
-
-type secretEntry struct {
-	sum      Proof
-	identity string
-}
 
 // Access loads the rules file at path and reloads it when it changes. The Reloader's ports, except for the peer port,
 // refuse the certificates that it revokes.
@@ -107,8 +102,7 @@ func parseRules(text []byte) (*rules, error) {
 		return nil, fmt.Errorf("revoked-certificates: %w", err)
 	}
 
-	r := &rules{clients: make(map[string]*client), revoked: revoked}
-	owners := make(map[Proof]string)
+	r := &rules{clients: make(map[string]*client), owners: make(map[blindedProof]string), revoked: revoked}
 	for name, in := range doc.Clients {
 		if err := checkIdentity(name); err != nil {
 			return nil, err
@@ -135,6 +129,7 @@ func parseRules(text []byte) (*rules, error) {
 				}
 				c.keys[right] = append(c.keys[right], p)
 			}
+			c.keys[right] = shortestPrefixes(c.keys[right])
 		}
 
 		for _, s := range in.Secrets {
@@ -142,11 +137,11 @@ func parseRules(text []byte) (*rules, error) {
 			if err != nil {
 				return nil, fmt.Errorf("client %s: %w", name, err)
 			}
-			if other, taken := owners[sum]; taken {
+			if other, taken := r.owners[sum.blinded()]; taken {
 				return nil, fmt.Errorf("clients %s and %s have the same secret; give each its own", other, name)
 			}
-			owners[sum] = name
-			r.secrets = append(r.secrets, secretEntry{sum, name})
+			r.owners[sum.blinded()] = name
+			c.proofs = append(c.proofs, sum)
 		}
 		r.clients[name] = c
 	}
@@ -188,19 +183,6 @@ func checkIdentity(name string) error {
 	return nil
 }
 
-// Who returns the identity that has the secret with this hash, or "" if there is none. The comparison
-// takes constant time.
-func (a *Access) Who(sum Proof) string {
-	identity := ""
-	// Do not stop at a match, or the time would reveal its position.
-	for _, p := range a.rules.Load().secrets {
-		if subtle.ConstantTimeCompare(p.sum[:], sum[:]) == 1 {
-			identity = p.identity
-		}
-	}
-	return identity
-}
-
 // Knows reports whether the rules list the identity.
 func (a *Access) Knows(identity string) bool {
 	return identity != "" && a.rules.Load().clients[identity] != nil
@@ -212,16 +194,7 @@ func (a *Access) May(identity string, right Right, key []byte) bool {
 		return true
 	}
 	c := a.rules.Load().clients[identity]
-	if c == nil || identity == "" {
-		return false
-	}
-
-	for _, p := range c.keys[right] {
-		if len(key) >= len(p) && string(key[:len(p)]) == p {
-			return true
-		}
-	}
-	return false
+	return c != nil && identity != "" && covers(c.keys[right], key)
 }
 
 // MayAny reports whether an identity has a right on at least one key.

@@ -28,8 +28,8 @@
 //     a stored key, and anyone who obtained that key could forge a session with any identity.
 //  3. The empty identity has no rights. An empty name is rejected wherever one is parsed (certificate,
 //     rules file, log entry) and matches nothing when it is looked up.
-//  4. Only the SHA-256 hash of a secret is stored, and it is compared in constant time with every known
-//     hash. No error message includes text that could be a secret. Secrets are random ("holdfast
+//  4. Only the SHA-256 hash of a secret is stored, and the time of a lookup reveals nothing about the known
+//     hashes. No error message includes text that could be a secret. Secrets are random ("holdfast
 //     secret"), so a salt or a slow hash would add nothing.
 //  5. An access check neither locks nor allocates, and is skipped if there are no rules.
 //  6. An unauthenticated peer can make a node buffer at most 32 KiB during the handshake (on the admin

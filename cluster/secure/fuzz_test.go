@@ -28,12 +28,12 @@ func FuzzAccessFile(f *testing.F) {
 		}
 
 		parsed := access.rules.Load()
-		for _, secret := range parsed.secrets {
-			if owner := access.Who(secret.sum); owner != secret.identity {
-				t.Errorf("the secret of %q identifies %q", secret.identity, owner)
-			}
-		}
 		for name, c := range parsed.clients {
+			for _, proof := range c.proofs {
+				if owner := access.Who(proof); owner != name {
+					t.Errorf("the secret of %q identifies %q", name, owner)
+				}
+			}
 			if err := checkIdentity(name); err != nil {
 				t.Error(err)
 			}

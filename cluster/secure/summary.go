@@ -24,13 +24,11 @@ func (a *Access) Prefixes(identity string, rights ...Right) []string {
 }
 
 // Proofs returns the hashes of an identity's secrets, in the order of the file.
-func (a *Access) Proofs(identity string) (proofs []Proof) {
-	for _, s := range a.rules.Load().secrets {
-		if s.identity == identity {
-			proofs = append(proofs, s.sum)
-		}
+func (a *Access) Proofs(identity string) []Proof {
+	if c := a.rules.Load().clients[identity]; c != nil {
+		return slices.Clone(c.proofs)
 	}
-	return proofs
+	return nil
 }
 
 // Digest returns a short hash of what the rules allow, regardless of the file's comments, order, units and encoding.
@@ -48,13 +46,13 @@ func digest(r *rules) string {
 		lines = append(lines, fmt.Sprintf("%q {[[] [] []] %t {{%d %d %d %d} %d}}",
 			name, c.admin, q.Grants, q.Bytes, q.Waiters, q.Lease.Nanoseconds(), q.Sessions))
 		for i, right := range []Right{Acquire, Query, Break} {
-			lines = append(lines, fmt.Sprintf("%q %d %q", name, i, shortestPrefixes(c.keys[right])))
+			lines = append(lines, fmt.Sprintf("%q %d %q", name, i, c.keys[right]))
+		}
+		for _, proof := range c.proofs {
+			lines = append(lines, fmt.Sprintf("%q %s", name, proof))
 		}
 	}
 
-	for _, s := range r.secrets {
-		lines = append(lines, fmt.Sprintf("%q %s", s.identity, s.sum))
-	}
 	for name, before := range r.revoked {
 		lines = append(lines, fmt.Sprintf("%q revoked %d", name, before.Unix()))
 	}
@@ -76,17 +74,4 @@ func digestSet(lines []string) string {
 	slices.Sort(lines)
 	text := strings.Join(slices.Compact(lines), "\n")
 	return fmt.Sprintf("%.6x", sha256.Sum256([]byte(text)))
-}
-
-// shortestPrefixes returns the sorted prefixes without those that another one covers. The result is never nil.
-func shortestPrefixes(prefixes []string) []string {
-	kept := []string{}
-	for _, p := range slices.Sorted(slices.Values(prefixes)) {
-		// In sorted order, the strings that a prefix covers follow it directly, so only the last one kept can cover p.
-		covered := len(kept) > 0 && strings.HasPrefix(p, kept[len(kept)-1])
-		if !covered {
-			kept = append(kept, p)
-		}
-	}
-	return kept
 }
