@@ -131,7 +131,7 @@ final class Acquire extends Job<Hold> {
             // An earlier key has spent part of its lease while the call waited for the last.
             boolean stale = !options.renews() && grant.renewedAt < last.renewedAt - STALE_AFTER;
             if (grant != last && (minimum > 0 || stale)) {
-                hold.requestRenewal(grant, options.leaseSeconds());
+                grant.renewer.request(options.leaseSeconds());
             }
         }
         hold.wake();

@@ -14,21 +14,9 @@ final class Grant {
     // The lease.
     volatile long validUntil = PAST;
     long renewedAt = PAST;
-    /** Whether a renewal has found that it is not held. */
-    boolean gone;
 
-    // The renewal in progress.
-    Call renewCall;
-    long keepSeconds;
-    long overdueAt;
-    boolean inJeopardy;
-
-    // The next renewal.
-    long retryAt = PAST;
-    /** Whether a renewal was asked for, which is then repeated until it is answered. */
-    boolean requested;
-    long requestedSeconds;
-
+    /** Null until the grant belongs to a hold. */
+    Renewer renewer;
     /** The first attempt to release it, or null. */
     Call release;
 
@@ -46,12 +34,5 @@ final class Grant {
     void leased(long from, long seconds) {
         renewedAt = from;
         validUntil = Math.max(validUntil, from + seconds * SECOND / 10 * 9);
-    }
-
-    void stopRenewal() {
-        if (renewCall != null) {
-            renewCall.cancel();
-            renewCall = null;
-        }
     }
 }

@@ -5,6 +5,7 @@ import static io.github.holdfastlock.Clock.NEVER;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
@@ -69,10 +70,11 @@ public final class HeldLock implements AutoCloseable {
     }
 
     private Grant grant(String key) {
-        return hold.grants.stream()
-                .filter(grant -> grant.key.text().equals(key))
-                .findAny()
-                .orElseThrow(() -> new IllegalArgumentException(Text.quote(key) + " is not one of " + hold));
+        int index = Collections.binarySearch(keys(), key, Key::compare);
+        if (index < 0 || !keys().get(index).equals(key)) { // malformed text can have the bytes of a key
+            throw new IllegalArgumentException(Text.quote(key) + " is not one of " + hold);
+        }
+        return hold.grants.get(index);
     }
 
     /** Reports whether the lock is valid now. This reads the clock, so it is right after a pause. */
@@ -265,7 +267,7 @@ public final class HeldLock implements AutoCloseable {
 
             boolean requested = hold.observers.contains(this);
             if (!requested) {
-                hold.grants.forEach(grant -> hold.requestRenewal(grant, seconds));
+                hold.grants.forEach(grant -> grant.renewer.request(seconds));
                 sleepUntil(until);
                 hold.observers.add(this);
             } else if (hold.refusal != null) {
@@ -288,6 +290,9 @@ public final class HeldLock implements AutoCloseable {
     private final class Release extends Job<Void> {
         /** Whether no release was requested before. A later one does nothing, and succeeds. */
         private final boolean first;
+        /** How many of the grants' releases collectOutcomes has seen end, and the worst of their errors. */
+        private int collected;
+        private HoldfastException worst;
 
         Release(Duration delay) {
             super(hold.engine);
@@ -326,9 +331,8 @@ public final class HeldLock implements AutoCloseable {
 
         /** Ends the job once every release has ended. A loss outranks a refusal, and that any other error. */
         private void collectOutcomes() {
-            HoldfastException worst = null;
-            for (Grant grant : hold.grants) {
-                Call call = grant.release;
+            for (; collected < hold.grants.size(); collected++) {
+                Call call = hold.grants.get(collected).release;
                 if (!call.done) {
                     return;
                 }

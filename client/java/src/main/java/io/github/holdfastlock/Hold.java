@@ -15,14 +15,12 @@ import java.util.function.BiConsumer;
 import java.util.stream.Collectors;
 
 /**
- * Renews and releases the grants of one call. The loss of one is the loss of all, and an end is final.
+ * Keeps and releases the grants of one call. The loss of one is the loss of all, and an end is final.
  *
  * <p>Once the call has returned, its list of grants is fixed, and any thread may use held, expiring, loss, giveUp,
  * markTold and settleCallbacks.
  */
 final class Hold extends Task {
-    /** Even a long lease is renewed this often, because only a renewal reveals that the lock was broken. */
-    private static final long MAX_RENEWAL_INTERVAL = 85 * SECOND;
     private static final String RELEASED = "it was released";
     /** A literal would be allocated at its first use, and held must work while the heap is full. */
     private static final String EXPIRED = "its lease was not renewed in time";
@@ -34,6 +32,13 @@ final class Hold extends Task {
     final List<Job<?>> observers = new ArrayList<>(1);
     /** The refusal of the latest requested renewal. */
     HoldfastException refusal;
+
+    // What the grants have in common, so that a step need not visit each. The renewers keep the counts.
+    /** No lease ends before this time. Leases only grow, so it stays true, whichever thread has written it last. */
+    private volatile long validAtLeastUntil = NEVER;
+    int renewalsRequested;
+    int grantsInJeopardy;
+    int grantsGone;
 
     // The hold times.
     /** The keys stay taken until this time of Clock.monotonic, even if released. It is set with the last grant. */
@@ -87,8 +92,11 @@ final class Hold extends Task {
         // The acquire passes its latest grant at every step.
         boolean known = !grants.isEmpty() && grants.get(grants.size() - 1) == grant;
         if (!known) {
+            validAtLeastUntil = Math.min(validAtLeastUntil, grant.validUntil);
+            grant.renewer = new Renewer(this, grant);
             grants.add(grant);
         }
+        grant.renewer.wake();
         wake();
     }
 
@@ -108,17 +116,38 @@ final class Hold extends Task {
         return earliest;
     }
 
+    /** Reports whether one of the leases ends by the given time. It visits the grants about once in each lease. */
+    private boolean leaseEndsBy(long time) {
+        if (time < validAtLeastUntil) {
+            return false;
+        }
+
+        long earliest = validUntil();
+        validAtLeastUntil = earliest;
+        return earliest <= time;
+    }
+
     /** Compares the clock with the deadline, so it is right even if no timer has fired yet (check-clock). */
     boolean held() {
-        if (endReason.get() == null && Math.min(validUntil(), maximumAt) <= Clock.now()) {
-            endReason.compareAndSet(null, maximumAt <= validUntil() ? maximumReason : EXPIRED);
+        if (endReason.get() != null) {
+            return false;
+        }
+
+        long now = Clock.now();
+        if (maximumAt <= now || leaseEndsBy(now)) {
+            end(maximumAt <= validUntil() ? maximumReason : EXPIRED);
         }
         return endReason.get() == null;
     }
 
+    /** Records why it is no longer held, unless it has ended before. */
+    void end(String reason) {
+        endReason.compareAndSet(null, reason);
+    }
+
     /** Reports whether the work must stop. Once true it stays so, even if a late renewal saves the lock. */
     boolean expiring() {
-        if (!held() || validUntil() - options.graceNanos() <= Clock.now()) {
+        if (!held() || (!warned && leaseEndsBy(Clock.now() + options.graceNanos()))) {
             warned = true;
         }
         return warned;
@@ -148,7 +177,7 @@ final class Hold extends Task {
     /** Stops considering it held, because its release was requested. */
     void giveUp() {
         if (held()) {
-            endReason.compareAndSet(null, RELEASED);
+            end(RELEASED);
         }
     }
 
@@ -165,7 +194,7 @@ final class Hold extends Task {
 
     void lose(String reason) {
         revoked = true;
-        endReason.compareAndSet(null, reason);
+        end(reason);
         step();
     }
 
@@ -174,29 +203,12 @@ final class Hold extends Task {
         if (!call.outlastsClose()) {
             revoked = true;
         }
-        endReason.compareAndSet(null, "the client was closed");
+        end("the client was closed");
         step();
     }
 
-    /** Renews a grant now, for the given lease and for long enough to reach takenUntil (minimum-hold). */
-    void requestRenewal(Grant grant, long seconds) {
-        grant.stopRenewal();
-
-        // One renewal answers all callers that wait for one.
-        grant.requestedSeconds = grant.requested ? Math.max(grant.requestedSeconds, seconds) : seconds;
-        grant.requested = true;
-        grant.retryAt = PAST;
-        refusal = null;
-        wake();
-    }
-
     boolean renewalRequested() {
-        for (Grant grant : grants) {
-            if (grant.requested) {
-                return true;
-            }
-        }
-        return false;
+        return renewalsRequested > 0;
     }
 
     @Override
@@ -209,11 +221,6 @@ final class Hold extends Task {
         }
 
         long next = Math.min(Clock.now() + SECOND, maximumAt); // every second for reportLeak
-        for (Grant grant : grants) {
-            if (held() || renewedForWork()) {
-                next = Math.min(next, renew(grant));
-            }
-        }
         warnWhileRenewed();
 
         if (held()) {
@@ -229,12 +236,12 @@ final class Hold extends Task {
             if (expiring()) {
                 warning.decide(true);
             } else {
-                warnAt = validUntil() - options.graceNanos();
+                warnAt = validAtLeastUntil - options.graceNanos();
             }
         }
 
         reportLeak();
-        sleepUntil(Math.min(next, Math.min(warnAt, validUntil())));
+        sleepUntil(Math.min(next, Math.min(warnAt, validAtLeastUntil)));
     }
 
     private void stepAfterEnd(long next) {
@@ -243,7 +250,7 @@ final class Hold extends Task {
             sleepUntil(next);
         } else if (awaitsWork()) {
             // It is beyond its maximum hold time. It stays in engine.holds, so that a close finds it.
-            grants.forEach(Grant::stopRenewal);
+            stopRenewals();
             reportEnd();
             sleepUntil(validUntil());
         } else if (isLost()) {
@@ -253,7 +260,11 @@ final class Hold extends Task {
         }
     }
 
-    private boolean hasAllKeys() {
+    private void stopRenewals() {
+        grants.forEach(grant -> grant.renewer.stop());
+    }
+
+    boolean hasAllKeys() {
         return takenUntil != PAST;
     }
 
@@ -264,7 +275,8 @@ final class Hold extends Task {
 
     /** Reports whether work may still run that will release the lock, and the cluster may have kept the grant. */
     boolean awaitsWork() {
-        boolean ranOut = Clock.now() >= Math.max(maximumAt, validUntil());
+        long now = Clock.now();
+        boolean ranOut = maximumAt <= now && leaseEndsBy(now);
         boolean released = RELEASED.equals(endReason.get()) || releasing;
         boolean releaseFollows = call.renewsAfterLoss() && !leaked();
         boolean working = call.result != null && !released && (releaseFollows || unaware());
@@ -287,7 +299,7 @@ final class Hold extends Task {
 
     /** Reports whether the cluster may still have one of the grants. */
     boolean mayBeGranted() {
-        return !revoked && grants.stream().anyMatch(grant -> !grant.gone);
+        return !revoked && grantsGone < grants.size();
     }
 
     private boolean leaked() {
@@ -324,8 +336,8 @@ final class Hold extends Task {
         }
     }
 
-    private void enterJeopardy(Grant grant, HoldfastException why) {
-        grant.inJeopardy = true;
+    /** Reports the first grant that is in jeopardy. */
+    void reportJeopardy(Grant grant, HoldfastException why) {
         if (!inJeopardy && held()) {
             engine.workers.log(Level.WARNING, "the lock on " + grant.key + " is in jeopardy: " + why.getMessage());
             report((hooks, lock) -> hooks.jeopardy(lock, why));
@@ -334,109 +346,17 @@ final class Hold extends Task {
     }
 
     /** The lock is safe again once all of its grants are. */
-    private void leaveJeopardy(Grant grant) {
-        grant.inJeopardy = false;
-        if (inJeopardy && held() && grants.stream().noneMatch(other -> other.inJeopardy)) {
+    void reportIfSafe() {
+        if (inJeopardy && held() && grantsInJeopardy == 0) {
             report(Hooks::safe);
             inJeopardy = false;
-        }
-    }
-
-    /** Advances the renewal of a grant, and returns when it next needs attention. */
-    private long renew(Grant grant) {
-        if (grant.renewCall != null && grant.renewCall.done) {
-            onRenewalDone(grant, grant.renewCall);
-            grant.renewCall = null;
-        }
-
-        if (grant.renewCall != null && !grant.inJeopardy) {
-            if (!timedOut(grant.overdueAt)) {
-                return grant.overdueAt;
-            }
-            enterJeopardy(grant, new UnavailableException("a renewal is overdue"));
-        }
-        if (!wantsRenewal(grant)) {
-            return NEVER;
-        }
-
-        long now = Clock.now();
-        long due = nextRenewal(grant);
-        if (now < due) {
-            return due;
-        }
-
-        startRenewal(grant, now);
-        return grant.overdueAt;
-    }
-
-    private boolean wantsRenewal(Grant grant) {
-        // Keys that wait for the others are renewed even if the caller has turned renewal off (several-keys).
-        boolean automatic = options.renews() || !hasAllKeys();
-        boolean canStart = !grant.gone && grant.renewCall == null;
-        return canStart && (automatic || grant.requested);
-    }
-
-    private long nextRenewal(Grant grant) {
-        if (grant.requested) {
-            return grant.retryAt;
-        }
-
-        long interval = Math.min(options.leaseSeconds() * SECOND / 3, MAX_RENEWAL_INTERVAL);
-        return Math.max(grant.retryAt, grant.renewedAt + interval);
-    }
-
-    private void startRenewal(Grant grant, long now) {
-        if (grant.requested) {
-            long restOfMinimum = Clock.ceil(takenUntil - Clock.monotonic(), SECOND);
-            grant.keepSeconds = Math.max(grant.requestedSeconds, restOfMinimum);
-        } else {
-            grant.keepSeconds = options.leaseSeconds();
-        }
-
-        // The lease deadline of a lost lock may have passed (renew-after-loss).
-        long until = held() ? grant.validUntil : now + MAX_RENEWAL_INTERVAL;
-        Call keep = Call.keep(engine, grant, grant.keepSeconds, until);
-        keep.cleanup = call.outlastsClose();
-        if (!grant.requested) { // no caller waits for it (patient-renewal)
-            keep.toleratesDelayUntil = now + engine.sessions.toleratedDelay(grant.validUntil - now);
-        }
-
-        grant.renewCall = keep.started(this::wake);
-        grant.overdueAt = Math.max(now + attemptTimeout(), keep.toleratesDelayUntil);
-    }
-
-    private long attemptTimeout() {
-        return Call.keepTimeout(options.leaseSeconds());
-    }
-
-    private void onRenewalDone(Grant grant, Call keep) {
-        observers.forEach(Task::wake);
-        if (keep.error == null) {
-            // The lease counts from the request, because the reply may have been delayed (lease-deadline).
-            grant.leased(keep.result.sentAt, grant.keepSeconds);
-            grant.requested = false;
-            leaveJeopardy(grant);
-            return;
-        }
-
-        grant.retryAt = Clock.now() + attemptTimeout();
-        if (keep.error instanceof NotHeldException) {
-            grant.gone = true;
-            endReason.compareAndSet(null, keep.error.getMessage());
-            return;
-        }
-
-        enterJeopardy(grant, keep.error);
-        if (keep.error instanceof RefusedException && grant.requested) {
-            refusal = keep.error;
-            grant.requested = false;
         }
     }
 
     private void finish() {
         if (engine.holds.contains(this)) {
             sleepUntil(NEVER);
-            grants.forEach(Grant::stopRenewal);
+            stopRenewals();
             reportEnd();
             engine.holds.remove(this);
         }

@@ -1,5 +1,7 @@
 package io.github.holdfastlock;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
@@ -10,7 +12,12 @@ record Key(String text, byte[] bytes) {
         return new Key(text, Text.encode("key", text, 1, 512));
     }
 
-    /** Returns the keys in the order in which every client acquires them: by their UTF-8, unlike String.compareTo. */
+    /** Gives the order in which every client acquires keys: by their UTF-8, unlike String.compareTo. */
+    static int compare(String a, String b) {
+        return Arrays.compareUnsigned(a.getBytes(UTF_8), b.getBytes(UTF_8));
+    }
+
+    /** Returns the keys in the order of {@link #compare}, without duplicates. */
     static List<Key> sorted(Collection<String> texts) {
         if (texts.isEmpty()) {
             throw new IllegalArgumentException("keys is empty; pass at least one");
@@ -19,7 +26,7 @@ record Key(String text, byte[] bytes) {
         return texts.stream()
                 .distinct()
                 .map(Key::of)
-                .sorted((a, b) -> Arrays.compareUnsigned(a.bytes, b.bytes))
+                .sorted((a, b) -> compare(a.text, b.text))
                 .toList();
     }
 

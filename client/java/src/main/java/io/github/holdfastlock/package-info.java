@@ -5,8 +5,9 @@
  * {@code Loop} runs state machines, called tasks, one at a time, so they need no further locking. {@code Engine}
  * hands them a {@code Session} with the leader, which {@code Connector} opens as {@code Finder} plans, and which
  * {@code HealthCheck} watches. An {@code Acquire} runs one {@code Claim} for each key and collects the grants in a
- * {@code Hold}, which renews them. Every other request is a {@code Call}, which is safe to repeat. Only {@code Op},
- * {@code Frame} and {@code Wire} know the protocol's letters and layouts; the rest reads a typed {@code Reply}.
+ * {@code Hold}, which has a {@code Renewer} for each. Every other request is a {@code Call}, which is safe to repeat.
+ * Only {@code Op}, {@code Frame} and {@code Wire} know the protocol's letters and layouts; the rest reads a typed
+ * {@code Reply}.
  *
  * <p>A task never blocks and never runs the user's code. Name lookups, TLS handshakes, files, logging and callbacks
  * belong to {@code Workers}. A caller's thread never runs a task, so its stack and its interrupts cannot harm one.

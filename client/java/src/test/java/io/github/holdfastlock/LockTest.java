@@ -215,6 +215,28 @@ class LockTest extends NodeTestBase {
     }
 
     @Test
+    void manyKeysAreOneLock() throws Exception {
+        // String.compareTo orders the first two the other way round.
+        var keys = new ArrayList<>(List.of("set/\uff5e", "set/\ud83d\ude00", "set/?"));
+        IntStream.range(0, 300).forEach(i -> keys.add("set/" + i));
+        HeldLock lock = client.lockAll(keys, LONG);
+
+        lock.renew(Duration.ofHours(3));
+        for (String key : keys) {
+            Holder holder = client.holders(key).list().get(0);
+            assertEquals(holder.token(), lock.token(key));
+            assertTrue(holder.remaining().toHours() >= 2);
+        }
+        for (String other : List.of("set/", "set/300", "zz", "set/\ud83d")) {
+            assertThrows(IllegalArgumentException.class, () -> lock.token(other));
+        }
+
+        breakLock("set/150");
+        assertThrows(LockLostException.class, lock::close);
+        client.lockAll(keys, LONG).close();
+    }
+
+    @Test
     void holdersAreListedAcrossPages() throws Exception {
         String value = "\"\\<\u00e9\t" + "v".repeat(1000);
         var tokens = new ArrayList<Long>();
