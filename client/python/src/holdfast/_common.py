@@ -15,7 +15,7 @@ from ._core import options
 from ._core.acquire import Acquire
 from ._core.engine import OUTAGE_WARNING_AFTER, OUTAGE_WARNING_EVERY, TRANSPORT_TIMEOUT, Engine
 from ._core.grant import Grant
-from ._core.lease import release_all
+from ._core.lease import Lease, release_all
 from ._core.options import Duration
 from ._core.scheduler import Steps, log
 from ._enclosing import enclosing_grants
@@ -166,20 +166,22 @@ class Call(Acquire):
     def _report_jeopardy(self, subject: Callable[[], "BaseLock"]) -> None:
         """Call the hooks from now on. Several keys are in jeopardy from the first that is, until the last is safe."""
         network = self.network
-        in_jeopardy = False
+        in_jeopardy: set[int] = set()  # indexes of the renewers
 
-        def changed() -> None:
-            nonlocal in_jeopardy
-            causes = [renewer.jeopardy.cause for renewer in self.renewers if renewer.jeopardy.cause]
-            if causes and not in_jeopardy:
-                network.notify(network.hooks.jeopardy, subject(), causes[0])
-            elif in_jeopardy and not causes:
-                network.notify(network.hooks.safe, subject())
-            in_jeopardy = bool(causes)
+        def changed(index: int) -> None:
+            cause = self.renewers[index].jeopardy.cause
+            if cause:
+                if not in_jeopardy:
+                    network.notify(network.hooks.jeopardy, subject(), cause)
+                in_jeopardy.add(index)
+            elif index in in_jeopardy:
+                in_jeopardy.remove(index)
+                if not in_jeopardy:
+                    network.notify(network.hooks.safe, subject())
 
-        for renewer in self.renewers:
-            renewer.jeopardy.on_change = changed
-        changed()  # a renewal may be overdue already
+        for index, renewer in enumerate(self.renewers):
+            renewer.jeopardy.on_change = partial(changed, index)
+            changed(index)  # a renewal may be overdue already
 
     def expiring(self) -> bool:
         return any(lease.expiring() for lease in self.leases)
@@ -193,16 +195,20 @@ class Call(Acquire):
                 callback = pending.pop()
                 callback(error)
 
-        def ended() -> None:
+        def report_if_lost() -> None:
             error = self.failure()
             if error:
                 report(error)
 
+        def ended(lease: Lease) -> None:
+            if pending and lease.lost_reason:  # a release ends every lease, and `failure` visits them all
+                report_if_lost()
+
         for lease in self.leases:  # at once, so that no loss is missed if the core fails before it gets to the post
-            lease.listeners.append(ended)
+            lease.listeners.append(partial(ended, lease))
             if at_release:
                 lease.on_lost_at_release = report
-        self.network.post(ended)  # the lock may be lost already
+        self.network.post(report_if_lost)  # the lock may be lost already
 
 
 class BaseSignal:

@@ -110,15 +110,16 @@ class Acquire:
         deliver_by = min(self.deadline, *(lease.valid_until for lease in self.leases))
         until = now + min((deliver_by - now) / 2, TRANSPORT_TIMEOUT)
 
-        while any(renewer.minimum_waiter for renewer in self.renewers) and engine.now() < until:
-            yield until
-            if self.task.cancelled:
-                raise engine.interruption()
-            for renewer in self.renewers:
-                refused = renewer.minimum_refusal
-                if refused:
-                    refused.args = (f"{self._name(renewer.lease.grant.key)}: at_least: {refused}",)
-                    raise refused
+        for renewer in self.renewers:
+            while renewer.minimum_waiter and engine.now() < until:
+                yield until
+                if self.task.cancelled:
+                    raise engine.interruption()
+
+            refused = renewer.minimum_refusal
+            if refused:
+                refused.args = (f"{self._name(renewer.lease.grant.key)}: at_least: {refused}",)
+                raise refused
 
     def failure(self) -> LockLost | None:
         """Return why one of the keys was lost, if any was."""

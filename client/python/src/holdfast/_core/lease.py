@@ -29,13 +29,13 @@ class Group:
         self.campaigning = False  # that function is a campaign's
         self.unaware = False  # the caller has to release them, and has not been told of a loss
         self.handle: Callable[[], object] | None = None  # a weak reference to the lock that the caller has to release
+        self.loss_signaled = False  # every lease has been marked as lost
 
     def end_renewals_if_lost(self) -> None:
         """Follow the end of `unaware`: the program may now drop a lost lock without releasing it."""
         for lease in self.leases:
             if lease.lost_reason:
                 lease.signal_loss(lease.lost_reason)
-                return
 
     def warn_if_leaked(self) -> None:
         """Warn once if no code can release the lock. It stays held, because work may depend on it."""
@@ -142,7 +142,10 @@ class Lease:
 
     def signal_loss(self, reason: str) -> None:
         """Mark all leases of the group as lost, and tell their holder."""
-        for lease in self.group.leases:
+        # Each lease may find the loss by itself. Only the first has to tell the others.
+        leases = [self] if self.group.loss_signaled else self.group.leases
+        self.group.loss_signaled = True
+        for lease in leases:
             if not lease.released and lease.lost_reason is None:
                 lease.lost_reason = reason if lease is self else f"{self.grant.key.decode()!r} was lost: {reason}"
             if not lease._renewed_for_job():
@@ -231,8 +234,9 @@ def release_all(engine: Engine, leases: list[Lease]) -> Steps[None]:
         tasks = [Task(lease.release(lease.hold_until), on_done=lambda: engine.wake(caller)) for lease in leases]
         for task in tasks:
             engine.start(task)
-        while not all(task.done for task in tasks):
-            yield math.inf
+        for task in tasks:
+            while not task.done:
+                yield math.inf
         errors = [task.error for task in tasks if task.error]
 
     if errors:
