@@ -9,17 +9,15 @@ import { CheckedSignal } from "./signal";
 export class HeldLockSet implements LockSet {
   readonly keys: readonly string[];
   readonly #locks: readonly HeldLock[];
+  readonly #tokens: ReadonlyMap<string, bigint>;
   readonly #signal = new CheckedSignal(() => this.#locks.forEach((lock) => lock.checkExpiry()));
+  #lossSignaled = false;
 
   constructor(locks: readonly HeldLock[]) {
     this.keys = locks.map((lock) => lock.key);
     this.#locks = locks;
-    for (const lock of locks) {
-      lock.onLoss((error) => {
-        this.interrupt(error);
-        locks.forEach((other) => other.loseWithSet());
-      });
-    }
+    this.#tokens = new Map(locks.map((lock) => [lock.key, lock.token]));
+    for (const lock of locks) lock.onLoss((error) => this.#signalLoss(error));
   }
 
   get held(): boolean {
@@ -35,9 +33,9 @@ export class HeldLockSet implements LockSet {
   }
 
   token(key: string): bigint {
-    const lock = this.#locks.find((each) => each.key === key);
-    if (!lock) throw new RefusedError(`${quote(key)} is not one of the locked keys`);
-    return lock.token;
+    const token = this.#tokens.get(key);
+    if (token === undefined) throw new RefusedError(`${quote(key)} is not one of the locked keys`);
+    return token;
   }
 
   renew(): Promise<void> {
@@ -81,6 +79,14 @@ export class HeldLockSet implements LockSet {
 
   interrupt(reason: unknown): void {
     this.#signal.abort(() => reason);
+  }
+
+  /** Each lock may find the loss by itself. Only the first has to tell the others. */
+  #signalLoss(error: LockLostError): void {
+    if (this.#lossSignaled) return;
+    this.#lossSignaled = true;
+    this.interrupt(error);
+    this.#locks.forEach((lock) => lock.loseWithSet());
   }
 
   #end(releases: Promise<void>[]): Promise<void> {

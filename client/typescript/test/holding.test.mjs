@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { IndeterminateError, LockLostError, RefusedError } from "../dist/index.js";
+import { HeldLock } from "../dist/lock.js";
 import { eventually, packageDir, run, runScript, tool } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
 
@@ -117,6 +118,21 @@ it("a later key waits only for the rest of the wait", async (t) => {
   }
   await client.acquireAll(["a", "b"], { waitMs: 60_000 });
   assert.ok(waits[1] < 60_000, `the waits were ${waits}`);
+});
+
+it("tells the keys of a set of its loss once, however many of them find it", async (t) => {
+  const { leader, client } = await start(t);
+  const keys = Array.from({ length: 50 }, (_, i) => `k${100 + i}`);
+  const locks = await client.acquireAll(keys, { limit: 3, leaseMs: 600_000 });
+  assert.deepEqual(keys.map((key) => locks.token(key)), [...leader.grants.keys()]);
+
+  const told = t.mock.method(HeldLock.prototype, "loseWithSet");
+  const { signal } = locks;
+  leader.on.L = ({ reply }) => reply("N");
+  await assert.rejects(locks.renew(), LockLostError);
+  assert.ok(signal.reason instanceof LockLostError);
+  // The second time is for the error of renew, which tells the program.
+  assert.equal(told.mock.callCount(), 2 * keys.length);
 });
 
 describe("an earlier key starts a new lease when the last is granted", () => {
