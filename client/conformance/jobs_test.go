@@ -32,7 +32,7 @@ type jobClient struct {
 }
 
 // jobClients returns the clients that the flags select, and whose toolchain is installed.
-func jobClients(t *testing.T) []jobClient {
+func jobClients(t testing.TB) []jobClient {
 	if *adapterFlag != "" {
 		return []jobClient{{name: "adapter", adapter: *adapterFlag}}
 	}
