@@ -6,6 +6,10 @@ var secureMutants = []mutant{
 	{"sessions are resumed", "cluster/secure/port.go",
 		"SessionTicketsDisabled: true", "SessionTicketKey: [32]byte{1}", // each connection has its own copy of the config
 		"./cluster/secure", "TestCAChangeDisconnectsOldClients"},
+	// A client acquires the keys of another, which sort after its own prefix.
+	{"the nearest prefix is taken for a match", "cluster/secure/prefixes.go",
+		" && string(key[:len(p)]) == p", "",
+		"./cluster/secure", "TestMayMatchesAnyListedPrefix"},
 	// A leaked certificate keeps working on a connection that was opened before it was revoked.
 	{"revocation spares open connections", "cluster/secure/reloader.go",
 		"p.closeRevoked()", "_ = p",
