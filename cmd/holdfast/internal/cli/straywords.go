@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/duration"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
 
@@ -65,7 +66,7 @@ func ListKeys(flags *pflag.FlagSet, args []string) ([]string, error) {
 	})
 	word, problem := findSlip(strict, keys, runs)
 	if problem != "" && len(keys) > 1 {
-		return nil, exit.Usagef("%q would be locked as a key, but %s; for a key, write --key %s", word, problem, ShellWord(word))
+		return nil, exit.Usagef("%q would be locked as a key, but %s; for a key, write --key %s", word, problem, escape.ShellWord(word))
 	}
 	return keys, nil
 }
@@ -87,13 +88,13 @@ func checkingSlips(env *Env, validate cobra.PositionalArgs) cobra.PositionalArgs
 		}
 		if takesSeveral && len(keys) > 1 {
 			if _, refused := ListKeys(cmd.Flags(), words); refused == nil { // the command reports a refusal itself
-				env.Warnf("warning: %q is taken as a key, but %s; for a key, write --key %s", word, problem, ShellWord(word))
+				env.Warnf("warning: %q is taken as a key, but %s; for a key, write --key %s", word, problem, escape.ShellWord(word))
 			}
 			return invalid
 		}
-		literally := "end the command with -- " + ShellWord(word)
+		literally := "end the command with -- " + escape.ShellWord(word)
 		if takesSeveral {
-			literally = "write --key " + ShellWord(word)
+			literally = "write --key " + escape.ShellWord(word)
 		} else if len(args) > 1 {
 			literally = `put it after the flags and "--"`
 		}
@@ -162,7 +163,7 @@ func (r keyRun) wholeFlag(keys []string) string {
 		return name + " with one choice"
 	case kind == "text":
 		if (apart && !strings.Contains(r.value, " ")) || endsMidText(r.value) {
-			return name + " " + ShellWord(r.value+" "+strings.Join(r.words, " "))
+			return name + " " + escape.ShellWord(r.value+" "+strings.Join(r.words, " "))
 		}
 	case strings.HasSuffix(r.flag.Name, "endpoints") && continuesAddresses(r.value, word):
 		return name + " " + strings.TrimRight(r.value, ", ") + "," + strings.Trim(word, ",")
@@ -209,7 +210,7 @@ func (r keyRun) wholeTime() string {
 	for n := len(r.words); n > 0; n-- {
 		whole := r.value + " " + strings.Join(r.words[:n], " ")
 		if _, err := history.ParseSince(whole, time.Now()); err == nil {
-			return name + " " + ShellWord(whole)
+			return name + " " + escape.ShellWord(whole)
 		}
 	}
 	if restOfTime.MatchString(r.words[0]) || r.wholeDuration(false) != "" {
@@ -284,11 +285,11 @@ func mistypedFlag(flags *pflag.FlagSet, word string, following []string) string 
 	}
 	switch {
 	case kind == "bool":
-		return "for the flag, write --" + flag.Name + "=" + ShellWord(value)
+		return "for the flag, write --" + flag.Name + "=" + escape.ShellWord(value)
 	case value == "":
 		return "for the flag, write --" + flag.Name
 	}
-	return "for the flag, write --" + flag.Name + " " + ShellWord(value)
+	return "for the flag, write --" + flag.Name + " " + escape.ShellWord(value)
 }
 
 // similarFlag returns the flag that name stands for, or nil. exact ignores case and separators.
@@ -304,14 +305,4 @@ func similarFlag(flags *pflag.FlagSet, name string) (flag *pflag.Flag, exact boo
 	}
 	meant, exact := settings.Resemble(name, names)
 	return flags.Lookup(meant), exact
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// ShellWord is ShellQuote for a text that needs it.
-func ShellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return ShellQuote(text)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // flock(1) takes its options, one file, and then the command, with no "--" before the command. A line in that form
@@ -55,5 +56,5 @@ func refuseProgramAsKey(keys, operands []string) error {
 		return nil
 	}
 	return exit.Usagef(`%q would be locked as a key, but it names the program %s; to run it, put "--" before it; for a key, write --key %s`,
-		second, path, cli.ShellWord(second))
+		second, path, escape.ShellWord(second))
 }

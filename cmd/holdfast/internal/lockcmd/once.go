@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -152,7 +153,7 @@ func (l *onceLocker) skipNotice(done *client.Holder, waited time.Duration) strin
 	}
 	notice := fmt.Sprintf("%q: skipped, because %q has completed it%s; to run it again within %s: holdfast break -- %s",
 		l.cfg.name(), done.Label, when, settings.FormatDuration(max(done.Remaining.Round(time.Second), time.Second)),
-		printableWord(l.marker.key))
+		escape.ShellWord(l.marker.key))
 
 	// A caller that starts about a period after the recorded run is probably the schedule's next tick. The machines'
 	// wall clocks decide only about this warning.

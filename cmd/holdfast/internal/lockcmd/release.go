@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,6 +17,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // releaseTimeout bounds the release after a command that held its lock to the end.
@@ -138,7 +138,7 @@ func connectionFlags(cmd *cobra.Command) (words []string) {
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if release.Flag(f.Name) != nil {
-			words = append(words, "--"+f.Name+"="+printableWord(f.Value.String()))
+			words = append(words, "--"+f.Name+"="+escape.ShellWord(f.Value.String()))
 		}
 	})
 	return words
@@ -152,20 +152,7 @@ func releaseCommands(flags []string, grants map[string]grantID, delay time.Durat
 		words = append(words, fmt.Sprint("--after=", roundedUp))
 	}
 	for _, key := range slices.Sorted(maps.Keys(grants)) {
-		commands = append(commands, fmt.Sprintf("%s -- %s %d", strings.Join(words, " "), printableWord(key), grants[key].token))
+		commands = append(commands, fmt.Sprintf("%s -- %s %d", strings.Join(words, " "), escape.ShellWord(key), grants[key].token))
 	}
 	return commands
-}
-
-// printableWord quotes text for a shell. Messages escape unprintable characters, so printf has to produce those.
-func printableWord(text string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return cli.ShellWord(text)
-	}
-
-	var octal strings.Builder
-	for _, b := range []byte(text) {
-		fmt.Fprintf(&octal, `\%03o`, b)
-	}
-	return `"$(printf '` + octal.String() + `')"`
 }

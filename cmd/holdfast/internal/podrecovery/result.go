@@ -10,11 +10,12 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // kubectlLine begins a command for the operator.
 func (t target) kubectlLine() string {
-	return fmt.Sprintf("kubectl --context %s -n %s", cli.ShellWord(t.context), t.namespace)
+	return fmt.Sprintf("kubectl --context %s -n %s", escape.ShellWord(t.context), t.namespace)
 }
 
 func (t target) retainLine(volume string) string {
@@ -120,7 +121,7 @@ func (s *site) showValues() {
 	s.Say("   add --force-conflicts.")
 	s.showChain(
 		fmt.Sprintf("helm --kube-context %s -n %s upgrade %s deploy/helm/holdfast --reuse-values --set %s",
-			cli.ShellWord(s.context), s.namespace, cli.ShellWord(release), cli.ShellWord(strings.Join(assignments, ","))),
+			escape.ShellWord(s.context), s.namespace, escape.ShellWord(release), escape.ShellWord(strings.Join(assignments, ","))),
 		fmt.Sprintf("%s delete secret -l %s", s.kubectlLine(), cli.ShellQuote("owner=helm,name="+release+",status notin (deployed)")))
 }
 

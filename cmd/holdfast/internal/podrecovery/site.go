@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 const (
@@ -92,7 +93,7 @@ func (s *site) load() (err error) {
 	s.set, err = s.k.statefulSet(s.ctx, s.name)
 	if err != nil {
 		return recovery.Refuse(`%v. Check that "kubectl --context %s get statefulsets -A" lists %s in the namespace %s`,
-			err, cli.ShellWord(s.context), s.name, s.namespace)
+			err, escape.ShellWord(s.context), s.name, s.namespace)
 	}
 	if err := s.set.checkSupported(); err != nil {
 		return err

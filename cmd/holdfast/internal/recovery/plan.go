@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // margin allows for clocks that differ or are corrected.
@@ -149,7 +149,7 @@ func (s Situation) checkBackup(b Backup) error {
 }
 
 func (b Backup) rebuildAdvice() string {
-	return "repeat the command with --from-backup " + cli.ShellWord(b.File) + `; see "Rebuild from a backup" in the manual`
+	return "repeat the command with --from-backup " + escape.ShellWord(b.File) + `; see "Rebuild from a backup" in the manual`
 }
 
 // longestLease returns the longest lease that any node's data records.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // A rebuild is a recovery whose survivor is a backup. This file has the rules that compare the backup with the nodes.
@@ -77,7 +77,7 @@ func (s Situation) checkEarlierRebuild() error {
 	}
 
 	// No punctuation follows the directory, because it would be copied along.
-	flag := "--lost-dir " + cli.ShellWord(s.nodes[0].dir(rebuilt))
+	flag := "--lost-dir " + escape.ShellWord(s.nodes[0].dir(rebuilt))
 	override := "Add " + flag
 	if s.LostDir != "" {
 		override = "Your --lost-dir names another directory. Replace it with " + flag

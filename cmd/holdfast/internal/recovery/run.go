@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // NothingStopped begins the text of a failure that comes before StopAll.
@@ -233,7 +233,7 @@ func warnOfGivenUpBackups(site Site, s Situation, backups []Backup) {
 	site.Say("warning: these backups are newer than this plan's data, but are not used, because their nodes count as reverted.")
 	site.Say("Keep the files: those nodes have no usable data, so a file may be the last copy of the locks.")
 	for _, b := range backups {
-		site.Say("  %s, taken from %s at %s", cli.ShellWord(b.File), b.Node, FormatTime(b.Taken))
+		site.Say("  %s, taken from %s at %s", escape.ShellWord(b.File), b.Node, FormatTime(b.Taken))
 	}
 	if !s.Confirmed {
 		site.Say("If any was taken before its node's data was reverted or damaged, answer no, and repeat the command with the newest of those in --from-backup.")
