@@ -229,6 +229,12 @@ func (h *handler) routes() http.Handler {
 		r = withTLS(r)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Cache-Control", "no-store")
+		if wantsPage(r) {
+			caught := &errorCatcher{ResponseWriter: w}
+			defer h.errorPage(caught, r)
+			w = caught
+		}
+
 		if !web.ExpectedHost(r, h.cfg.Addr) {
 			writeError(w, http.StatusForbidden, "unexpected Host header %s: use the node's IP address, localhost, or the name in --advertise-admin-addr", printable(r.Host))
 			return

@@ -36,6 +36,10 @@
 // untrusted: html/template escapes them, escape.Text exposes invisible characters, and the
 // Content-Security-Policy forbids inline scripts and styles.
 //
+// Routes write their errors for programs. The node that a browser talks to turns each into a page (errorPage),
+// also one that another member wrote. That node also serves the script and the style sheet for a relayed page,
+// so during an upgrade they meet the pages of the other release: both rely on the elements #lost and #pause.
+//
 // # Invariants
 //
 //   - A route refuses an anonymous caller on another machine unless it is marked open or public, or

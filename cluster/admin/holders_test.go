@@ -41,7 +41,7 @@ func TestLocksListEveryHolder(t *testing.T) {
 	golden(t, "locks_holders.json", s.get("/v1/locks", http.StatusOK))
 
 	page := s.get("/locks", http.StatusOK)
-	for _, want := range []string{">released<", ">shared, slot 0<", ">limit 3, slot 1<", `&lt;b&gt;host-2&lt;/b&gt;\u{1b}`, "longest lease 1h0m0s"} {
+	for _, want := range []string{">not renewable, but still taken until <", ">shared, slot 0<", ">limit 3, slot 1<", `&lt;b&gt;host-2&lt;/b&gt;\u{1b}`, "longest lease 1h0m0s"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)
 		}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
@@ -47,38 +46,9 @@ func pageFiles() (list []endpoint) {
 	return list
 }
 
-// frame is what every page shows around its content.
-type frame struct {
-	Status      adminapi.Status
-	Now         time.Time
-	Tab         string // the page's path, without the slash
-	Identity    string
-	CanSignIn   bool
-	Restriction string // what the identity may not see
-}
-
-func (h *handler) newFrame(r *http.Request, tab string) frame {
-	scope := h.scopeOf(r)
-	f := frame{
-		Status:    h.newStatus(),
-		Now:       time.Now().UTC(),
-		Tab:       tab,
-		Identity:  scope.Identity,
-		CanSignIn: h.cfg.Access != nil && h.cfg.TLS != nil,
-	}
-
-	visible := scope.Locks
-	if tab == "history" && f.Identity != "" {
-		visible = scope.Query
-	}
-	f.Restriction = scope.Restriction(visible, r.URL.Query().Get("prefix")+r.URL.Query().Get("key"))
-	return f
-}
-
 // overviewData is the input of page.html.
 type overviewData struct {
 	frame
-	Health                adminapi.Health
 	Outage                *outageNotice
 	Members               adminapi.Members
 	Grants, Waits, Failed sparkline
@@ -99,13 +69,13 @@ func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
 	}
 
 	o := h.newOverview(r)
-	f := h.newFrame(r, "")
+	f := h.frameOf(r, o, "")
 	hot, queuesKnown := h.longestQueues(r, o)
 	data := overviewData{
-		frame: f, QueuesKnown: queuesKnown, Health: o.Health, Members: o.Members, Rows: memberRows(o),
+		frame: f, QueuesKnown: queuesKnown, Members: o.Members, Rows: memberRows(o),
 		Grants: newSparkline(o.Rates.Grants), Waits: newSparkline(o.Rates.Waits), Failed: newSparkline(o.Rates.Failed),
 		Outage:     h.recentOutage(h.cfg.Node.Status(), f.Now),
-		Stuck:      newSection(h.stuckLocks(r, hot, queuesKnown && f.Restriction == "")),
+		Stuck:      newSection(h.stuckLocks(r, f, hot, queuesKnown && f.Restriction == "")),
 		Tenants:    slices.DeleteFunc(h.listTenants(r), func(t activity.Tenant) bool { return t.Percent() < 90 }),
 		Contention: newSection(h.listContention(r, listQuery{limit: stuckRows})),
 	}
@@ -127,7 +97,7 @@ type locksData struct {
 	frame
 	Locks   []lockRow
 	Problem string // why Locks and Total are unknown
-	Total   int
+	Total   int    // on all pages
 	Prefix  string
 	After   string         // the last key of the previous page
 	Next    *adminapi.Lock // the last grant shown, if there are more
@@ -140,22 +110,37 @@ const queueRows = 10
 
 func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
 	query, err := parseLockQuery(r.URL.Query())
-	if err != nil {
+	if err != nil && !wantsPage(r) {
 		writeError(w, http.StatusBadRequest, "%v", err)
 		return
 	}
-	list, err := h.listLocks(r, query)
 
 	data := locksData{
 		frame:  h.newFrame(r, "locks"),
-		Total:  list.Total,
 		Prefix: r.URL.Query().Get("prefix"),
 		After:  r.URL.Query().Get("after"),
 	}
-	data.Problem = newSection(list, err).Problem
+	if err != nil { // show it beside the form
+		data.Problem = notShown(err)
+		data.Waiters.Problem = data.Problem
+		h.render(w, http.StatusBadRequest, "locks.html", data)
+		return
+	}
+
+	list, err := h.listLocks(r, query)
+	data.Total = list.Total
+	if err == nil && data.After != "" { // the list does not count the locks of earlier pages
+		var all adminapi.LockList
+		all, err = h.listLocks(r, lockQuery{prefix: query.prefix, limit: 1})
+		data.Total = all.Total
+	}
+	if err != nil {
+		data.Problem = notShown(err)
+	}
+
 	data.Waiters = newSection(h.listWaiters(r, listQuery{prefix: data.Prefix, limit: queueRows}))
 	for _, l := range list.Locks {
-		data.Locks = append(data.Locks, h.newLockRow(l))
+		data.Locks = append(data.Locks, h.newLockRow(l, data.frame))
 	}
 
 	data.Split = len(list.Locks) > 0 && list.Locks[0].Key == data.After

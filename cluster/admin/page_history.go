@@ -3,7 +3,6 @@ package admin
 import (
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,10 +19,12 @@ type section[T any] struct {
 
 func newSection[T any](list T, err error) section[T] {
 	if err != nil {
-		return section[T]{Problem: "Not shown: " + err.Error() + "."}
+		return section[T]{Problem: notShown(err)}
 	}
 	return section[T]{List: list}
 }
+
+func notShown(err error) string { return "Not shown: " + err.Error() + "." }
 
 // historyData is the input of the template history.html.
 type historyData struct {
@@ -38,30 +39,8 @@ type historyData struct {
 	Contention activity.ContendedKey
 	Timeline   section[timeline]
 
-	Newest, Older, OnLeader, JSON string // URLs; empty if there is no such page
+	Newest, Older string // URLs; empty if there is no such page
 }
-
-// BreakCommand returns the shell command that breaks a grant of the key gracefully, or "" if none can be renewed.
-// The pages are read-only, so they offer no button.
-func (d historyData) BreakCommand() string {
-	if !slices.ContainsFunc(d.Holders.List, func(l lockRow) bool { return !l.Released }) {
-		return ""
-	}
-
-	token := "TOKEN"
-	if d.HolderN == 1 {
-		token = d.Holders.List[0].Token
-	}
-	key := "KEY"
-	if plainWord.MatchString(d.Key) {
-		key = d.Key
-	}
-	return "holdfast break " + key + " --token " + token
-}
-
-// plainWord matches text that no shell interprets, and that is not a flag. Clients choose the keys, and an operator
-// pastes the command.
-var plainWord = regexp.MustCompile(`^[\w/][\w/.:@+-]*$`)
 
 // historyPage serves the page of one key, or the history of all keys with a prefix.
 func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {
@@ -82,21 +61,20 @@ func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {
 		h.describeKey(r, &data)
 	}
 
-	link := func(path, before string) string {
+	link := func(before string) string {
 		params := r.URL.Query()
 		params.Del("before")
 		if before != "" {
 			params.Set("before", before)
 		}
-		return path + "?" + params.Encode()
+		return withQuery("history", params)
 	}
-	data.OnLeader = link(nodesPath+data.Status.Leader.Node+"/history", data.Params.Get("before"))
-	data.JSON = link("v1/history", data.Params.Get("before"))
+	data.JSON = withQuery("v1/history", data.Params)
 	if data.Params.Get("before") != "" {
-		data.Newest = link("history", "")
+		data.Newest = link("")
 	}
 	if list.Next != "" {
-		data.Older = link("history", list.Next)
+		data.Older = link(list.Next)
 	}
 
 	h.render(w, code, "history.html", data)
@@ -118,7 +96,7 @@ func (h *handler) describeKey(r *http.Request, data *historyData) {
 			if !h.queryFilter(r)(g.Key) {
 				hideValue(&l)
 			}
-			data.Holders.List = append(data.Holders.List, h.newLockRow(l))
+			data.Holders.List = append(data.Holders.List, h.newLockRow(l, data.frame))
 		}
 	}
 

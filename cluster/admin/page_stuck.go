@@ -6,32 +6,16 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
-	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // stuckRows is the number of locks on the overview.
 const stuckRows = 5
-
-// lockRow is a lock as the pages show it.
-type lockRow struct {
-	adminapi.Lock
-	HeldMS *int64 // nil if the history does not know
-}
-
-func (h *handler) newLockRow(l adminapi.Lock) lockRow {
-	row := lockRow{Lock: l}
-	if recorder := h.cfg.Node.History(); recorder != nil {
-		token, _ := strconv.ParseUint(l.Token, 10, 64)
-		row.HeldMS = recorder.Held(fsm.Grant{Token: token}).DurationMS
-	}
-	return row
-}
 
 // leaderWait limits how long a follower waits for the leader's overview, which takes a second if a member is silent.
 const leaderWait = 2 * time.Second
@@ -55,20 +39,26 @@ func (h *handler) longestQueues(r *http.Request, own adminapi.Overview) (hot []a
 
 // stuckLocks returns the locks that are most likely stuck: the oldest of those that have waiters, and then of all.
 // unfiltered means that hot has the longest of all queues, so that any other lock that gets a row has no waiters.
-func (h *handler) stuckLocks(r *http.Request, hot []adminapi.HotKey, unfiltered bool) (rows []lockRow, err error) {
+func (h *handler) stuckLocks(r *http.Request, f frame, hot []adminapi.HotKey, unfiltered bool) (rows []lockRow, err error) {
 	if err := checkReplayed(h.cfg.Node.Status()); err != nil {
 		return nil, err
 	}
 
-	grants, _, err := h.oldestGrants(r, history.Query{Limit: stuckRows, Visible: h.keyFilter(r)})
+	var grants []fsm.Grant
+	err = withSlot(r, h.scan, func() error {
+		view := h.cfg.Locks.Freeze()
+		defer view.Release()
+		grants = longestHeld(view, h.keyFilter(r))
+		return nil
+	})
 	for _, k := range hot {
 		grants = append(grants, h.cfg.Locks.Holders(k.Key, 0, 1).Grants...)
 	}
-	slices.SortFunc(grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+	slices.SortFunc(grants, compareTokens)
 
 	waiters := h.waiters(grants, h.source().Stale)
 	for i, g := range grants {
-		row := h.newLockRow(h.heldLock(g, 0))
+		row := h.newLockRow(h.heldLock(g, h.cfg.Locks.Clock()), f)
 		queue := slices.IndexFunc(hot, func(k adminapi.HotKey) bool { return k.Key == g.Key })
 		switch {
 		case waiters != nil:
@@ -89,6 +79,30 @@ func (h *handler) stuckLocks(r *http.Request, hot []adminapi.HotKey, unfiltered 
 	slices.SortStableFunc(rows, func(a, b lockRow) int { return min(b.Queue(), 1) - min(a.Queue(), 1) })
 	return rows[:min(len(rows), stuckRows)], err
 }
+
+// longestHeld returns the oldest grant of each of the stuckRows visible keys that have been held longest.
+func longestHeld(view *fsm.Frozen, visible func(key string) bool) (oldest []fsm.Grant) {
+	for g := range view.Grants {
+		amongOldest := len(oldest) < stuckRows || g.Token < oldest[stuckRows-1].Token
+		if !amongOldest || g.Deadline <= view.Clock() || !visible(g.Key) {
+			continue
+		}
+
+		g.Key = strings.Clone(g.Key) // it would retain all keys of its shard
+		sameKey := slices.IndexFunc(oldest, func(o fsm.Grant) bool { return o.Key == g.Key })
+		if sameKey < 0 {
+			oldest = append(oldest, g)
+		} else if g.Token < oldest[sameKey].Token {
+			oldest[sameKey] = g
+		}
+		slices.SortFunc(oldest, compareTokens)
+		oldest = oldest[:min(len(oldest), stuckRows)]
+	}
+	return oldest
+}
+
+// compareTokens orders grants by age, because tokens increase.
+func compareTokens(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) }
 
 // listTenants returns the identities whose clients the sender may list, those nearest to a quota first. What
 // they use is counted in the lock table, so it returns none while that is incomplete.

@@ -2,15 +2,24 @@
 // nodes are left alone, which preserves focus, selection and scroll position.
 'use strict';
 
-const minInterval = 2000; // ms between polls; longer if the server responds slowly
-const pause = document.getElementById('pause');
-const lost = document.getElementById('lost');
-const search = document.getElementById('prefix');
-let paused = false, timer = 0, inFlight = null;
+// Times in ms. A node that falls silent is noticed after at most interval + patience.
+const interval = 2000; // from a response to the next poll
+const hiddenInterval = 10000; // the same in a background tab, which shows only its title
+const patience = 3000; // a node takes up to 2 s to respond while another member is silent
+const requestLimit = 15000;
+
+let paused = false;
+let silent = false;
+let title = document.title; // as the node wrote it
+let updated = new Date();
+let inFlight = null;
+let nextPoll = 0;
+let overdue = 0;
 
 function patch(have, want) {
   if (have.isEqualNode(want)) return;
-  if (have.nodeType !== want.nodeType || have.nodeName !== want.nodeName) {
+  // An element with another id is about something else. A selected command must not turn into another holder's.
+  if (have.nodeName !== want.nodeName || have.id !== want.id) {
     have.replaceWith(document.importNode(want, true));
     return;
   }
@@ -18,7 +27,6 @@ function patch(have, want) {
     have.data = want.data;
     return;
   }
-  if (have === pause || have === lost) return;
   for (const a of [...have.attributes]) if (!want.hasAttribute(a.name)) have.removeAttribute(a.name);
   for (const a of want.attributes) if (have.getAttribute(a.name) !== a.value) have.setAttribute(a.name, a.value);
   const old = [...have.childNodes], next = [...want.childNodes];
@@ -26,50 +34,93 @@ function patch(have, want) {
   old.slice(next.length).forEach(n => n.remove());
 }
 
-async function poll() {
-  clearTimeout(timer);
-  if (inFlight) inFlight.abort();
-  const request = inFlight = new AbortController();
-  const started = performance.now();
-  let wait = minInterval;
-  const timeout = setTimeout(() => request.abort(), 15000);
-  try {
-    const answer = await fetch(location.pathname + location.search, {signal: request.signal, cache: 'no-store'});
-    if (answer.status === 401) return location.reload(); // the sign-in has ended
-    if (!answer.ok && answer.status !== 400) throw new Error('HTTP status ' + answer.status); // 400: the page explains a bad filter
-    const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-    if (inFlight !== request) return;
-    patch(document.querySelector('title'), page.querySelector('title'));
-    patch(document.body, page.body);
-    lost.hidden = true;
-    wait = Math.max(minInterval, 10 * (performance.now() - started));
-  } catch (err) {
-    if (inFlight !== request) return; // superseded by a newer poll
-    const text = 'This node is not responding. The page shows its last known state.';
-    if (lost.textContent !== text) lost.textContent = text;
-    lost.hidden = false;
-  } finally {
-    clearTimeout(timeout);
-  }
-  if (inFlight === request && !paused) timer = setTimeout(poll, wait);
+// showState writes what only this script knows into a page: that updates are paused, or that the node is silent.
+function showState(page) {
+  const notice = paused ? 'Updates are paused' : silent ? 'This node is not responding' : '';
+  const text = notice && `${notice}. The page shows the state of ${updated.toISOString().slice(11, 19)} UTC, which may be out of date.`;
+  const lost = page.getElementById('lost');
+  if (lost.textContent !== text) lost.textContent = text; // a screen reader announces every write
+  lost.hidden = !notice;
+  page.title = notice ? `${notice} · holdfast` : title;
+  document.documentElement.className = paused ? 'paused' : silent ? 'silent' : '';
+
+  const pause = page.getElementById('pause');
+  pause.textContent = paused ? 'Resume updates' : 'Pause updates';
+  pause.hidden = false;
 }
 
-pause.hidden = false;
-pause.addEventListener('click', () => {
+function reportSilence() {
+  silent = true;
+  showState(document);
+}
+
+function update(page) {
+  clearTimeout(overdue);
+  overdue = 0;
+  silent = false;
+  title = page.title;
+  updated = new Date();
+  showState(page);
+  document.title = page.title;
+  patch(document.body, page.body);
+}
+
+async function poll() {
+  clearTimeout(nextPoll);
+  inFlight?.abort();
+  const request = new AbortController();
+  inFlight = request;
+  overdue ||= setTimeout(reportSilence, patience); // a poll that replaces another does not start the wait again
+  const limit = setTimeout(() => request.abort(), requestLimit);
+  try {
+    const options = {signal: request.signal, cache: 'no-store', headers: {Accept: 'text/html'}};
+    const answer = await fetch(location.pathname + location.search, options);
+    const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
+    if (inFlight !== request) return;
+
+    const isHTML = answer.headers.get('Content-Type')?.startsWith('text/html');
+    if (isHTML && page.getElementById('pause')) {
+      update(page); // whatever the status, because the page explains its error
+    } else if (answer.ok || answer.status === 401 || answer.status === 403) {
+      location.reload(); // it is another kind of page, such as the sign-in form
+    } else {
+      reportSilence(); // a proxy has answered for the node
+    }
+  } catch {
+    if (inFlight !== request) return;
+    reportSilence();
+  } finally {
+    clearTimeout(limit);
+  }
+  if (!paused) nextPoll = setTimeout(poll, document.hidden ? hiddenInterval : interval);
+}
+
+// The listeners are on the document, because a patch can replace any element.
+document.addEventListener('click', event => {
+  if (event.target.id !== 'pause') return;
   paused = !paused;
-  pause.textContent = paused ? 'Resume updates' : 'Pause updates';
-  if (paused) clearTimeout(timer); else poll();
+  if (paused) {
+    clearTimeout(nextPoll);
+    showState(document);
+  } else {
+    poll();
+  }
 });
+
 document.addEventListener('visibilitychange', () => {
-  if (document.hidden) clearTimeout(timer); else if (!paused) poll();
+  if (!document.hidden && !paused) poll();
 });
 
 let typing = 0;
-search?.addEventListener('input', () => {
+document.addEventListener('input', event => {
+  if (event.target.id !== 'prefix') return;
+  const prefix = event.target.value;
   clearTimeout(typing);
   typing = setTimeout(() => {
-    history.replaceState(null, '', search.value ? 'locks?prefix=' + encodeURIComponent(search.value) : 'locks');
+    history.replaceState(null, '', prefix ? 'locks?' + new URLSearchParams({prefix}) : 'locks');
     poll();
   }, 200);
 });
-timer = setTimeout(poll, minInterval);
+
+showState(document);
+nextPoll = setTimeout(poll, interval);

@@ -129,6 +129,10 @@ var identityMutants = []mutant{
 	{"a relayed read counts as local", "cluster/admin/origin.go",
 		"return read.Local", "return read.Local || true",
 		"./cluster/admin", "TestRelayKeepsTheCallersOrigin"},
+	// Any host reads the cluster's health from an error page.
+	{"every error page has the banner", "cluster/admin/page_error.go",
+		"data.Framed = mayRead && h.mayRepeat(r)", "data.Framed = h.mayRepeat(r)",
+		"./cluster/admin", "TestErrorsArePagesForBrowsersAndJSONForPrograms"},
 	// A removed node, or any server of the same CA, saves backups and breaks locks.
 	{"any node certificate counts as a member's", "cluster/secure/optional.go",
 		" && ValidFor(chain[0], hosts) == nil", "",

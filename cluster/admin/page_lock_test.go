@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+)
+
+// matches returns the text of the first group of each match in a page.
+func matches(page, pattern string) (found []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(page, -1) {
+		found = append(found, html.UnescapeString(m[1]))
+	}
+	return found
+}
+
+func (s *site) commands(key string) []string {
+	return matches(s.get("/history?key="+url.QueryEscape(key), http.StatusOK), `<code>(holdfast break [^<]*)</code>`)
+}
+
+func TestKeyPageOffersACommandForEachHolder(t *testing.T) {
+	for key, word := range map[string]string{
+		"jobs/a-1": "jobs/a-1", "--yes": "--yes", "run #1 (ü)": "'run #1 (ü)'", "</code>'$(id)": `'</code>'\''$(id)'`,
+		"a\tb": `"$(printf '\141\011\142')"`,
+	} {
+		s := newSite(t)
+		s.share(key, fsm.Unlimited, "")
+		s.share(key, fsm.Unlimited, "")
+		locks := s.list("/v1/locks").Locks
+		s.release(locks[1], time.Minute)
+
+		want := []string{
+			"holdfast break --token " + locks[0].Token + " -- " + word,
+			"holdfast break --now --token " + locks[1].Token + " -- " + word,
+		}
+		if got := s.commands(key); !slices.Equal(got, want) {
+			t.Errorf("got  %q\nwant %q", got, want)
+		}
+	}
+
+	s := newSite(t)
+	s.share("a\x00b", 1, "") // a shell would drop the NUL, and name another key
+	for _, key := range []string{"a\x00b", "free"} {
+		if got := s.commands(key); got != nil {
+			t.Errorf("%q: %q", key, got)
+		}
+	}
+}
+
+func TestGrantThatRunsOutIsShownAsTaken(t *testing.T) {
+	s := newSite(t)
+	s.grant(time.Hour, "job", time.Minute) // the cluster clock is not 0
+	lock := s.list("/v1/locks").Locks[0]
+	s.apply(time.Hour, fsm.Op{Kind: fsm.KindRelease, Key: lock.Key, Token: s.table.LastToken(), Delay: 10 * time.Minute})
+
+	for _, path := range []string{"/", "/locks", "/history?key=job"} {
+		earliest := time.Now().Add(10 * time.Minute).Truncate(time.Millisecond)
+		page := s.get(path, http.StatusOK)
+		found := matches(page, `still taken until <time datetime="([^"]*)"`)
+		if len(found) != 1 || strings.Contains(page, "released</span>") {
+			t.Fatalf("%s: %s", path, page)
+		}
+		until, err := time.Parse(time.RFC3339, found[0])
+		if err != nil || until.Before(earliest) || until.After(time.Now().Add(10*time.Minute)) {
+			t.Errorf("%s: until %s, want %v", path, found[0], earliest)
+		}
+	}
+}
+
+func TestHeldLongestCountsKeys(t *testing.T) {
+	s := newSite(t)
+	for i := range 20 {
+		s.share(fmt.Sprint("key", i), fsm.Unlimited, "")
+		for range 2 * stuckRows {
+			s.share("key0", fsm.Unlimited, "")
+		}
+	}
+
+	got := matches(s.get("/", http.StatusOK), `href="history\?key=([^"]*)"`)
+	if want := []string{"key0", "key1", "key2", "key3", "key4"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestEveryPageOfLocksHasTheSameCount(t *testing.T) {
+	s := newSite(t)
+	for _, key := range []string{"a/1", "a/2", "a/3", "b"} {
+		s.share(key, 1, "")
+	}
+	for _, after := range []string{"", "a/1", "a/3"} {
+		got := matches(s.get("/locks?prefix=a/&after="+after, http.StatusOK), `Locks held.*number">(\d+)<`)
+		if !slices.Equal(got, []string{"3"}) {
+			t.Errorf("after %q, the count is %q", after, got)
+		}
+	}
+}
