@@ -31,7 +31,7 @@ const (
 	// longest is the longest lease and wait of protocol version 1, in seconds. It outlasts a browser.
 	longest     = 255
 	browserLife = 4 * time.Minute
-	// patience allows for slow refreshes: after a response, the page waits ten times as long as it took.
+	// patience allows for a browser on a busy machine.
 	patience = 90 * time.Second
 )
 
@@ -301,7 +301,7 @@ func TestStatusPageWithSeveralHolders(t *testing.T) {
 
 	b := openBrowser(t)
 	b.do(chromedp.Navigate("http://" + node.Admin + "/locks"))
-	for _, want := range []string{"value <b>10.0.0.5</b>:5432", "limit 4, slot 0", "limit 4, slot 1", "shared, slot 0", "released"} {
+	for _, want := range []string{"value <b>10.0.0.5</b>:5432", "limit 4, slot 0", "limit 4, slot 1", "shared, slot 0", "still taken until"} {
 		b.shows("#locks", want)
 	}
 	b.shows("footer", "longest lease 2h")
