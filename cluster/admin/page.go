@@ -110,7 +110,8 @@ const queueRows = 10
 
 func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
 	query, err := parseLockQuery(r.URL.Query())
-	if err != nil && !wantsPage(r) {
+	fromProgram := !wantsPage(r) && !isRelayed(r) // a relayed read has no headers
+	if err != nil && fromProgram {
 		writeError(w, http.StatusBadRequest, "%v", err)
 		return
 	}

@@ -92,8 +92,13 @@ func TestFailedRelayLeadsToTheSamePageOnOtherNodes(t *testing.T) {
 }
 
 func TestInvalidSearchIsExplainedBesideItsForm(t *testing.T) {
-	code, page := newSite(t).getFrom(here, "/locks?prefix="+strings.Repeat("ü", 300), fromBrowser)
-	if code != http.StatusBadRequest || !strings.Contains(page, `id="prefix"`) || !strings.Contains(page, "at most 512 bytes") || strings.Contains(page, "No acquire") {
-		t.Error(page)
+	s := newSite(t)
+	s.relayTo(newSite(t))
+	for _, path := range []string{"/locks", "/nodes/n2/locks"} {
+		code, page := s.getFrom(here, path+"?prefix="+strings.Repeat("ü", 300), fromBrowser)
+		explained := strings.Contains(page, `id="prefix"`) && strings.Contains(page, "at most 512 bytes")
+		if code != http.StatusBadRequest || !explained || strings.Contains(page, "No acquire") {
+			t.Errorf("%s: %d %s", path, code, page)
+		}
 	}
 }
