@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/pprof"
-	"strings"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
@@ -77,8 +76,7 @@ func (h *handler) admit(w http.ResponseWriter, r *http.Request, e *endpoint) boo
 	case who == "" && needsIdentity && !h.authEnabled():
 		h.refuseStranger(w, r.URL.Path)
 	case who == "" && needsIdentity:
-		fromBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
-		if e.isPlainRead() && fromBrowser {
+		if e.isPlainRead() && wantsPage(r) {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			h.signInForm(w, r, http.StatusUnauthorized, r.URL.RequestURI(), "")
 		} else {

@@ -129,3 +129,13 @@ func TestPlainSignInNamesTheWayThatWorks(t *testing.T) {
 		t.Errorf("on a port that also speaks HTTPS: %s", body)
 	}
 }
+
+func TestOnlyBrowsersGetTheSignInForm(t *testing.T) {
+	s := newSite(t)
+	s.rules()
+	for accept, want := range map[string]string{fromBrowser: `id="secret"`, "Accept: text/html, image/gif, */*; q=.2": `"error":`} {
+		if code, body := s.getFrom(elsewhere, "https://node/v1/locks", accept); code != http.StatusUnauthorized || !strings.Contains(body, want) {
+			t.Errorf("%s: %d %s", accept, code, body)
+		}
+	}
+}
