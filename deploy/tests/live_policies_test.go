@@ -9,6 +9,7 @@ import "strings"
 const managedValues = `
 commonLabels: {team: payments}
 podLabels: {tier: data}
+resources: {requests: {memory: 0.3Gi}, limits: {memory: 0.6Gi}} # which the API server stores in thousandths of a byte
 affinity:
   podAntiAffinity:
     requiredDuringSchedulingIgnoredDuringExecution:
