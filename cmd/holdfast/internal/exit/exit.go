@@ -83,9 +83,14 @@ func Of(err error) Error {
 	return result
 }
 
-// shorten limits a message about invalid input, which may quote a value or a list as long as a whole file.
+// shorten limits a message about invalid input, which may quote a value or a list as long as a whole file. Other messages
+// stay whole, because they may offer a command with a long key or path, and a shortened key would be another valid key.
 func shorten(message string) string {
-	const maxMessage, maxWord = 2000, 400
+	const maxWhole, maxMessage, maxWord = 8 << 10, 2000, 400
+	if len(message) <= maxWhole {
+		return message
+	}
+
 	words := strings.Split(escape.Shorten(message, maxMessage), " ")
 	for i, word := range words {
 		words[i] = escape.Shorten(word, maxWord)
