@@ -8,6 +8,9 @@ const hiddenInterval = 10000; // the same in a background tab, which shows only 
 const patience = 3000; // a node takes up to 2 s to respond while another member is silent
 const requestLimit = 15000;
 
+// On a page of another member, the header names that member, but the node that falls silent is the one in the address bar.
+const polledNode = location.pathname.startsWith('/nodes/') ? `The node at ${location.host}` : 'This node';
+
 let paused = false;
 let silent = false;
 let title = document.title; // as the node wrote it
@@ -36,7 +39,7 @@ function patch(have, want) {
 
 // showState writes what only this script knows into a page: that updates are paused, or that the node is silent.
 function showState(page) {
-  const notice = paused ? 'Updates are paused' : silent ? 'This node is not responding' : '';
+  const notice = paused ? 'Updates are paused' : silent ? `${polledNode} is not responding` : '';
   const text = notice && `${notice}. The page shows the state of ${updated.toISOString().slice(11, 19)} UTC, which may be out of date.`;
   const lost = page.getElementById('lost');
   if (lost.textContent !== text) lost.textContent = text; // a screen reader announces every write

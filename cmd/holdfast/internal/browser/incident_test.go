@@ -122,6 +122,10 @@ func TestLeadersPageAfterTheLeaderIsLost(t *testing.T) {
 	b.do(chromedp.SendKeys(chromedp.CSS("#prefix"), "x"))
 	b.shows("#locks", "at most 512 bytes")
 	b.shows(".banner", "is the leader")
+
+	// The loss of the relaying node is not blamed on the node in the header.
+	leader.Kill()
+	b.banner("The node at "+leader.Admin+" is not responding", true)
 }
 
 func TestPastedCommandsEndTheGrant(t *testing.T) {
