@@ -168,7 +168,8 @@ func assessHealth(o adminapi.Overview, known quorum.View) adminapi.Health {
 		return newHealth("bad", "No quorum visible from this node", fmt.Sprintf("%s%s sees %d of %d voters, and a quorum is %d. The other nodes may still have a quorum: check their status pages before you start a recovery. "+
 			"Without a quorum, locks are neither granted nor revoked.", detail, o.Status.Node, reachable, voters, needed))
 	case o.Status.Leader.Node == "":
-		return newHealth("bad", "No leader", "An election is in progress.")
+		return newHealth("bad", "No leader visible from this node", detail+"An election is in progress, or this node cannot reach the leader: "+
+			"check the other nodes' status pages.")
 	case voters == 1:
 		return newHealth("ok", title, "It is the only voter: the cluster stops if it fails.")
 	case tolerated <= 0:

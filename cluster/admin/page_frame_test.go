@@ -104,3 +104,17 @@ func TestPagesDoNotDenyWhatAnIdentityMayNotSee(t *testing.T) {
 		t.Errorf("a complete list is not called empty: %s", page)
 	}
 }
+
+// A follower that is cut off from the leader alone sees a quorum and no leader, for as long as the cut lasts.
+func TestNodeWithoutALeaderSpeaksOnlyForItself(t *testing.T) {
+	s := newSite(t)
+	s.follow(1)
+	s.node.status.LeaderID = ""
+
+	page := s.get("/locks", http.StatusOK)
+	for _, want := range []string{"<title>No leader visible from this node", "n3 is unreachable", "or this node cannot reach the leader"} {
+		if !strings.Contains(page, want) {
+			t.Errorf("the page lacks %q: %s", want, page)
+		}
+	}
+}
