@@ -92,7 +92,8 @@ func (h *handler) errorPage(caught *errorCatcher, r *http.Request) {
 		data.Ways = samePageElsewhere(r, data.Status)
 	}
 	refused := caught.code == http.StatusUnauthorized || caught.code == http.StatusForbidden
-	if refused && h.offersSignIn() {
+	signInHelps := h.offersSignIn() && h.mayRepeat(r) // like polling, a sign-in is for plain reads only
+	if refused && signInHelps {
 		data.Ways = append(data.Ways, link{"Sign in", "/sign-in"})
 	}
 	if mayRead || h.authEnabled() {

@@ -139,3 +139,15 @@ func TestOnlyBrowsersGetTheSignInForm(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorPageOffersASignInOnlyWhereItHelps(t *testing.T) {
+	s := newSite(t)
+	s.rules()
+	s.srv.h.cfg.Issuers.Peer = &secure.Port{}
+	for path, helps := range map[string]bool{"/v1/locks": true, "/v1/snapshot": false} {
+		code, page := s.getFrom(elsewhere, path, fromBrowser, "Authorization: Bearer wrong")
+		if code != http.StatusUnauthorized || strings.Contains(page, `href="/sign-in"`) != helps {
+			t.Errorf("%s: %d %s", path, code, page)
+		}
+	}
+}
