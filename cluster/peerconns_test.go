@@ -20,6 +20,7 @@ type dialedConn struct {
 	net.Conn
 	all  *dialedConns
 	from *testNode
+	at   time.Time
 }
 
 func (c *dialedConn) Close() error {
@@ -34,7 +35,7 @@ func (c *testCluster) trackDials() *dialedConns {
 	all := &dialedConns{open: map[*dialedConn]bool{}}
 	for _, tn := range c.nodes {
 		tn.dialed = func(conn net.Conn) net.Conn {
-			tracked := &dialedConn{Conn: conn, all: all, from: tn}
+			tracked := &dialedConn{Conn: conn, all: all, from: tn, at: time.Now()}
 			all.mu.Lock()
 			defer all.mu.Unlock()
 			all.open[tracked] = true
@@ -44,12 +45,12 @@ func (c *testCluster) trackDials() *dialedConns {
 	return all
 }
 
-// between returns the open connections that a node has dialed to an address.
+// between returns the lasting connections that a node has dialed to an address. It leaves out a probe that is in flight.
 func (d *dialedConns) between(from *testNode, addr string) (conns []*dialedConn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range d.open {
-		if c.from == from && c.RemoteAddr().String() == addr {
+		if c.from == from && c.RemoteAddr().String() == addr && time.Since(c.at) > quorum.Interval/2 {
 			conns = append(conns, c)
 		}
 	}
