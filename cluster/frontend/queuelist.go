@@ -57,17 +57,18 @@ func (s *Server) sortedQueues(key string, laterPage bool) []HotKey {
 // Queues returns at most limit waiters of the keys that match, by key and then in queue order, after skipping offset
 // of them. total counts them all. If key is not empty, only that key can match, which spares a scan.
 func (s *Server) Queues(key string, match func(key string) bool, offset, limit int) (list []activity.Waiter, total int) {
-	// Select the queues here, so that the sequencer walks only those that are listed.
-	var keys []HotKey
+	// Skip whole queues here, so that the sequencer walks only those that are listed.
+	sorted := s.sortedQueues(key, offset > 0)
+	keys := make([]HotKey, 0, len(sorted))
 	skipped := 0
-	for _, k := range s.sortedQueues(key, offset > 0) {
+	for _, k := range sorted {
 		if !match(k.Key) {
 			continue
 		}
 		total += k.Waiters
 		if total <= offset {
 			skipped = total
-		} else if len(keys) < limit {
+		} else { // even beyond the limit, so that the page is full if the first queues have emptied
 			keys = append(keys, k)
 		}
 	}

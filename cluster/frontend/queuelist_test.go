@@ -59,3 +59,27 @@ func TestOnlyLaterPagesOfWaitersUseAnEarlierScan(t *testing.T) {
 		time.Sleep(10 * time.Second)
 	})
 }
+
+// A script may stop at the first page that is not full.
+func TestLaterPageOfWaitersIsFullAfterQueuesHaveEmptied(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial()
+		leaving := b.dial()
+		for i, waiter := range []*peer{p, leaving, leaving, p, p} {
+			key := fmt.Sprint("k", i)
+			p.send(acquire(uint64(100+i), key, 0, 10))
+			p.next(wire.OpAcquired, uint64(100+i))
+			waiter.send(acquire(uint64(200+i), key, 5, 1))
+			waiter.wantNoReply()
+		}
+
+		all := func(string) bool { return true }
+		b.srv.Queues("", all, 0, 1)
+		_ = leaving.conn.Close()
+		synctest.Wait()
+		if list, _ := b.srv.Queues("", all, 1, 2); len(list) != 2 || list[0].Key != "k3" {
+			t.Errorf("the second page is %+v", list)
+		}
+		time.Sleep(11 * time.Second)
+	})
+}
