@@ -58,6 +58,10 @@ var superviseMutants = []mutant{
 	{"wait after SIGKILL counts from the first", "cmd/holdfast/internal/supervise/job.go",
 		"\t\tj.kill()\n\t\tj.giveUpIfStuck(members)\n", "\t\tj.giveUpIfStuck(members)\n\t\tj.kill()\n",
 		"./cmd/holdfast/internal/supervise", "TestEachProcessGetsSIGKILLBeforeTheRunGivesUp"},
+	// After Ctrl-C, a step in its own session goes on beside the next holder.
+	{"an orphan that a listing has missed is a daemon", "cmd/holdfast/internal/supervise/members.go",
+		"\tj.bindLateOrphans()\n", "",
+		"./cmd/holdfast/internal/supervise", "TestCtrlCBindsAProcessThatItOrphansDuringAListing"},
 	// Under timeout(1), a program aborts at its second SIGTERM.
 	{"repeated signal is a new stop", "cmd/holdfast/internal/supervise/stop.go",
 		"j.now-j.LastStopAt < sameStopWindow", "false",

@@ -49,6 +49,7 @@ type job struct {
 	complete bool      // children lacks no child of this process
 
 	daemonTrees [2]map[int]time.Duration // process.born by PID; see trackDaemons
+	typed       *typedStop               // see bindLateOrphans
 }
 
 // newJob returns a job that continues from s.

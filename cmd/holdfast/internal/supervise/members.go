@@ -66,6 +66,7 @@ func (j *job) look() {
 			j.observeOrphan(p)
 		}
 	}
+	j.bindLateOrphans()
 	j.trackDaemons()
 }
 

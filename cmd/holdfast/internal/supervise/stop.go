@@ -42,22 +42,55 @@ func (j *job) stopTyped(sig syscall.Signal) {
 	}
 	j.CtrlC = j.CtrlC || sig == unix.SIGINT
 
-	foreground := unix.Getpgrp()
-	for _, p := range j.tree.own(members...) {
-		owed := j.effectiveSignal(p, sig)
-		if p.group == foreground && owed == sig {
-			owed = 0
-		}
-		if existed(p) {
-			j.owe(p, owed)
-		}
-	}
+	j.typed = &typedStop{signal: sig, calmAt: j.calmAt}
+	j.oweTyped(members...)
 
 	// passOn looks only below the members that are owed a signal.
 	for _, member := range members {
-		if member.group == foreground {
+		if member.group == unix.Getpgrp() {
 			j.deliver(j.targets(member, sig))
 		}
+	}
+}
+
+// typedStop is a signal from the terminal, until a complete listing has shown all processes that it has orphaned.
+type typedStop struct {
+	signal syscall.Signal
+	calmAt time.Duration // the processes that were started by then were part of the job
+}
+
+// oweTyped notes which of the roots and their descendants were part of the job at the typed stop, and have not had its signal.
+func (j *job) oweTyped(roots ...process) {
+	foreground := unix.Getpgrp()
+	for _, p := range j.tree.own(roots...) {
+		owed := j.effectiveSignal(p, j.typed.signal)
+		if p.group == foreground && owed == j.typed.signal {
+			owed = 0
+		}
+		if j.bornAt(p) <= j.typed.calmAt {
+			j.owe(p, owed)
+		}
+	}
+}
+
+// bindLateOrphans completes a typed stop. Its signal ends processes while stopTyped lists them, so a child can have been
+// missing both among the orphans and below its parent.
+func (j *job) bindLateOrphans() {
+	if j.typed == nil {
+		return
+	}
+
+	mayLackMore := !j.complete
+	for _, p := range j.children {
+		f := j.factsOf(p)
+		wasMissed := f.AdoptedAt == j.now && !f.Bound
+		if wasMissed && !p.isWatchdog() && !j.descendsFromDaemon(p) {
+			j.oweTyped(p)
+			mayLackMore = true // the same can happen to its children
+		}
+	}
+	if !mayLackMore {
+		j.typed = nil
 	}
 }
 
