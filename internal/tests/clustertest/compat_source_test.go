@@ -36,7 +36,7 @@ func TestCompatibleSettings(t *testing.T) {
 		"node-id": "n1", "data-dir": dir + "/data", "peers": "n1=127.0.0.1:7421", "-addr": "127.0.0.1:7421",
 		"tls-cert": dir + "/n1.pem", "tls-key": dir + "/n1-key.pem", "tls-ca": dir + "/ca.pem",
 		"no-grants-until": "2026-01-31T03:15:00Z",
-		"config":          write("empty.yaml", ""), "access-file": write("access.yaml", "clients:\n  app: {acquire: ['*']}\n"),
+		"config":          write("empty.yaml", ""), "access-file": write("access.yaml", releasedAccessKeys),
 	}
 	var env []string
 	var yaml bytes.Buffer
@@ -89,6 +89,14 @@ func TestCompatibleSettings(t *testing.T) {
 	}
 }
 
+// releasedAccessKeys is an access file with every key that the last release knows.
+const releasedAccessKeys = `{
+ default-quota: { grants: 10, bytes: 1MiB, waiters: 10, lease: 1m, sessions: 10 },
+ revoked-certificates: { former: 2026-01-01T00:00:00Z },
+ clients: { app: { secrets: [], acquire: ['*'], query: [], break: [], admin: true, quota: { grants: 20 } } }
+}
+`
+
 // TestCompatibleStructTags covers the keys that a session does not show: optional ones, request
 // bodies, the drill report, files and peer messages. All JSON and YAML keys of a released struct
 // must still be together in one struct, whatever its name and package are now.
@@ -100,6 +108,14 @@ func TestCompatibleStructTags(t *testing.T) {
 		t.Fatal("found no struct tags in the release")
 	}
 	for name, keys := range old {
+		// The access file is read without struct tags. A node refuses unknown keys, and must accept releasedAccessKeys.
+		if strings.HasPrefix(name, "cluster/secure/") {
+			keys = slices.DeleteFunc(keys, func(k string) bool {
+				key, isYAML := strings.CutPrefix(k, "yaml:")
+				return isYAML && strings.Contains(releasedAccessKeys, " "+key+":")
+			})
+		}
+
 		missing := keys // from the closest match
 		for _, candidate := range now {
 			rest := slices.DeleteFunc(slices.Clone(keys), func(k string) bool { return slices.Contains(candidate, k) })
