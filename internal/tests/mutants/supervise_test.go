@@ -72,8 +72,12 @@ var superviseMutants = []mutant{
 		"./cmd/holdfast/internal/supervise", "TestStopOnStalledThreadIsNoSuccess"},
 	// The same, after Ctrl-C.
 	{"exit overtakes Ctrl-C", "cmd/holdfast/internal/supervise/watchdog.go",
-		"if w.onTerminal && w.ExitedAt > w.calmAt {", "if false {",
+		"w.ExitedAt > w.calmAt || ", "",
 		"./cmd/holdfast/internal/supervise", "TestCtrlCOnStalledThreadIsNoSuccess"},
+	// After Ctrl-C, the step of an inner shell goes on beside the next holder.
+	{"adoption overtakes Ctrl-C", "cmd/holdfast/internal/supervise/watchdog.go",
+		"slices.ContainsFunc(w.children, w.isNewOrphan)", "slices.ContainsFunc(w.children[:0], w.isNewOrphan)",
+		"./cmd/holdfast/internal/supervise", "TestCtrlCOnStalledThreadBindsAnOrphan"},
 	// The same, if holdfast was suspended and continued.
 	{"watchdog's SIGTERM goes unnoticed", "cmd/holdfast/internal/supervise/supervise.go",
 		"result.Lost = s.ending() || ", "result.Lost = ",

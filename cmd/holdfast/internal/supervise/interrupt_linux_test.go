@@ -42,6 +42,26 @@ func TestCtrlCOnStalledThreadIsNoSuccess(t *testing.T) {
 	}
 }
 
+// An inner shell exits, and the watchdog adopts its step before it learns of Ctrl-C. The first process is still running.
+func TestCtrlCOnStalledThreadBindsAnOrphan(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	const step = `setsid sh -c "echo step began; sleep 1.5; echo step ended"`
+	for i := range 2 {
+		s := startSession(t, setup{}, "terminal", `trap "" INT; echo watchdog $PPID; sh -c '`+step+` & read line'; read line`)
+		watchdog := pidIn(t, s.await("watchdog "))
+		s.await("step began")
+		time.Sleep(2 * maxPollInterval) // only a process that is older than the last poll counts
+		resume := stallInterrupt(t, watchdog, i)
+		fmt.Fprintln(s.window)
+		time.Sleep(2 * maxPollInterval)
+		resume()
+		fmt.Fprintln(s.window)
+		s.await("step ended")
+		s.await("code 0, stopped true")
+	}
+}
+
 // stallInterrupt sends SIGINT to a process's nth thread, and keeps it from the handler until resume is called.
 func stallInterrupt(t *testing.T, pid, n int) (resume func()) {
 	t.Helper()

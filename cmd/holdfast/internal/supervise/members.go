@@ -157,6 +157,9 @@ func (j *job) trackGroups() {
 
 func (j *job) isFirst(p process) bool { return p.pid == j.First && !j.exited() }
 
+// isNewOrphan reports whether p was adopted after the last step with a complete listing.
+func (j *job) isNewOrphan(p process) bool { return j.factsOf(p).AdoptedAt > j.calmAt }
+
 // isOlder reports whether a child was started before the job. A supervisor that has taken over can have such children,
 // from the shell that it has replaced, or as PID 1.
 func (j *job) isOlder(p process) bool { return p.isVisible() && p.born < j.FirstBorn }

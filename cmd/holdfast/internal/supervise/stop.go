@@ -31,7 +31,7 @@ func (j *job) stop(sig syscall.Signal, mayBeTyped bool) {
 func (j *job) stopTyped(sig syscall.Signal) {
 	existed := func(p process) bool { return j.bornAt(p) <= j.calmAt }
 	for _, p := range j.children {
-		if j.factsOf(p).AdoptedAt > j.calmAt && existed(p) { // the signal has orphaned it
+		if j.isNewOrphan(p) && existed(p) { // the signal has orphaned it
 			j.remember(p, func(f *facts) { f.Bound = true })
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"reflect"
+	"slices"
 	"syscall"
 	"time"
 
@@ -150,8 +151,8 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 			w.look()
 		}
 
-		if w.onTerminal && w.ExitedAt > w.calmAt {
-			flushSignals() // the exit can overtake the Ctrl-C that has caused it
+		if w.onTerminal && (w.ExitedAt > w.calmAt || slices.ContainsFunc(w.children, w.isNewOrphan)) {
+			flushSignals() // an exit can overtake the Ctrl-C that has caused it
 		}
 		for len(w.signals) > 0 {
 			w.handleSignal(<-w.signals)
