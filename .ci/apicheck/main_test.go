@@ -16,11 +16,11 @@ func module(t *testing.T, a, internal string) string {
 	t.Helper()
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
-		"go.mod":                 {Data: []byte("module m\ngo 1.26\n")},
+		"go.mod":                 {Data: []byte("module m\ngo 1.27\n")},
 		".ci/releases":           {Data: []byte("# none yet\n")},
 		"client/a.go":            {Data: []byte("package client\n" + a)},
 		"wire/b.go":              {Data: []byte("package wire\nimport \"m/client\"\nfunc Use(*client.T) {}")},
-		nestedModule + "/go.mod": {Data: []byte("module m/" + nestedModule + "\ngo 1.26\nrequire m v0.0.0\nreplace m => ../..")},
+		nestedModule + "/go.mod": {Data: []byte("module m/" + nestedModule + "\ngo 1.27\nrequire m v0.0.0\nreplace m => ../..")},
 		nestedModule + "/n.go":   {Data: []byte(`package n; import _ "m/client"`)},
 		"internal/x/x.go":        {Data: []byte("package x\n" + internal)},
 	})

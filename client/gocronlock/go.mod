@@ -1,6 +1,6 @@
 module github.com/holdfast-lock/holdfast/client/gocronlock
 
-go 1.26.0
+go 1.27.0
 
 // This applies only inside the checkout. Users get the version that is required below.
 replace github.com/holdfast-lock/holdfast => ../../
@@ -14,5 +14,5 @@ require (
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
 	github.com/robfig/cron/v3 v3.0.1 // indirect
-	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )

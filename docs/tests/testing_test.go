@@ -34,8 +34,8 @@ func TestTestingExamples(t *testing.T) {
 			for name, text := range map[string]string{
 				c.file:      blocks[0].code,
 				"run-tests": "#!/bin/sh\nholdfast ping\n",
-				"go.mod":    "module example.com/report\n\ngo 1.26.0\n",
-				"go.work":   "go 1.26.0\n\nuse .\nuse " + strconv.Quote(root) + "\n", // unlike "replace", this shares the build cache
+				"go.mod":    "module example.com/report\n\ngo 1.27.0\n",
+				"go.work":   "go 1.27.0\n\nuse .\nuse " + strconv.Quote(root) + "\n", // unlike "replace", this shares the build cache
 			} {
 				if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o700); err != nil {
 					t.Fatal(err)
