@@ -35,9 +35,8 @@ type AcquireOption struct {
 }
 
 // WithWait sets how long to wait for the key, from 0 to 24 h. The default is 30 s, or less with [WithAtLeast], and
-// 0 makes one immediate attempt. The wait is rounded up to milliseconds, or to whole seconds if the leader speaks only
-// protocol version 1. A wait below a millisecond counts as 0: it is too short to send a request, and may be the rest of a
-// deadline.
+// 0 makes one immediate attempt. The wait is rounded up to milliseconds. A wait below a millisecond counts as 0: it is
+// too short to send a request, and may be the rest of a deadline.
 func WithWait(d time.Duration) AcquireOption {
 	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
 		a.wait = time.Duration(o.number)

@@ -27,8 +27,7 @@ type addr struct {
 	tried          bool              // a handshake or a probe has finished in this search
 	seen           presentedIdentity // endpoints only
 	referral       referral          // of all addresses of the name; kept with the first
-	negotiation    negotiation
-	uncontradicted [16]byte // the latest new cluster ID here that DNS has had its time to contradict
+	uncontradicted [16]byte          // the latest new cluster ID here that DNS has had its time to contradict
 }
 
 // addrTable has an entry for each address that discovery knows. The connector writes it, and the verifier and the
@@ -50,7 +49,6 @@ func (m addrTable) beginSearch() {
 	for _, a := range m {
 		a.tried = false
 		a.seen = presentedIdentity{}
-		a.negotiation.leader = ""
 		if isRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
 			a.err = nil
 		}

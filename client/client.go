@@ -83,7 +83,8 @@ type Client struct {
 // longer while the first DNS lookup of a name is in flight, and for up to 20 s while a node accepts connections but
 // has no time for their TLS handshakes. It fails sooner, with an error that also matches
 // [ErrWrongAddress], if the endpoints are not client ports or redirect to a leader that it cannot reach, or
-// [ErrTLS], if TLS fails with all of them, or [ErrWrongCluster].
+// [ErrTLS], if TLS fails with all of them, or [ErrWrongCluster]. If all nodes are too old for this client, it returns
+// [ErrRefused] with [ErrUnsupported].
 //
 // Host names are resolved for each connection, and every address of a name counts as an endpoint. If DNS is
 // slow or does not respond, the client falls back to the last known addresses.
@@ -150,7 +151,7 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 }
 
 // Cluster returns the identity of the cluster to which the client last connected. It is empty before the first
-// connection, or if that leader speaks only protocol version 1.
+// connection.
 func (c *Client) Cluster() ClusterInfo {
 	c.lock()
 	defer c.unlock()
@@ -311,7 +312,7 @@ func (c *Client) whyNoLeader() error { return c.connector.diagnosis.whyNoLeader(
 // startSession starts a session that carries no calls until it is promoted. Requires c.mu.
 func (c *Client) startSession(nc *nodeConn, now time.Duration) *session {
 	s := &session{
-		c: c, id: newOwner(), generation: c.generation, openedAt: now, standby: true,
+		c: c, id: newOwner(), generation: c.generation, standby: true,
 		conn: nc.conn, raw: nc.raw, addr: nc.addr, peer: nc.peer, term: nc.term, subscribed: nc.subscribed,
 		wake: make(chan struct{}, 1), readerDone: make(chan struct{}), pending: make(map[uint64]*call),
 		pingOwner: newOwner(), roundTrip: nc.roundTrip, silenceStart: now, lastRead: now,

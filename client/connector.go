@@ -319,21 +319,16 @@ func (n *connector) needsDNSVerdict(nc *nodeConn) bool {
 func (n *connector) handshakeAt(ctx context.Context, t target, address string) (*nodeConn, error) {
 	c := n.c
 	h := handshaker{cfg: &c.cfg, closers: &c.mayBlock, warn: c.warnUnlocked, target: t, address: address}
-	var known negotiation // a copy, because the handshake runs without c.mu
 	c.lock()
 	h.expect = n.verifier.expectationFor(t)
 	h.probe = c.sessions.probeOwner()
 	a := n.addrs[t]
-	if a != nil {
-		known = a.negotiation
-	}
 	c.unlock()
 
 	begin := c.now()
-	nc, err := h.negotiate(ctx, &known)
+	nc, err := h.run(ctx)
 	if a != nil {
 		c.lock()
-		a.negotiation = known
 		a.answered = a.answered || err == nil
 		failedSlowly := err != nil && c.now()-begin >= slowFailure
 		a.stalled = failedSlowly && !isDialError(err) && !isRejection(err)
@@ -430,7 +425,7 @@ func (n *connector) use(nc *nodeConn) error {
 
 	now := c.now()
 	for _, s := range c.sessions {
-		if s.standby && nc.peer.hasID() && s.peer.id != nc.peer.id {
+		if s.standby && s.peer.id != nc.peer.id {
 			s.drain(now) // its address may lead to the new cluster by now
 		}
 	}
@@ -543,7 +538,7 @@ func (n *connector) grow(t target) {
 		switch {
 		case nc == nil:
 			c.logLocked(slog.LevelDebug, "failed to open an additional session", "addr", t.Name, "reason", err)
-		case c.closed || nc.moved != nil || !c.sessions.usableAt(t) || nc.peer.id != n.verifier.leader.id:
+		case c.closed || nc.moved != nil || !c.sessions.usableAt(t) || nc.peer.id != n.verifier.cluster.id:
 			// The client has closed, or t has stopped leading to its leader.
 			c.afterUnlock(func() { _ = nc.conn.Close() })
 		default:
@@ -604,18 +599,17 @@ func (n *connector) recordRedirect(moved *movedError, from target, now time.Dura
 		return // the leader's address remains a member address, for leaveMembers
 	}
 
-	referral := n.verifier.referralBy(from, moved.peer) // first, because the new name may evict from
 	n.finder.LeaderNamed(moved.leader, now)
 	n.addrs.sync(n.finder.Addresses())
 	if a := n.addrs[target{Name: moved.leader}]; a != nil && moved.leader != from.Name { // a redirect to itself is no referral
-		a.referral = referral
+		a.referral = referral{from.Name, moved.peer}
 	}
 }
 
 // recordMembers notes the voters that the node of a session has listed. Each is trusted as if that node had redirected
 // there. Requires c.mu.
 func (n *connector) recordMembers(s *session, list string) {
-	if !s.peer.hasID() || s.peer.id != n.verifier.cluster.id {
+	if s.peer.id != n.verifier.cluster.id {
 		return
 	}
 
@@ -627,7 +621,7 @@ func (n *connector) recordMembers(s *session, list string) {
 
 	for t, a := range n.addrs {
 		if a.Member && t.Index == 0 { // the first address of a name holds its referral
-			a.referral = n.verifier.referralBy(s.addr, s.peer)
+			a.referral = referral{s.addr.Name, s.peer}
 		}
 	}
 	poke(n.wake)

@@ -336,7 +336,7 @@ func (d *diagnosis) whyNoLeader() error {
 func (d *diagnosis) markIfStale(err error) error {
 	var confirmed, contradicted bool
 	for _, a := range d.addrs.withoutMembers {
-		if a.seen.version2() {
+		if a.seen.identity != (identity{}) {
 			confirmed = confirmed || a.seen.name == d.cfg.clusterName
 		} else if a.Endpoint && isWrongCluster(a.err) {
 			contradicted = true
@@ -392,7 +392,7 @@ func explainHandshake(name string, head []byte, err error) error {
 		return err
 	}
 
-	// An older node, or one that rejects the TLS handshake, does not say which port this is.
+	// A node that rejects the TLS handshake does not say which port this is.
 	for port, kind := range map[int]string{tcp.DefaultPeerPort: "peer", tcp.DefaultAdminPort: "admin"} {
 		if strings.HasSuffix(name, ":"+strconv.Itoa(port)) {
 			return fmt.Errorf("%w (%d is the default %s port; the default client port is %d)", err, port, kind, tcp.DefaultClientPort)

@@ -219,8 +219,7 @@ func TestFrozenLeader(t *testing.T) {
 		begin := time.Now()
 		w.set("a:1", func(n *node) { n.blackHole = true })
 		w.set("b:1", func(n *node) { n.blackHole = false })
-		q := w.leader("b:1")
-		go q.serve((*peer).alive)
+		go w.lead("b:1", term{2, 2}).serve((*peer).alive)
 		r := <-got
 		wantOnlyIndeterminate(t, r.err)
 		if took := time.Since(begin); took > 1500*time.Millisecond {

@@ -98,11 +98,10 @@
 // recovery, the client logs that and uses the new cluster. Its locks stay held if the new cluster has the
 // same name and accepts their renewals.
 //
-// # Older clusters
+// # Old nodes
 //
-// With a node that speaks only protocol version 1, the client falls back to that version, which has no cluster
-// identity. Waits and leases over 255 s, several holders, values, delayed releases, Holders and Watch then fail
-// with [ErrUnsupported]. During a rolling upgrade they may do so until the last member is upgraded.
+// The client needs nodes of release 0.18 or later. It sends no request to a node that the handshake shows to be too
+// old, and fails with [ErrRefused] and [ErrUnsupported] if all nodes are.
 package client
 
 // Implementation notes.
@@ -117,8 +116,7 @@ package client
 // Ticket.collect; Do and Campaign are Acquire followed by Lock.run. Each decision is made in one place:
 //
 //   - session.encode computes the wait on the wire and enforces the send deadline, just before Write.
-//   - call.append chooses between the version 1 and version 2 frames, and session.checkSupport refuses what
-//     the session cannot carry.
+//   - call.append chooses between the version 1 and version 2 frames.
 //   - session.finish decides whether a request was sent, from the byte count that Write returned.
 //   - discovery.Finder decides when to dial and probe, verifier which nodes to accept, and diagnosis when to give
 //     up. The connector does their I/O.

@@ -11,59 +11,24 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-const (
-	// noticeableDelay is how long an acquire must have been unsent before it tells the leader how long it has already
-	// waited.
-	noticeableDelay = 20 * time.Millisecond
-	// welcomeLifetime is how long a welcome is trusted to say that the cluster has version 1 members.
-	welcomeLifetime = time.Second
-)
+// noticeableDelay is how long an acquire must have been unsent before it tells the leader how long it has already
+// waited.
+const noticeableDelay = 20 * time.Millisecond
 
-// extendedFeature names the part of the request that version 1 cannot express at now, or returns "".
-func (k *call) extendedFeature(now time.Duration) string {
-	switch {
-	case k.op == wire.OpHolders:
-		return "listing or watching holders"
-	case k.op == wire.OpRelease && k.holdUntil > now:
-		return "a delayed release"
-	case k.relay != nil && k.relay.Op != wire.OpRelease:
-		return "a gateway's request"
-	case seconds(k.lease) > MaxLease:
-		return "a lease over 255 s"
-	case k.op != wire.OpAcquire:
-		return ""
-	case k.acquire.limit != 1:
-		return "a lock with several holders"
-	case k.acquire.value != "":
-		return "a value"
-	case k.remainingWait(now) > MaxWait:
-		return "a wait over 255 s"
+// needsExtendedFrame reports whether the version 1 frame cannot express the request at now.
+func (k *call) needsExtendedFrame(now time.Duration) bool {
+	delayedRelease := k.op == wire.OpRelease && k.holdUntil > now
+	gatewayOnly := k.relay != nil && k.relay.Op != wire.OpRelease
+	if k.op == wire.OpHolders || delayedRelease || gatewayOnly || seconds(k.lease) > MaxLease {
+		return true
 	}
-	return ""
-}
-
-// checkSupport returns an error if the session's cluster cannot execute the call. Requires c.mu.
-func (s *session) checkSupport(k *call, now time.Duration) error {
-	// The server cannot know that an acquire will need a delayed release, so only the client can refuse it.
-	if k.acquire != nil && k.acquire.atLeast > 0 && s.peer.oldest < wire.Version2 {
-		return unsupported(fmt.Sprintf("a minimum hold needs protocol version 2, which not every member of the cluster at %s speaks; "+
-			"upgrade all members", s.addr))
+	if k.op != wire.OpAcquire {
+		return false
 	}
 
-	if s.peer.version2() {
-		return nil
-	}
-	if feature := k.extendedFeature(now); feature != "" {
-		return unsupported(fmt.Sprintf("%s needs protocol version 2, but the leader at %s speaks only version 1; upgrade all members", feature, s.addr))
-	}
-	return nil
-}
-
-// needsFreshWelcome reports whether checkSupport would refuse the call because of an upgrade that may have
-// finished since the handshake.
-func (s *session) needsFreshWelcome(k *call) bool {
-	hasMinimum := k.acquire != nil && k.acquire.atLeast > 0
-	return hasMinimum && s.peer.oldest == wire.Version && k.start-s.openedAt > welcomeLifetime
+	fractionalWait := (k.waitEnd-k.start)%time.Second != 0 // rounded up to seconds, it would time out late
+	extendedWait := fractionalWait || k.remainingWait(now) > MaxWait || k.hasWaited(now)
+	return extendedWait || k.acquire.limit != 1 || k.acquire.value != ""
 }
 
 // remainingWait returns how long the server may still keep the request waiting.
@@ -73,31 +38,25 @@ func (k *call) remainingWait(now time.Duration) time.Duration {
 
 // hasWaited reports whether an acquire should claim its place in the queue of a new leader.
 func (k *call) hasWaited(now time.Duration) bool {
-	if k.op != wire.OpAcquire || !k.hasWait() {
+	if !k.hasWait() {
 		return false
 	}
 	sentBefore := k.redirects > 0 || len(k.acquire.orphans) > 0
 	return sentBefore || now-k.start >= noticeableDelay
 }
 
-// hasFractionalWait reports whether the version 1 frame, which rounds up to seconds, would make an acquire time out
-// late. It is no extendedFeature, because a version 1 leader must still serve the call.
-func (k *call) hasFractionalWait() bool {
-	return k.op == wire.OpAcquire && (k.waitEnd-k.start)%time.Second != 0
-}
-
 // append encodes the call's request as of now, and records the op and the wait that were sent. The arguments
 // were validated before submission, so encoding cannot fail. Requires c.mu.
-func (k *call) append(buf []byte, version2 bool, now time.Duration) []byte {
+func (k *call) append(buf []byte, now time.Duration) []byte {
 	req := wire.Request{Op: k.op, Owner: k.owner, Token: k.token}
 	req.Text = append(k.c.scratch[:0], k.key...)
 	wait := k.remainingWait(now)
 
 	switch {
-	case version2 && k.seeksOrphan():
+	case k.seeksOrphan():
 		req.Op = wire.OpFind
 		req.Holder = k.selector.holder
-	case version2 && (k.hasWaited(now) || k.hasFractionalWait() || k.extendedFeature(now) != ""):
+	case k.needsExtendedFrame(now):
 		k.extend(&req, wait, now)
 	default:
 		req.Wait = uint8(wholeSeconds(wait))

@@ -100,7 +100,7 @@ func TestLockOutlastsDNSFailures(t *testing.T) {
 // Another cluster has taken over the address. It is used only once DNS leads there again, as after a recovery.
 func TestFormerAddressIsTrustedOnlyWithItsCluster(t *testing.T) {
 	for name, replies := range afterNXDOMAIN {
-		for other, id := range map[string]identity{"another ID": rebuilt, "another name": staging, "version 1": {}} {
+		for other, id := range map[string]identity{"another ID": rebuilt, "another name": staging} {
 			t.Run(name+"/"+other, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					w := newNetwork(t)
@@ -152,7 +152,7 @@ func TestNoFormerAddressesWithoutAClusterID(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := openByName(newNetwork(t))
 		c.lock()
-		c.connector.verifier.cluster = identity{} // as if every leader had spoken version 1
+		c.connector.verifier.cluster = identity{} // as if no leader had been found yet
 		c.unlock()
 		wantErr(t, c.reconnectWith(nxdomain), ErrUnavailable)
 	})

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 	"crypto/tls"
-	"errors"
-	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -14,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// granter is a version 1 server that grants and releases everything, for tests that need no script. While mute is
+// granter is a leader that grants and releases everything, for tests that need no script. While mute is
 // set, it does not answer acquires.
 type granter struct {
 	ln       net.Listener
@@ -85,16 +83,11 @@ func (g *granter) hangUp() {
 
 func (g *granter) serve(conn net.Conn) {
 	defer conn.Close()
-	r := wire.NewRequestReader(conn)
+	r := wire.NewRequestReader2(conn)
 	var buf []byte
 	for {
 		var req wire.Request
 		if err := r.Read(&req); err != nil {
-			if refusal, ok := errors.AsType[*wire.Refusal](err); ok { // as of a version 2 hello
-				buf, _ = wire.AppendReply(buf, &wire.Reply{Op: wire.OpRefused, Code: refusal.Code})
-				_, _ = conn.Write(buf)
-				_, _ = io.Copy(io.Discard, conn)
-			}
 			return
 		}
 		if rep := g.answer(&req); rep.Op != 0 {
@@ -111,11 +104,20 @@ func (g *granter) serve(conn net.Conn) {
 
 // answer returns the reply to req, with a zero Op if none is to be sent.
 func (g *granter) answer(req *wire.Request) wire.Reply {
-	rep := wire.Reply{Op: req.Op, Owner: req.Owner, Version: req.Version}
+	rep := wire.Reply{Op: req.Op, Owner: req.Owner}
 	switch req.Op {
-	case wire.OpAcquire:
+	case wire.OpHello:
+		rep = wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: prod.id, Version: wire.Version2, Text: []byte(prod.name)}
+	case wire.OpPing:
+		if isProbe(req.Owner) {
+			rep = wire.Reply{Op: wire.OpLeader, Owner: req.Owner, Epoch: 1, Node: 1}
+		}
+	case wire.OpAcquire, wire.OpAcquireExt:
 		if g.acquires.Add(1); g.mute.Load() {
 			return wire.Reply{}
+		}
+		if req.Op == wire.OpAcquireExt {
+			rep.Op = wire.OpGranted
 		}
 		rep.Token = g.token.Add(1)
 		g.held.Add(1)
@@ -123,7 +125,7 @@ func (g *granter) answer(req *wire.Request) wire.Reply {
 		g.held.Add(-1)
 	case wire.OpCancel:
 		return wire.Reply{}
-	case wire.OpQuery:
+	case wire.OpQuery, wire.OpFind:
 		rep.Op = wire.OpState
 	}
 	return rep

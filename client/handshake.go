@@ -40,6 +40,10 @@ func (e *movedError) Error() string {
 	return "not the leader, redirects to " + e.leader
 }
 
+// errTooOld is the result of a handshake with a node that refuses protocol version 2, or that does not say in which term
+// it leads. A closed connection is no sign of either: a full node or a tunnel may close one at any moment.
+var errTooOld = unsupported("the node is too old for this client; upgrade it to release 0.18 or later")
+
 // A handshaker holds the parameters of one handshake.
 type handshaker struct {
 	cfg     *config
@@ -51,10 +55,10 @@ type handshaker struct {
 	probe   uint64 // see probeOwner
 }
 
-// attempt opens one connection and greets the server in the given protocol version. The dial timeout applies to each
+// run opens one connection and greets the server. The dial timeout applies to each
 // step that takes a round trip: connecting, TLS, the hello, and the rest. So a distant node gets the time that it needs,
 // while a silent one is given up as soon as a near one would be.
-func (h handshaker) attempt(ctx context.Context, version uint8) (*nodeConn, error) {
+func (h handshaker) run(ctx context.Context) (*nodeConn, error) {
 	t := h.target
 	timeout := h.cfg.dialTimeout
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -101,7 +105,7 @@ func (h handshaker) attempt(ctx context.Context, version uint8) (*nodeConn, erro
 	}
 
 	nc := &nodeConn{addr: t, conn: conn, raw: raw, replies: wire.NewReplyReader2(in)}
-	err = h.probeLeader(nc, version, func() { limit.start(timeout) })
+	err = h.probeLeader(nc, func() { limit.start(timeout) })
 	staysOpen := nc.moved == nil || nc.subscribed
 	if err == nil && staysOpen {
 		closedByCtx := !stopClosing() // ctx may have ended just after the pong
@@ -176,31 +180,21 @@ func (h handshaker) connect(ctx context.Context, address string) (net.Conn, erro
 	return conn, err
 }
 
-// probeLeader sends the hello, the secret and a ping, and reads the replies. Only the leader sends a pong.
-// They go in one write, unless the secret has to wait for the reply to the hello; see withholdsSecret.
+// probeLeader sends the hello, the secret and a probe, and reads the replies.
+// They go in one write, unless the secret has to wait for the welcome; see withholdsSecret.
 // nextStep restarts the time limit.
-func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) error {
-	cfg := h.cfg
-	helloOwner := newOwner()
-	secretOwner := newOwner()
-	pingOwner := newOwner()
-	if version == wire.Version2 {
-		helloOwner = wire.StandbyOwner // asks to subscribe
-		pingOwner = h.probe
-	}
-
-	var buf []byte
-	withholdSecret := h.withholdsSecret(version)
-	if cfg.label != "" || version == wire.Version2 || withholdSecret {
-		buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpHello, Version: version, Owner: helloOwner, Text: []byte(cfg.label)})
-	}
+func (h handshaker) probeLeader(nc *nodeConn, nextStep func()) error {
+	hello := wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner, Text: []byte(h.cfg.label)}
+	buf, _ := wire.AppendRequest(nil, &hello)
 	firstWrite := len(buf)
-	buf, err := cfg.appendSecret(buf, secretOwner)
+
+	secretOwner := newOwner()
+	buf, err := h.cfg.appendSecret(buf, secretOwner)
 	if err != nil {
 		return err
 	}
-	buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpPing, Owner: pingOwner})
-	if !withholdSecret {
+	buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpPing, Owner: h.probe})
+	if !h.withholdsSecret() {
 		firstWrite = len(buf)
 	}
 
@@ -209,30 +203,57 @@ func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) er
 	// If the write fails, so does the read, and only the read returns the alert with which a TLS 1.3 server
 	// rejects the client's certificate.
 	_, _ = nc.conn.Write(buf[:firstWrite])
+	nc.peer, err = h.readWelcome(nc.replies)
+	if err != nil {
+		return err
+	}
+	nc.roundTrip = time.Since(begin)
 
-	awaitsWelcome := version != wire.Version
+	nextStep()
+	if firstWrite < len(buf) {
+		_, _ = nc.conn.Write(buf[firstWrite:])
+	}
+	return h.readProbeAnswer(nc, secretOwner)
+}
+
+// withholdsSecret reports whether the secret must wait for the reply to the hello: because the node's identity could be
+// wrong, or because the node may expect TLS, in which case the secret would cross the network in clear text for nothing.
+func (h handshaker) withholdsSecret() bool {
+	return h.cfg.secret != nil && (h.expect.restricts() || h.cfg.tls == nil)
+}
+
+// readWelcome reads the reply to the hello, and returns the server's identity if that meets the expectation.
+func (h handshaker) readWelcome(replies *wire.ReplyReader) (identity, error) {
+	var reply wire.Reply
+	if err := replies.Read(&reply); err != nil {
+		return identity{}, err
+	}
+
+	switch {
+	case reply.Op == wire.OpRefused && reply.Code == wire.CodeBadVersion:
+		return identity{}, errTooOld
+	case reply.Op == wire.OpRefused:
+		return identity{}, refusal(&reply)
+	case reply.Op != wire.OpWelcome || reply.Owner != wire.StandbyOwner:
+		return identity{}, unexpectedInHandshake(reply.Op)
+	}
+
+	peer := identity{string(reply.Text), reply.ClusterID}
+	return peer, h.expect.check(peer)
+}
+
+// readProbeAnswer reads the replies that follow the welcome, and records in nc whether the node leads.
+func (h handshaker) readProbeAnswer(nc *nodeConn, secretOwner uint64) error {
 	for {
 		var reply wire.Reply
 		if err := nc.replies.Read(&reply); err != nil {
 			return err
 		}
 
-		if awaitsWelcome {
-			nc.roundTrip = time.Since(begin)
-			nextStep()
-			nc.peer, err = h.checkWelcome(&reply, helloOwner)
-			if err != nil {
-				return err
-			}
-			awaitsWelcome = false
-		}
-
 		// A node that has subscribed the session answers the probe with a view, whether it leads or not.
-		nc.subscribed = reply.Op == wire.OpView && nc.peer.version2()
+		nc.subscribed = reply.Op == wire.OpView
 		nc.spreadMS = reply.SpreadMS
-		answersPing := (reply.Op == wire.OpPong || reply.Op == wire.OpLeader || nc.subscribed) && reply.Owner == pingOwner
-		answersHello := (reply.Op == wire.OpHelloOK || reply.Op == wire.OpWelcome) && reply.Owner == helloOwner
-		answersSecret := reply.Op == wire.OpKnown && reply.Owner == secretOwner
+		answersProbe := (reply.Op == wire.OpLeader || nc.subscribed) && reply.Owner == h.probe
 		switch {
 		case reply.Op == wire.OpMoved:
 			nc.moved = &movedError{string(reply.Text), nc.peer}
@@ -243,41 +264,21 @@ func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) er
 			return nil
 		case reply.Op == wire.OpRefused:
 			return refusal(&reply)
-		case answersHello && withholdSecret:
-			withholdSecret = false
-			nextStep()
-			_, _ = nc.conn.Write(buf[firstWrite:])
-		case answersHello, answersSecret: // the answer to the ping follows
-		case answersPing && nc.peer.version2() && !nc.peer.hasID():
+		case reply.Op == wire.OpKnown && reply.Owner == secretOwner: // the answer to the probe follows
+		case reply.Op == wire.OpPong && reply.Owner == h.probe:
+			return errTooOld
+		case answersProbe && !nc.peer.hasID():
 			// The node leads, so it has joined a cluster since its welcome. The next handshake shows which.
 			return errNotJoined
-		case answersPing:
+		case answersProbe:
 			nc.term = term{reply.Epoch, reply.Node}
-			nc.roundTrip = cmp.Or(nc.roundTrip, time.Since(begin)) // version 1 has no welcome to measure
 			return nil
 		default:
-			return fmt.Errorf("unexpected reply %q during the handshake", byte(reply.Op))
+			return unexpectedInHandshake(reply.Op)
 		}
 	}
 }
 
-// withholdsSecret reports whether the secret must wait for the reply to the hello: because the node's identity could be
-// wrong, or because the node may expect TLS, in which case the secret would cross the network in clear text for nothing.
-func (h handshaker) withholdsSecret(version uint8) bool {
-	checksIdentity := version != wire.Version && h.expect.restricts()
-	return h.cfg.secret != nil && (checksIdentity || h.cfg.tls == nil)
-}
-
-// checkWelcome checks the first reply after a version 2 hello and returns the server's identity. A server that
-// carries on without a welcome counts as version 1.
-func (h handshaker) checkWelcome(reply *wire.Reply, hello uint64) (peer identity, err error) {
-	switch {
-	case reply.Op == wire.OpRefused && reply.Code == wire.CodeBadVersion:
-		return peer, errVersion1
-	case reply.Op == wire.OpRefused:
-		return peer, refusal(reply)
-	case reply.Op == wire.OpWelcome && reply.Owner == hello:
-		peer = identity{string(reply.Text), reply.ClusterID, reply.Version}
-	}
-	return peer, h.expect.check(peer)
+func unexpectedInHandshake(op wire.Op) error {
+	return fmt.Errorf("unexpected reply %q during the handshake", byte(op))
 }

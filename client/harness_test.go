@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"hash/crc32"
 	"net"
 	"sync"
 	"syscall"
@@ -22,14 +23,17 @@ type network struct {
 }
 
 // prod is the cluster to which a node belongs unless the test changes that.
-var prod = identity{name: "prod", id: [16]byte{1}, oldest: wire.Version2}
+var prod = identity{name: "prod", id: [16]byte{1}}
 
 // node is one address. Each connection to it is a peer that the test controls.
 type node struct {
-	accept    chan *peer
-	blackHole bool // connections are never established
-	delay     time.Duration
-	identity  identity // presented in the welcome; zero makes it a version 1 server
+	accept      chan *peer
+	blackHole   bool // connections are never established
+	delay       time.Duration
+	identity    identity // presented in the welcome
+	process     uint64   // the node number in the answer to a probe
+	version1    bool     // it refuses a version 2 hello
+	pongsProbes bool     // it answers a probe like any other ping
 }
 
 func newNetwork(t *testing.T, addrs ...string) *network {
@@ -43,7 +47,7 @@ func newNetwork(t *testing.T, addrs ...string) *network {
 // add starts a node. A node added after Open is not one of the client's endpoints.
 func (w *network) add(addr string) {
 	w.mu.Lock()
-	w.nodes[addr] = &node{accept: make(chan *peer, 64), identity: prod}
+	w.nodes[addr] = &node{accept: make(chan *peer, 64), identity: prod, process: uint64(crc32.ChecksumIEEE([]byte(addr)))}
 	w.mu.Unlock()
 }
 
@@ -77,8 +81,8 @@ func (w *network) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 		}
 	}
 	ours, theirs := net.Pipe()
-	p := &peer{t: w.t, conn: theirs, addr: addr, identity: n.identity, requests: wire.NewRequestReader2(theirs)}
-	if !n.identity.version2() {
+	p := &peer{t: w.t, conn: theirs, addr: addr, node: n, requests: wire.NewRequestReader2(theirs)}
+	if n.version1 {
 		p.requests = wire.NewRequestReader(theirs)
 	}
 	n.accept <- p

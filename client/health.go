@@ -27,19 +27,18 @@ const (
 	// then avoid the session, and discovery starts.
 	minPingTimeout = 100 * time.Millisecond
 	maxPingTimeout = time.Second
-	// legacyPingTimeout applies to a leader that is too old to identify itself. Its followers would have to be polled.
-	legacyPingTimeout = 750 * time.Millisecond
-	// replacedTimeout is how long a ping may stay unanswered once a leader was found at another address, if either of
-	// the two is too old to identify itself. By then TCP has made three attempts to deliver the ping.
-	replacedTimeout = 1250 * time.Millisecond
+	// followerPingTimeout applies instead to a standby session whose node has not led. No call waits for its replies, and
+	// an overdue probe causes a new handshake, which would slow down a follower that is busy with an election.
+	followerPingTimeout = 750 * time.Millisecond
 	// deadTimeout is how long a ping may stay unanswered in any case.
 	deadTimeout = 5 * time.Second
 )
 
-// A term is what a leader says about itself in the handshake. It is zero if the node is too old to do so.
+// A term is what a leader says about itself in the handshake. A follower's has only the node.
 type term struct{ epoch, node uint64 }
 
-func (t term) known() bool { return t.epoch != 0 }
+// hasLed reports whether the node has been the leader at some time during the session.
+func (t term) hasLed() bool { return t.epoch != 0 }
 
 // supersedes reports whether t belongs to a later leader than old, in another process. The epoch alone would not do:
 // a node can be elected again while a session with it stays open.
@@ -50,8 +49,8 @@ func (s *session) pingUnanswered() bool { return s.pingAt != 0 }
 
 // pingTimeout returns the time after which a ping is overdue.
 func (s *session) pingTimeout() time.Duration {
-	if !s.term.known() {
-		return legacyPingTimeout
+	if !s.term.hasLed() {
+		return followerPingTimeout
 	}
 	return min(minPingTimeout+2*s.roundTrip, maxPingTimeout)
 }
@@ -59,23 +58,16 @@ func (s *session) pingTimeout() time.Duration {
 // closeAfter returns how long a ping may stay unanswered before the session is closed, and the reason for closing it.
 // Requires c.mu.
 func (s *session) closeAfter() (time.Duration, error) {
-	timeout := deadTimeout
-	why := errUnresponsive
 	if s.standby && s.load == 0 { // no call would gain from an early close
-		return timeout, why
+		return deadTimeout, errUnresponsive
 	}
 
 	for _, other := range s.c.sessions {
-		bothIdentified := s.term.known() && other.term.known()
-		switch {
-		case bothIdentified && other.term.supersedes(s.term):
+		if other.term.supersedes(s.term) {
 			return s.pingTimeout(), errSuperseded
-		case !bothIdentified && other.addr != s.addr && other.usable():
-			timeout = replacedTimeout
-			why = errReplaced
 		}
 	}
-	return timeout, why
+	return deadTimeout, errUnresponsive
 }
 
 // allowedSilence returns how long the session may be silent before it is pinged. Calls that can wait allow a longer
@@ -169,8 +161,7 @@ func (s *session) suspect(now time.Duration) {
 
 // sameServer reports whether both sessions lead to one process, at whichever of its addresses.
 func (s *session) sameServer(other *session) bool {
-	sameNode := s.term.known() && s.term.node == other.term.node
-	return s.addr == other.addr || sameNode
+	return s.addr == other.addr || s.term.node == other.term.node
 }
 
 // pingAll pings the session and the other silent ones to its server, or they would time out one after another.

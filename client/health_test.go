@@ -11,11 +11,8 @@ import (
 // lead accepts the next connection to addr and completes the handshake as the leader of a term.
 func (w *network) lead(addr string, as term) *peer {
 	p := w.next(addr)
-	if probe := p.expect(wire.OpPing); as.known() {
-		p.reply(wire.Reply{Op: wire.OpLeader, Owner: probe.Owner, Epoch: as.epoch, Node: as.node})
-	} else {
-		p.pong(probe)
-	}
+	probe := p.expect(wire.OpPing)
+	p.reply(wire.Reply{Op: wire.OpLeader, Owner: probe.Owner, Epoch: as.epoch, Node: as.node})
 	return p
 }
 
@@ -24,12 +21,10 @@ func TestOnlyALaterLeaderEndsASilentSession(t *testing.T) {
 		old, other term
 		closeAfter time.Duration
 	}{
-		"later leader":           {term{5, 1}, term{6, 2}, minPingTimeout},
-		"second address":         {term{5, 1}, term{5, 1}, deadTimeout},
-		"elected again":          {term{5, 1}, term{6, 1}, deadTimeout},
-		"deposed leader":         {term{5, 1}, term{4, 2}, deadTimeout},
-		"older node found":       {term{5, 1}, term{}, replacedTimeout},
-		"older node went silent": {term{}, term{6, 2}, replacedTimeout},
+		"later leader":   {term{5, 1}, term{6, 2}, minPingTimeout},
+		"second address": {term{5, 1}, term{5, 1}, deadTimeout},
+		"elected again":  {term{5, 1}, term{6, 1}, deadTimeout},
+		"deposed leader": {term{5, 1}, term{4, 2}, deadTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -103,8 +98,17 @@ func TestSoleEndpointIsDialledAtOnce(t *testing.T) {
 		acquire(t.Context(), cl, "k")
 		go p.serve(func(*peer, wire.Request) {})
 		go w.leader("a:1").serve((*peer).alive)
-		if took := time.Since(begin); took != pingAfter+legacyPingTimeout {
+		if took := time.Since(begin); took != pingAfter+minPingTimeout {
 			t.Errorf("the endpoint was dialled after %v", took)
 		}
 	})
+}
+
+// A follower that is busy with an election gets no handshakes on top of that.
+func TestFollowerGetsMoreTimeThanALeader(t *testing.T) {
+	follower := session{standby: true, term: term{node: 1}}
+	leader := session{term: term{epoch: 5, node: 1}}
+	if follower.pingTimeout() != followerPingTimeout || leader.pingTimeout() != minPingTimeout {
+		t.Errorf("a follower gets %v, and a leader %v", follower.pingTimeout(), leader.pingTimeout())
+	}
 }

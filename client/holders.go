@@ -34,7 +34,7 @@ type Holder struct {
 	Remaining time.Duration // of the lease or the delay, rounded down to milliseconds
 
 	// Age is the time since the grant if AgeExact is set. Otherwise the leader has no record of the grant's start,
-	// and Age is a lower bound, which is 0 from a node older than 0.6.
+	// and Age is a lower bound.
 	Age      time.Duration
 	AgeExact bool
 }
@@ -49,7 +49,7 @@ type Holders struct {
 }
 
 // Holders returns the holders of key, waiting up to 5 s for a leader. As with [Client.Query], the result may be
-// stale, so never enter a critical section based on it. The errors are those of Query, and [ErrUnsupported].
+// stale, so never enter a critical section based on it. The errors are those of Query.
 func (c *Client) Holders(ctx context.Context, key string) (Holders, error) {
 	start := c.now()
 	holders, err := c.listHolders(ctx, key, noVersion)
@@ -62,7 +62,7 @@ func (c *Client) Holders(ctx context.Context, key string) (Holders, error) {
 // elected by [Client.Campaign], watch its key and read the holder's Value.
 //
 // Watch keeps trying while the cluster is unavailable, and yields nothing meanwhile. Unless the consumer stops
-// first, the sequence ends with one error: ctx.Err(), [ErrClosed], [ErrRefused] (see also [ErrUnsupported]), or
+// first, the sequence ends with one error: ctx.Err(), [ErrClosed], [ErrRefused], or
 // [ErrBusy] if the server has too many watchers, or this client more than 6144 per session ([WithSessions]).
 // With [WithLazyConnect], it also ends if a setting proves to be wrong.
 func (c *Client) Watch(ctx context.Context, key string) iter.Seq2[Holders, error] {

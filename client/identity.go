@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/internal/discovery"
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // agreementTimeout is how long a client's first session is delayed for endpoints that have not presented
@@ -40,15 +39,11 @@ type ClusterInfo struct {
 	ID   string // generated when the cluster was bootstrapped or recovered, in hexadecimal
 }
 
-// identity is what a node presents in its welcome. It is zero for a node that speaks only version 1.
+// identity is what a node presents in its welcome.
 type identity struct {
-	name   string
-	id     [16]byte // zero while the node has not joined a cluster
-	oldest uint8    // the lowest protocol version that a member is known to speak
+	name string
+	id   [16]byte // zero while the node has not joined a cluster
 }
-
-// version2 reports whether the node speaks version 2, whose welcome never has an oldest version of 0.
-func (i identity) version2() bool { return i.oldest != 0 }
 
 func (i identity) hasID() bool { return i.id != [16]byte{} }
 
@@ -66,86 +61,54 @@ type generation uint16
 // A referral is what the latest redirect to an address says about the node there.
 type referral struct {
 	from    string   // the address that redirected; empty if none has
-	cluster identity // zero if no node on the way has presented one
-	allowV1 bool     // the cluster may have version 1 members
+	cluster identity // of the node that redirected
 }
 
 // A verifier decides which nodes belong to the client's cluster. Guarded by Client.mu.
 type verifier struct {
 	cfg     *config
 	addrs   addrTable
-	cluster identity // the latest admitted identity; zero while every leader has spoken version 1
-	leader  identity // of the latest session with a leader
-}
-
-// referralBy returns the referral for a redirect by the node at from, which presented peer. A version 1 node
-// passes on the identity that was expected of it.
-func (v *verifier) referralBy(from target, peer identity) referral {
-	if peer.version2() {
-		return referral{from: from.Name, cluster: peer, allowV1: peer.oldest == wire.Version}
-	}
-
-	r := referral{from: from.Name, allowV1: !v.cfg.requiresName()}
-	if a := v.addrs[target{Name: from.Name}]; a != nil && !a.Endpoint {
-		r.cluster = a.referral.cluster
-	}
-	return r
+	cluster identity // the latest admitted identity; zero before the first leader
+	leader  identity // of the latest session with a leader; its name differs if the cluster has been renamed
 }
 
 // An expectation is what a node must present before the client sends it anything of value.
 type expectation struct {
 	referral
-	name         string // see WithClusterName
-	requiresName bool   // a version 1 node needs a referral from a node of that name
-	endpoint     bool   // the address is configured, so it needs no referral
+	name string // see WithClusterName
 }
-
-func (c *config) requiresName() bool { return c.clusterName != "" && !c.allowUnnamed }
 
 // expectationFor returns the expectation for the node at t.
 func (v *verifier) expectationFor(t target) expectation {
-	e := expectation{name: v.cfg.clusterName, requiresName: v.cfg.requiresName()}
+	e := expectation{name: v.cfg.clusterName}
 	if t.Former { // even of an endpoint: the address may have been reused
 		e.referral = referral{from: t.Name, cluster: v.cluster}
 		return e
 	}
-	if a := v.addrs[target{Name: t.Name}]; a != nil {
-		e.referral = a.referral
-		e.endpoint = a.Endpoint
-	}
 
-	switch {
-	case e.endpoint: // it may present any ID; verifier.admit compares it with the other endpoints
-		e.cluster = identity{}
-	case !e.cluster.hasID() && v.cluster.hasID():
+	a := v.addrs[target{Name: t.Name}]
+	if a != nil && a.Endpoint { // it may present any ID; verifier.admit compares it with the other endpoints
+		return e
+	}
+	if a != nil {
+		e.referral = a.referral
+	}
+	if !e.cluster.hasID() && v.cluster.hasID() {
 		e.cluster = v.cluster
 	}
 	return e
 }
 
-// restricts reports whether check can reject a version 2 node.
-func (e expectation) restricts() bool { return e.name != "" || e.cluster.version2() }
+// restricts reports whether check can reject a node.
+func (e expectation) restricts() bool { return e.name != "" || e.from != "" || e.cluster.hasID() }
 
 var errNotJoined = errors.New("the node has not joined a cluster yet")
 
 // check returns an error unless a node that presents peer meets the expectation.
 func (e expectation) check(peer identity) error {
-	if !peer.version2() { // it presents no identity
-		switch {
-		case e.allowV1:
-			return nil
-		case e.requiresName:
-			return unsupported(fmt.Sprintf("the node speaks only protocol version 1, so it cannot confirm that it belongs to cluster %q; "+
-				"upgrade it, or connect without a cluster name", e.name))
-		case e.cluster.version2():
-			return wrongCluster("the node speaks only protocol version 1, so it is not a member of %s, whose node %s redirected there", e.cluster, e.from)
-		}
-		return nil
-	}
-
 	// A node that redirects before it has joined a cluster has no ID, so its target is compared by name.
 	otherID := e.cluster.hasID() && peer.id != e.cluster.id
-	otherName := e.cluster.version2() && !e.cluster.hasID() && peer.name != e.cluster.name
+	otherName := e.from != "" && !e.cluster.hasID() && peer.name != e.cluster.name
 	switch {
 	case e.cluster.hasID() && !peer.hasID() && peer.name == e.cluster.name:
 		return errNotJoined
@@ -185,40 +148,6 @@ func conflict(t target, a identity, u target, b identity) error {
 // isNew reports whether peer has another ID than the latest admitted one.
 func (v *verifier) isNew(peer identity) bool { return peer.hasID() && peer.id != v.cluster.id }
 
-// isDowngrade reports whether peer speaks version 1 although the last leader knew of no such member.
-func (v *verifier) isDowngrade(peer identity) bool {
-	return !peer.version2() && v.leader.oldest > wire.Version
-}
-
-// checkDowngrade returns an error if the endpoints contradict a downgrade. If none can tell, a version 1 leader
-// counts as the same cluster, so that locks survive a rolling downgrade.
-func (v *verifier) checkDowngrade() (err error) {
-	for t, a := range v.addrs {
-		if a.seen.oldest == wire.Version { // this endpoint knows of a version 1 member
-			return nil
-		}
-		if a.seen.hasID() {
-			err = wrongCluster("the node speaks only protocol version 1, but %s of %s knows of no such member", t, a.seen.identity)
-		}
-	}
-	return err
-}
-
-// isUnnamed reports whether peer is accepted without the name that the client expects.
-func (v *verifier) isUnnamed(peer identity) bool {
-	return !peer.version2() && v.cfg.clusterName != "" && v.cfg.allowUnnamed
-}
-
-// checkUnnamed returns an error if an endpoint other than the unnamed leader at t belongs to the wrong cluster.
-func (v *verifier) checkUnnamed(t target) error {
-	for u, a := range v.addrs {
-		if u != t && a.Endpoint && isWrongCluster(a.err) {
-			return wrongCluster("the node speaks only protocol version 1, and %s belongs to another cluster than %q", u, v.cfg.clusterName)
-		}
-	}
-	return nil
-}
-
 // replaces reports whether peer would take the place of an admitted cluster.
 func (v *verifier) replaces(peer identity) bool { return v.cluster.hasID() && v.isNew(peer) }
 
@@ -227,7 +156,7 @@ func (v *verifier) agreementTime(peer identity) time.Duration {
 	switch {
 	case v.replaces(peer): // that may end all locks, so every endpoint gets a full attempt
 		return discovery.Interval + v.cfg.dialTimeout
-	case v.isNew(peer), v.isDowngrade(peer), v.isUnnamed(peer):
+	case v.isNew(peer):
 		return agreementTimeout
 	}
 	return 0
@@ -235,42 +164,24 @@ func (v *verifier) agreementTime(peer identity) time.Duration {
 
 // admit decides whether the leader at t may get a session, and adopts its identity if so.
 func (v *verifier) admit(t target, peer identity) error {
-	if v.isDowngrade(peer) {
-		if err := v.checkDowngrade(); err != nil {
-			return err
-		}
-	}
-	if v.isUnnamed(peer) {
-		if err := v.checkUnnamed(t); err != nil {
-			return err
-		}
+	if !v.isNew(peer) {
+		v.leader = peer
+		return nil
 	}
 
-	if v.isNew(peer) {
-		// No endpoint may contradict a new ID. Unless it is the client's first, one of them must also present it.
-		confirmed := !v.cluster.hasID()
-		for u, a := range v.addrs {
-			if a.seen.hasID() && a.seen.id != peer.id {
-				return conflict(t, peer, u, a.seen.identity)
-			}
-			confirmed = confirmed || a.seen.hasID()
+	// No endpoint may contradict a new ID. Unless it is the client's first, one of them must also present it.
+	confirmed := !v.cluster.hasID()
+	for u, a := range v.addrs {
+		if a.seen.hasID() && a.seen.id != peer.id {
+			return conflict(t, peer, u, a.seen.identity)
 		}
-		if !confirmed {
-			return wrongCluster("the node belongs to %s, but the endpoints last belonged to %s", peer, v.cluster)
-		}
-		v.cluster = peer
+		confirmed = confirmed || a.seen.hasID()
+	}
+	if !confirmed {
+		return wrongCluster("the node belongs to %s, but the endpoints last belonged to %s", peer, v.cluster)
 	}
 
-	v.adoptLeader(peer)
-	return nil
-}
-
-// adoptLeader records the identity of a leader of the admitted cluster.
-func (v *verifier) adoptLeader(peer identity) {
+	v.cluster = peer
 	v.leader = peer
-	if peer.oldest > wire.Version { // any upgrade is over, so referrals from that time are out of date
-		for _, a := range v.addrs {
-			a.referral.allowV1 = false
-		}
-	}
+	return nil
 }

@@ -14,16 +14,14 @@ import (
 )
 
 var (
-	staging   = identity{name: "staging", id: [16]byte{2}, oldest: wire.Version2}
-	rebuilt   = identity{name: "prod", id: [16]byte{3}, oldest: wire.Version2}
-	upgrading = identity{name: "prod", id: prod.id, oldest: wire.Version}
-	joining   = identity{name: "prod", oldest: wire.Version2}
-	version1  identity
+	staging = identity{name: "staging", id: [16]byte{2}}
+	rebuilt = identity{name: "prod", id: [16]byte{3}}
+	joining = identity{name: "prod"}
 )
 
 // obliging answers like a leader that grants everything, with token 7.
 func obliging(req wire.Request) wire.Reply {
-	return wire.Reply{Op: req.Op, Version: wire.Version, Token: 7}
+	return wire.Reply{Op: req.Op, Token: 7}
 }
 
 // counting is like obliging, and counts the requests other than hellos and pings.
@@ -62,19 +60,15 @@ func TestRedirectTargetIdentity(t *testing.T) {
 		want  error
 		text  []string
 	}{
-		"same cluster":             {chain: []identity{prod, prod, prod}},
-		"other name":               {[]identity{prod, staging}, ErrWrongCluster, []string{`"prod" (ID 01`, `"staging" (ID 02`}},
-		"other ID":                 {[]identity{prod, rebuilt}, ErrWrongCluster, []string{"ID 01", "ID 03"}},
-		"through another cluster":  {[]identity{prod, staging, staging}, ErrWrongCluster, nil},
-		"second hop":               {[]identity{prod, prod, staging}, ErrWrongCluster, nil},
-		"from a joining node":      {chain: []identity{joining, prod}},
-		"joining, other name":      {[]identity{joining, staging}, ErrWrongCluster, []string{`"prod"`, `"staging"`}},
-		"through a joining node":   {[]identity{prod, joining, rebuilt}, ErrUnavailable, []string{"not joined"}},
-		"pong without an ID":       {[]identity{joining}, ErrUnavailable, []string{"not joined"}},
-		"version 1 target":         {[]identity{prod, version1}, ErrWrongCluster, []string{"version 1"}},
-		"rolling upgrade":          {chain: []identity{upgrading, version1, version1}},
-		"through a version 1 node": {[]identity{upgrading, version1, staging}, ErrWrongCluster, nil},
-		"from a version 1 node":    {chain: []identity{version1, prod}},
+		"same cluster":            {chain: []identity{prod, prod, prod}},
+		"other name":              {[]identity{prod, staging}, ErrWrongCluster, []string{`"prod" (ID 01`, `"staging" (ID 02`}},
+		"other ID":                {[]identity{prod, rebuilt}, ErrWrongCluster, []string{"ID 01", "ID 03"}},
+		"through another cluster": {[]identity{prod, staging, staging}, ErrWrongCluster, nil},
+		"second hop":              {[]identity{prod, prod, staging}, ErrWrongCluster, nil},
+		"from a joining node":     {chain: []identity{joining, prod}},
+		"joining, other name":     {[]identity{joining, staging}, ErrWrongCluster, []string{`"prod"`, `"staging"`}},
+		"through a joining node":  {[]identity{prod, joining, rebuilt}, ErrUnavailable, []string{"not joined"}},
+		"pong without an ID":      {[]identity{joining}, ErrUnavailable, []string{"not joined"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -117,25 +111,21 @@ func TestRedirectOnSessionChecksIdentity(t *testing.T) {
 
 // An address learned long ago is checked again whenever it is dialed.
 func TestRememberedAddressIsChecked(t *testing.T) {
-	for _, c := range []struct{ endpoint, leader, later identity }{
-		{prod, prod, staging}, {prod, prod, version1}, {version1, prod, staging}, {upgrading, prod, version1},
-	} {
-		bubble(t, func(t *testing.T) {
-			w := newNetwork(t)
-			w.runAs("a:1", c.endpoint, redirectTo("b:1"))
-			w.runAs("b:1", c.leader, obliging)
-			cl, _, err := w.timeOpen("a:1")
-			if err != nil {
-				t.Fatal(err)
-			}
-			synctest.Wait()
-			w.remove("a:1")
-			w.runAs("b:1", c.later, obliging)
-			disconnect(cl)
-			_, err = cl.TryAcquire(t.Context(), "k")
-			wantErr(t, err, ErrWrongCluster)
-		})
-	}
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t)
+		w.run("a:1", redirectTo("b:1"))
+		w.run("b:1", obliging)
+		cl, _, err := w.timeOpen("a:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		w.remove("a:1")
+		w.runAs("b:1", staging, obliging)
+		disconnect(cl)
+		_, err = cl.TryAcquire(t.Context(), "k")
+		wantErr(t, err, ErrWrongCluster)
+	})
 }
 
 func TestClusterName(t *testing.T) {
@@ -143,10 +133,8 @@ func TestClusterName(t *testing.T) {
 		follower, leader identity
 		want             error
 	}{
-		"right":           {prod, prod, nil},
-		"wrong":           {staging, staging, ErrWrongCluster},
-		"version 1":       {version1, version1, ErrUnsupported},
-		"rolling upgrade": {upgrading, version1, nil},
+		"right": {prod, prod, nil},
+		"wrong": {staging, staging, ErrWrongCluster},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -163,48 +151,11 @@ func TestClusterName(t *testing.T) {
 	}
 }
 
-// The follower is slower than the leader, and is an endpoint or the only way to it.
 func TestClusterNameIfKnown(t *testing.T) {
-	stagingUpgrading := identity{name: "staging", id: staging.id, oldest: wire.Version}
-	for name, c := range map[string]struct {
-		follower, leader identity
-		want             error
-	}{
-		"right":                    {prod, prod, nil},
-		"wrong":                    {staging, staging, ErrWrongCluster},
-		"version 1":                {version1, version1, nil},
-		"rolling upgrade":          {upgrading, version1, nil},
-		"only the follower is new": {stagingUpgrading, version1, ErrWrongCluster},
-		"only the leader is new":   {version1, stagingUpgrading, ErrWrongCluster},
-	} {
-		for _, endpoints := range []string{"a:1", "a:1,b:1", "a:1,b:1,down:1"} {
-			t.Run(name+"/"+endpoints, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					w := newNetwork(t)
-					w.runAs("a:1", c.follower, redirectTo("b:1"))
-					w.set("a:1", func(n *node) { n.delay = 50 * time.Millisecond })
-					w.runAs("b:1", c.leader, obliging)
-					if _, _, err := w.timeOpen(endpoints, WithClusterNameIfKnown("prod")); !errors.Is(err, c.want) {
-						t.Errorf("got %v, want %v", err, c.want)
-					}
-				})
-			})
-		}
-	}
-}
-
-func TestClusterNameIsCheckedOnceKnown(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t)
-		w.runAs("a:1", version1, obliging)
-		cl, _, err := w.timeOpen("a:1", WithClusterNameIfKnown("prod"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
 		w.runAs("a:1", staging, obliging)
-		disconnect(cl)
-		_, err = cl.TryAcquire(t.Context(), "k")
+		_, _, err := w.timeOpen("a:1", WithClusterNameIfKnown("prod"))
 		wantErr(t, err, ErrWrongCluster)
 	})
 }
@@ -229,46 +180,24 @@ func TestEndpointsOfTwoClusters(t *testing.T) {
 
 // Another cluster takes over one endpoint while the client's own is electing a leader.
 func TestReusedEndpointGetsNoRenewal(t *testing.T) {
-	for _, other := range []identity{staging, version1} {
-		bubble(t, func(t *testing.T) {
-			w := newNetwork(t)
-			w.run("a:1", obliging)
-			w.run("b:1", redirectTo(""))
-			cl, _, _ := w.timeOpen("a:1,b:1")
-			lock, err := cl.Acquire(t.Context(), "k")
-			if err != nil {
-				t.Fatal(err)
-			}
-			var requests atomic.Int32
-			w.runAs("a:1", other, counting(&requests))
-			w.set("b:1", func(n *node) { n.delay = 50 * time.Millisecond })
-			disconnect(cl)
-			time.Sleep(8 * time.Second)
-			w.run("b:1", obliging)
-			time.Sleep(time.Minute)
-			if requests.Load() > 0 || lock.Err() != nil {
-				t.Errorf("the other cluster got %d requests; the lock: %v", requests.Load(), lock.Err())
-			}
-		})
-	}
-}
-
-// A lock survives an upgrade and a downgrade of its cluster.
-func TestVersionChangeKeepsLocks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t)
-		w.runAs("a:1", version1, obliging)
-		cl, _, _ := w.timeOpen("a:1")
+		w.run("a:1", obliging)
+		w.run("b:1", redirectTo(""))
+		cl, _, _ := w.timeOpen("a:1,b:1")
 		lock, err := cl.Acquire(t.Context(), "k")
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, id := range []identity{prod, version1} {
-			w.runAs("a:1", id, obliging)
-			disconnect(cl)
-			if err := lock.Keep(t.Context()); err != nil || cl.Cluster().Name != id.name {
-				t.Errorf("%v with %+v", err, cl.Cluster())
-			}
+		var requests atomic.Int32
+		w.runAs("a:1", staging, counting(&requests))
+		w.set("b:1", func(n *node) { n.delay = 50 * time.Millisecond })
+		disconnect(cl)
+		time.Sleep(8 * time.Second)
+		w.run("b:1", obliging)
+		time.Sleep(time.Minute)
+		if requests.Load() > 0 || lock.Err() != nil {
+			t.Errorf("the other cluster got %d requests; the lock: %v", requests.Load(), lock.Err())
 		}
 	})
 }

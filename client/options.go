@@ -16,7 +16,7 @@ import (
 )
 
 // Limits and defaults for [WithWait] and [WithLease]. MaxWait and MaxLease are the limits of protocol
-// version 1, which every cluster supports; see [ErrUnsupported].
+// version 1. Longer waits and leases are sent in the frames of version 2.
 const (
 	MaxWait          = 255 * time.Second
 	MinLease         = time.Second
@@ -43,7 +43,6 @@ type config struct {
 	tls            func() (*tls.Config, error)
 	label          string
 	clusterName    string
-	allowUnnamed   bool                   // see WithClusterNameIfKnown
 	secret         func() (string, error) // nil if there is no secret
 	log            *slog.Logger
 	hasLogger      bool                 // WithLogger was given
@@ -121,25 +120,13 @@ func WithSecretFrom(f func() (string, error)) Option { return func(c *config) { 
 func WithLabel(label string) Option { return func(c *config) { c.label = label } }
 
 // WithClusterName makes the client use only nodes of the cluster with this name (the --cluster-name of its
-// nodes); see [ErrWrongCluster]. A node that speaks only protocol version 1 cannot present a name. It is used
-// only while a newer node of the cluster redirects to it, and otherwise the error is [ErrUnsupported]. An empty
-// name accepts any cluster.
-func WithClusterName(name string) Option {
-	return func(c *config) {
-		c.clusterName = name
-		c.allowUnnamed = false
-	}
-}
+// nodes); see [ErrWrongCluster]. An empty name accepts any cluster.
+func WithClusterName(name string) Option { return func(c *config) { c.clusterName = name } }
 
-// WithClusterNameIfKnown is like [WithClusterName], for a cluster that may not have been upgraded yet. It also
-// accepts a leader that speaks only protocol version 1, unless an endpoint presents another name. The name is
-// then unchecked, and [Client.Cluster] is empty.
-func WithClusterNameIfKnown(name string) Option {
-	return func(c *config) {
-		c.clusterName = name
-		c.allowUnnamed = true
-	}
-}
+// WithClusterNameIfKnown is the same as [WithClusterName].
+//
+// Deprecated: Use [WithClusterName]. Every node that the client accepts presents its cluster's name.
+func WithClusterNameIfKnown(name string) Option { return WithClusterName(name) }
 
 // WithLogger sets the logger for background activity such as reconnects and failed renewals. By default the
 // client logs only three warnings, to [slog.Default]: that it cannot read the kernel's clocks, that its TLS files have

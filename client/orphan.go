@@ -98,7 +98,6 @@ func (o *orphan) handleReply(query *call) {
 	c := o.c
 	now := c.now()
 
-	// A version 1 session can only ask for the key's oldest holder, which may be another client.
 	answered := query.kind == nil
 	describesGrant := answered && query.reply.Token != 0 // 0 is never the token of a grant
 	found := describesGrant && query.reply.Holder == o.owner
@@ -111,7 +110,7 @@ func (o *orphan) handleReply(query *call) {
 
 	// Schedule the next query, or end the search.
 	waiter := o.waiter
-	absentAtLaterLeader := answered && !found && o.sentTo.known() && query.sentTo.supersedes(o.sentTo)
+	absentAtLaterLeader := answered && !found && query.sentTo.supersedes(o.sentTo)
 	useNextDelay := o.delays < len(orphanQueryDelays) && (waiter == nil || orphanQueryDelays[o.delays] < holderPollInterval)
 	switch {
 	case c.closed, found && waiter == nil:

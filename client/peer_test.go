@@ -17,7 +17,7 @@ type peer struct {
 	conn     net.Conn
 	addr     string
 	requests *wire.RequestReader
-	identity identity
+	node     node     // as it was when the connection was made
 	extended sync.Map // owners of the extended acquires that read has presented as plain ones
 	exact    bool     // read returns version 2 requests as they are
 }
@@ -34,7 +34,7 @@ func (p *peer) read() (wire.Request, error) {
 	}
 	switch {
 	case req.Op == wire.OpHello && req.Version == wire.Version2:
-		p.send(wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: p.identity.id, Version: p.identity.oldest, Text: []byte(p.identity.name)})
+		p.send(wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: p.node.identity.id, Version: wire.Version2, Text: []byte(p.node.identity.name)})
 		return p.read()
 	case p.exact:
 	case req.Op == wire.OpAcquireExt:
@@ -52,12 +52,19 @@ func (p *peer) send(r wire.Reply) {
 	_, _ = p.conn.Write(buf)
 }
 
+// encode returns the frame for r. It turns the pong to a probe into the answer of a leader. All such leaders have the
+// same epoch, so none is evidence against another.
 func (p *peer) encode(r wire.Reply) ([]byte, error) {
+	if r.Op == wire.OpPong && isProbe(r.Owner) && !p.node.pongsProbes {
+		r = wire.Reply{Op: wire.OpLeader, Owner: r.Owner, Epoch: 1, Node: p.node.process}
+	}
 	if _, ok := p.extended.Load(r.Owner); ok && r.Op == wire.OpAcquired {
 		r.Op = wire.OpGranted
 	}
 	return wire.AppendReply(nil, &r)
 }
+
+func isProbe(owner uint64) bool { return owner&^probeEpochMask == wire.ProbeOwner }
 
 // readSkippingPings is like read, but answers the client's health-check pings instead of returning them.
 func (p *peer) readSkippingPings() (wire.Request, error) {

@@ -75,8 +75,7 @@ func (c *Client) relayResult(k *call) relay.Result {
 func (s *session) acceptRelayed(r *relayed) bool {
 	leader := relay.Leader{Session: s.id, Epoch: s.term.epoch}
 	boundElsewhere := r.Leader != (relay.Leader{}) && r.Leader != leader
-	lacksAbandon := r.Op == wire.OpAbandon && !s.subscribed // only nodes that offer subscriptions have that op
-	if boundElsewhere || lacksAbandon {
+	if boundElsewhere {
 		return false
 	}
 

@@ -52,8 +52,7 @@ func openRetryLeader(t *testing.T, opts ...Option) (*Client, *retryLeader, *netw
 		case req.Op != wire.OpPing:
 			return
 		}
-		buf, _ := wire.AppendReply(nil, &reply)
-		_, _ = p.conn.Write(buf) // the test may have cut the connection
+		p.send(reply) // the test may have cut the connection
 	}
 	go first.serve(serve)
 	go func() {

@@ -49,7 +49,6 @@ type session struct {
 	addr       target
 	subscribed bool // see nodeConn
 	generation generation
-	openedAt   time.Duration
 	wake       chan struct{} // wakes the writer
 	readerDone chan struct{} // closed when the reader has exited
 	added      atomic.Uint32 // counts the calls added to out
@@ -239,13 +238,6 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		if !s.hasQueued(k) {
 			continue
 		}
-		if s.needsFreshWelcome(k) { // only a new handshake brings one
-			s.drain(now)
-			s.detach(k)
-			c.requeue(k)
-			c.assignCalls(now)
-			break
-		}
 		if s.rejectUnsendable(k, now) {
 			continue
 		}
@@ -262,7 +254,7 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		// collector, and the frame would then understate how long the call has waited.
 		s.pending[k.owner] = k
 		s.inWrite = append(s.inWrite, frame{len(buf), k.owner})
-		buf = k.append(slices.Grow(buf, len(k.key)+frameOverhead), s.peer.version2(), now)
+		buf = k.append(slices.Grow(buf, len(k.key)+frameOverhead), now)
 		k.state = possiblySent
 		k.sentAt = now
 		k.sentTo = s.term
@@ -314,11 +306,7 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 	case k.relay != nil && !s.acceptRelayed(k.relay):
 		kind = ErrTimeout // see relay.Request.Leader
 	default:
-		kind = ErrRefused
-		cause = s.checkSupport(k, now)
-		if cause == nil {
-			return false
-		}
+		return false
 	}
 
 	k.settleUnsent(kind, cause)

@@ -56,7 +56,9 @@ func TestAdminPortAsEndpoint(t *testing.T) {
 
 // scripted starts a scripted node.
 func scripted(t *testing.T, config script.Config) *script.Node {
-	config.ID, config.Oldest = 1, wire.Version2
+	config.ID = 1
+	config.Epoch = 1
+	config.Process = 1
 	n, err := script.Listen("127.0.0.1:0", config, func(string, ...any) {})
 	if err != nil {
 		t.Fatal(err)

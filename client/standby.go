@@ -1,6 +1,6 @@
 package client
 
-// Standby sessions. The client subscribes in every hello, and a node that supports that keeps the session open whether
+// Standby sessions. The client subscribes in every hello, and the node then keeps the session open whether
 // it leads or not. It announces each new leader with a view, which promotes the session with that leader and demotes
 // the others. A leader change therefore needs no handshake.
 
@@ -22,7 +22,6 @@ func (s *session) receiveView(view *wire.Reply, now time.Duration) {
 		return
 	}
 
-	s.peer.oldest = view.Version
 	c.connector.recordAttempt(s.addr, s.peer)
 	if view.Role == wire.RoleLeader {
 		c.connector.finder.LeaderView(milliseconds(view.SpreadMS))
@@ -35,7 +34,7 @@ func (s *session) receiveView(view *wire.Reply, now time.Duration) {
 
 	// The follower may know of a later term than that of the client's leader.
 	for _, other := range c.sessions {
-		if other.usable() && other.term.known() && other.term.epoch < view.Epoch {
+		if other.usable() && other.term.epoch < view.Epoch {
 			other.suspect(now) // its answer shows whether it was elected again
 		}
 	}
@@ -57,7 +56,7 @@ func (s *session) receiveLeadership(epoch uint64, now time.Duration) {
 		s.drain(now)
 	case slices.ContainsFunc(c.sessions, hasLaterLeader): // the news is stale
 	default:
-		c.connector.verifier.adoptLeader(s.peer)
+		c.connector.verifier.leader = s.peer
 		s.promote(now)
 	}
 }

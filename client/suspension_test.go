@@ -42,9 +42,9 @@ func TestAnswersDuringASuspension(t *testing.T) {
 }
 
 // A node may have several addresses. Finding the leader at a second address does not fail the calls on the
-// first if that connection only stalled. If it is dead, they fail promptly.
+// first if that connection only stalled. If it is dead, they fail after deadTimeout.
 func TestLeaderFoundAtAnotherAddress(t *testing.T) {
-	for _, stall := range []time.Duration{pingAfter + replacedTimeout - 100*time.Millisecond, time.Hour} {
+	for _, stall := range []time.Duration{pingAfter + deadTimeout - 100*time.Millisecond, time.Hour} {
 		bubble(t, func(t *testing.T) {
 			w := newNetwork(t, "a:1", "b:1")
 			w.set("b:1", func(n *node) { n.blackHole = true })
@@ -54,10 +54,11 @@ func TestLeaderFoundAtAnotherAddress(t *testing.T) {
 			got := acquire(t.Context(), cl, "k", WithWait(MaxWait))
 			a := p.expect(wire.OpAcquire)
 			begin := time.Now()
-			go w.leader("b:1").serve((*peer).alive)
+			go w.lead("b:1", term{1, p.node.process}).serve((*peer).alive)
 			if stall == time.Hour {
+				go p.serve(func(*peer, wire.Request) {}) // like a socket's buffer, it takes the ping
 				wantErr(t, (<-got).err, ErrIndeterminate)
-				if took := time.Since(begin); took > pingAfter+replacedTimeout {
+				if took := time.Since(begin); took > pingAfter+deadTimeout {
 					t.Errorf("failed after %v", took)
 				}
 				return
@@ -196,7 +197,7 @@ func TestAllConnectionsToADeadLeader(t *testing.T) {
 		begin := time.Now()
 		got := acquire(t.Context(), cl, "k")
 		p := w.leader("b:1")
-		if took := time.Since(begin); took > pingAfter+legacyPingTimeout {
+		if took := time.Since(begin); took > pingAfter+minPingTimeout {
 			t.Errorf("it took %v to look for another leader", took)
 		}
 		p.grant(p.expect(wire.OpAcquire), 7)

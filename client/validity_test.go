@@ -121,9 +121,8 @@ func (v *leaseServer) serve(p *peer) {
 			}
 			v.mu.Unlock()
 			time.Sleep(v.delay()) // on the way back
-			buf, _ := wire.AppendReply(nil, &rep)
 			writing <- struct{}{}
-			_, _ = p.conn.Write(buf)
+			p.send(rep)
 			<-writing
 		})
 	}

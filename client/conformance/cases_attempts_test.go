@@ -80,10 +80,9 @@ var attemptCases = []testCase{
 		a.fails(adapter.Indeterminate)
 		c.once(r)
 	}},
-	{"earlier-attempts:released", func(c *trial) { earlierAttempt(c, c.connected()) }},
-	{"earlier-attempts:released-version-1", func(c *trial) { earlierAttempt(c, c.connected(version1)) }},
+	{"earlier-attempts:released", earlierAttempt},
 	{"orphans:only-its-own", func(c *trial) {
-		n := c.connected(version1, heldBy(12345, 666))
+		n := c.connected(heldBy(12345, 666))
 		a, _, second := c.secondAttempt(n, long)
 		c.next(n, "Q")
 		settle()
@@ -127,7 +126,8 @@ func (c *trial) timeoutAfterReset(n *script.Node) *call {
 }
 
 // earlierAttempt grants the first attempt only after the client has already asked about it once.
-func earlierAttempt(c *trial, n *script.Node) {
+func earlierAttempt(c *trial) {
+	n := c.connected()
 	a, first, second := c.secondAttempt(n, long)
 	c.next(n, "Q")
 	n.Set(heldBy(first.Owner, newlines))

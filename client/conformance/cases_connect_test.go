@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
@@ -139,57 +140,105 @@ var connectCases = []testCase{
 		count, took := len(n.Sessions()), time.Since(r.At)
 		c.require(count <= 10+int(took/(10*time.Millisecond)), "%d connections in %v: the client does not pause", count, took)
 	}},
-	{"fallback:version-1", func(c *trial) {
-		n := c.connected(version1)
-		a, _ := c.hold(n, "k", long, 7)
-		a.release(0).succeeds()
-		c.released(n, "k", 7)
+	{"old-node:only-version-1", func(c *trial) { c.reportsTooOld(c.node(version1), c.node(version1)) }},
+	{"old-node:pong-to-the-probe", func(c *trial) { c.reportsTooOld(c.node(pongsProbes)) }},
+	{"old-node:behind-a-redirect", func(c *trial) {
+		old := c.node(version1)
+		result := c.firstFailure(c.node(follows(old)))
+		c.requireTooOld(result, old)
+		c.require(result.Error == adapter.Unavailable || result.Error == adapter.Refused, "the result is %q, want unavailable or refused", result.Error)
 	}},
-	{"unsupported:version-1", func(c *trial) {
-		n := c.connected(version1)
-		for _, cmd := range []command{{Limit: 2}, {Shared: true}, {Value: "v"}, {LeaseMS: 256_000}, {WaitMS: 600_000}} {
-			cmd.Key = "k"
-			a := c.acquire(cmd)
-			c.await("the result", func() bool { c.none(n, "A", "the request was weakened to fit version 1"); return a.done() })
-			a.fails(adapter.Refused)
-		}
-		c.send("watch", command{Key: "k"}).fails(adapter.Refused)
-		a, _ := c.hold(n, "k", long, 7)
-		a.release(60_000).fails(adapter.Refused)
-		c.none(n, "R", "the request was weakened to fit version 1")
+	{"old-node:beside-a-current-one", func(c *trial) {
+		old, n := c.node(version1), c.node(delayed(100*time.Millisecond))
+		c.open(command{}, old, n)
+		c.hold(n, "k", long, 7)
+		c.none(old, lockRequests, "a request went to a node that is too old")
 	}},
-	{"prefer-version-2:after-an-upgrade", func(c *trial) {
-		n := c.connected(version1)
+	{"old-node:upgraded-meanwhile", func(c *trial) {
+		old, n := c.node(version1), c.node()
+		c.open(command{}, old, n)
 		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
 		c.sent(n, a)
-		n.Restart(func(c *script.Config) { c.Version1 = false })
-		c.require(c.sent(n, a).Session.Version2(), "the client uses version 1 with a node that has version 2")
+		c.await("a connection to the old node", func() bool { return len(old.Sessions()) > 0 })
+		old.Restart(func(c *script.Config) { c.Version1 = false })
+		n.Restart(leaderless)
+		c.sent(old, a).Grant(7)
+		a.granted(7)
 	}},
-	{"prefer-version-2:tunnel-without-a-far-end", func(c *trial) {
+	{"old-node:a-tunnel-without-a-far-end-is-none", func(c *trial) {
 		n := c.node(func(c *script.Config) { c.HangUp = true })
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		go func() {
-			for ctx.Err() == nil && len(n.Sessions()) < 6 {
+			for ctx.Err() == nil && len(n.Sessions()) < closedConnections {
 				time.Sleep(5 * time.Millisecond)
 			}
 			n.Set(func(c *script.Config) { c.HangUp = false })
 		}()
 		c.open(command{}, n)
-		_, r := c.hold(n, "k", long, 7)
-		fellBack := slices.ContainsFunc(n.Requests("H"), func(h *script.Request) bool { return h.Version == wire.Version })
-		c.require(r.Session.Version2() && !fellBack, "the client uses version 1 although no node has refused version 2")
+		c.hold(n, "k", long, 7)
 	}},
-	{"prefer-version-2:full-node", func(c *trial) {
+	{"old-node:a-full-node-is-none", func(c *trial) {
 		n := c.connected()
 		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
 		c.sent(n, a)
-		n.Restart(func(c *script.Config) { c.Full = true })
-		before := len(n.Sessions())
-		c.await("new connections", func() bool { return len(n.Sessions()) >= before+3 })
+		n.Restart(full)
+		enough := len(n.Sessions()) + closedConnections
+		c.await("new connections", func() bool { return a.done() || len(n.Sessions()) >= enough })
 		n.Set(func(c *script.Config) { c.Full = false })
-		c.require(c.sent(n, a).Session.Version2(), "the client uses version 1 with a node that has version 2")
+		c.sent(n, a).Grant(7)
+		a.granted(7)
 	}},
+	{"unsupported:refused-by-the-leader", func(c *trial) {
+		n := c.connected()
+		a := c.acquire(command{Key: "k", WaitMS: long, Limit: 2, Retry: true})
+		r := c.sent(n, a)
+		r.Refuse(wire.CodeUnsupported)
+		c.once(r)
+		a.fails(adapter.Refused)
+		c.hold(n, "other", long, 7)
+	}},
+}
+
+// closedConnections exceeds the number of refusals after which a client gives up on its only endpoint.
+const closedConnections = 8
+
+// firstFailure opens the client and tries to acquire a key, and returns the result of the first step that fails.
+func (c *trial) firstFailure(endpoints ...*script.Node) adapter.Reply {
+	var open command
+	for _, n := range endpoints {
+		open.Endpoints = append(open.Endpoints, n.Addr)
+	}
+	result := c.send("open", open).reply()
+	if result.Error != "" {
+		return result.Reply
+	}
+
+	a := c.acquire(command{Key: "k"})
+	c.await("the result", func() bool {
+		for _, n := range c.nodes {
+			c.none(n, lockRequests, "a request went to a node that is too old")
+		}
+		return a.done()
+	})
+	return a.reply().Reply
+}
+
+// reportsTooOld requires that a client with these endpoints is refused, because they are too old.
+func (c *trial) reportsTooOld(endpoints ...*script.Node) {
+	result := c.firstFailure(endpoints...)
+	c.require(result.Error == adapter.Refused, "the result is %q, want refused", result.Error)
+	c.requireTooOld(result, endpoints...)
+}
+
+// requireTooOld requires that the error names the cause and the remedy, and that no old node was greeted in version 1.
+func (c *trial) requireTooOld(result adapter.Reply, old ...*script.Node) {
+	explained := strings.Contains(result.Message, "too old") && strings.Contains(result.Message, "upgrade")
+	c.require(explained, "the error does not name the cause and the remedy: %s", result.Message)
+	for _, n := range old {
+		fellBack := slices.ContainsFunc(n.Requests("H"), func(h *script.Request) bool { return h.Version == wire.Version })
+		c.require(!fellBack, "the client fell back to version 1")
+	}
 }
 
 // rejects opens the client and tries to acquire a key. That must fail, after the client has connected

@@ -66,13 +66,8 @@ var deadlineCases = []testCase{
 			a.fails(adapter.Busy)
 		}
 	}},
-	{"wire-wait:milliseconds", func(c *trial) { fractionalWait(c, 1100*time.Millisecond) }},
-	{"wire-wait:milliseconds-during-an-upgrade", func(c *trial) {
-		fractionalWait(c, 1100*time.Millisecond, func(config *script.Config) { config.Oldest = 1 })
-	}},
-	{"wire-wait:seconds-in-version-1", func(c *trial) { fractionalWait(c, 2*time.Second, version1) }},
-	{"wire-wait:late-connection", func(c *trial) { lateConnection(c) }},
-	{"wire-wait:late-connection-version-1", func(c *trial) { lateConnection(c, version1) }},
+	{"wire-wait:milliseconds", fractionalWait},
+	{"wire-wait:late-connection", lateConnection},
 	{"no-late-send:leader-after-the-wait", func(c *trial) {
 		n := c.connected()
 		a := c.acquire(command{Key: "k", WaitMS: 2000})
@@ -134,22 +129,22 @@ var deadlineCases = []testCase{
 }
 
 // fractionalWait requires that a wait of 1.1 s is sent as no more than most, and ends as a timeout.
-func fractionalWait(c *trial, most time.Duration, changes ...func(*script.Config)) {
-	n := c.connected(changes...)
+func fractionalWait(c *trial) {
+	n := c.connected()
 	c.hold(n, "warm-up", long, 1)
 	for range 3 { // an acquire that is sent late may use X for that reason alone
 		a := c.acquire(command{Key: "k", WaitMS: 1100})
 		r := c.sent(n, a)
 		c.requireWireWait(a, r, 0)
-		c.require(r.WaitTime() <= most, "a wait of 1.1 s was rounded up to %v", r.WaitTime())
+		c.require(r.WaitTime() <= millis(a.WaitMS), "a wait of 1.1 s was rounded up to %v", r.WaitTime())
 		r.Answer(wire.OpTimeout)
 		a.fails(adapter.Timeout)
 	}
 }
 
 // lateConnection leaves an acquire without a leader for a part of its wait.
-func lateConnection(c *trial, changes ...func(*script.Config)) {
-	n := c.connected(changes...)
+func lateConnection(c *trial) {
+	n := c.connected()
 	a := c.acquire(command{Key: "k", WaitMS: 255_000})
 	first := c.sent(n, a)
 	n.Set(leaderless)

@@ -88,9 +88,6 @@ var enclosingCases = []testCase{
 		n := c.wrapped(processID(os.Getpid()))
 		c.acquireWrapped(n, command{}, wire.Holder{Token: 7, Owner: wrapperOwner, Limit: 1}).fails(adapter.Refused)
 	}},
-	{"enclosing-lock:version-1", func(c *trial) {
-		c.hold(c.wrapped(processID(os.Getpid()), version1), wrappedKey, long, 8)
-	}},
 	{"enclosing-lock:no-list", func(c *trial) {
 		n := c.wrapped(processID(os.Getpid()))
 		c.acquire(command{Key: wrappedKey, WaitMS: 1500}).fails(adapter.Unavailable)

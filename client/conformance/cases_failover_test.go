@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// Nodes without an epoch are those that cannot identify themselves.
+// Nodes without a term of their own have the same epoch, so none is evidence against another.
 var failoverCases = []testCase{
 	{"unresponsive:holder-moves-on", func(c *trial) {
 		old, current := c.node(), c.node(leaderless)

@@ -11,8 +11,6 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-func upgrading(c *script.Config) { c.Oldest = 1 }
-
 var identityCases = []testCase{
 	{"redirect-identity:other-id", func(c *trial) {
 		target := c.node(otherID)
@@ -22,23 +20,21 @@ var identityCases = []testCase{
 		target := c.node(otherCluster)
 		c.rejects(target, command{}, c.node(follows(target), func(c *script.Config) { c.ID = 0 }))
 	}},
-	{"redirect-identity:version-1-target", func(c *trial) {
-		target := c.node(version1)
-		c.rejects(target, command{}, c.node(follows(target)))
+	{"redirect-identity:former-leader-in-another-cluster", func(c *trial) {
+		target := c.node()
+		c.open(command{}, c.node(follows(target)))
+		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
+		c.sent(target, a)
+		before := len(target.Requests(lockRequests))
+		sessions := len(target.Sessions())
+		target.Restart(otherID)
+		c.await("a new connection", func() bool { return len(target.Sessions()) > sessions })
+		time.Sleep(1500 * time.Millisecond)
+		later := target.Requests(lockRequests)[before:]
+		c.require(len(later) == 0, "a request went to a node that must be rejected: %v", later)
 	}},
-	{"redirect-identity:version-1-target-during-an-upgrade", func(c *trial) {
-		target := c.node(version1)
-		c.open(command{Cluster: "main"}, c.node(follows(target), upgrading))
-		c.hold(target, "k", long, 7)
-	}},
-	{"redirect-identity:former-leader-in-another-cluster", formerLeader(otherID)},
-	{"redirect-identity:former-leader-with-version-1", formerLeader(version1)},
 	{"cluster-name:other", func(c *trial) {
 		n := c.node(otherCluster)
-		c.rejects(n, command{Cluster: "main"}, n)
-	}},
-	{"cluster-name:version-1", func(c *trial) {
-		n := c.node(version1)
 		c.rejects(n, command{Cluster: "main"}, n)
 	}},
 	{"cluster-name:expected", func(c *trial) {
@@ -75,13 +71,11 @@ var identityCases = []testCase{
 		c.rejects(n, command{Cluster: "main", Secret: secret}, n)
 		c.none(n, "U", "the secret went to another cluster")
 	}},
-	{"withhold-secret:without-tls", func(c *trial) { unansweredHello(c, c.node(silent)) }},
-	{"withhold-secret:without-tls-in-version-1", func(c *trial) { unansweredHello(c, c.node(silent, version1)) }},
-	{"withhold-secret:sent-after-the-hello-of-version-1", func(c *trial) {
-		n := c.node(version1)
-		c.open(command{Secret: secret}, n)
-		c.hold(n, "k", long, 7)
-		c.require(c.next(n, "U").Key == secret, "the secret is wrong")
+	{"withhold-secret:without-tls", func(c *trial) {
+		n := c.node(silent) // like a node that expects TLS, it does not answer the hello
+		c.rejects(n, command{Secret: secret}, n)
+		c.none(n, "U", "the secret was sent in clear text before the hello was answered")
+		c.next(n, "H")
 	}},
 	{"secret-in-endpoint:query", invalidEndpoint("a:1?secret=SECRET", "a:1?...")},
 	{"secret-in-endpoint:any-parameter", invalidEndpoint("tcp://a:1/?x=SECRET,SECRET SECRET", "tcp://a:1/?...")},
@@ -160,7 +154,7 @@ var identityCases = []testCase{
 		})
 		n.Set(func(c *script.Config) { c.ID, c.Manual = 1, "" })
 		for _, ping := range n.Requests("P") {
-			ping.Answer(wire.OpPong)
+			ping.Reply(wire.Reply{Op: wire.OpLeader, Epoch: 1, Node: firstProcess})
 		}
 		if a == nil {
 			open.succeeds()
@@ -168,30 +162,6 @@ var identityCases = []testCase{
 		}
 		c.require(c.sent(n, a).Session.ClusterID() != 0, "the acquire was sent without knowing the cluster's ID")
 	}},
-}
-
-// formerLeader replaces a leader that the client knows only from a redirect.
-func formerLeader(replace func(*script.Config)) func(*trial) {
-	return func(c *trial) {
-		target := c.node()
-		c.open(command{}, c.node(follows(target)))
-		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
-		c.sent(target, a)
-		before := len(target.Requests(lockRequests))
-		sessions := len(target.Sessions())
-		target.Restart(replace)
-		c.await("a new connection", func() bool { return len(target.Sessions()) > sessions })
-		time.Sleep(1500 * time.Millisecond)
-		later := target.Requests(lockRequests)[before:]
-		c.require(len(later) == 0, "a request went to a node that must be rejected: %v", later)
-	}
-}
-
-// unansweredHello connects without TLS to a node that does not answer the hello, as one that expects TLS does not.
-func unansweredHello(c *trial, n *script.Node) {
-	c.rejects(n, command{Secret: secret}, n)
-	c.none(n, "U", "the secret was sent in clear text before the hello was answered")
-	c.next(n, "H")
 }
 
 // pastedSecret has the form of the secrets that "holdfast secret" makes.

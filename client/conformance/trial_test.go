@@ -26,6 +26,8 @@ const (
 	lockRequests = "AKRQW"
 	// mainID is the default cluster ID of a scripted node.
 	mainID = 0x0a
+	// firstProcess is the default node number of a trial's first node. It is above those that the cases choose.
+	firstProcess = 0x100
 )
 
 // A trial is one run of a case.
@@ -158,7 +160,7 @@ func (c *trial) nodeOn(host string, changes ...func(*script.Config)) *script.Nod
 }
 
 func (c *trial) nodeAt(addr string, changes ...func(*script.Config)) *script.Node {
-	config := script.Config{ID: mainID, Name: "main", Oldest: 2}
+	config := script.Config{ID: mainID, Name: "main", Epoch: 1, Process: firstProcess + uint64(len(c.nodes))}
 	for _, change := range changes {
 		change(&config)
 	}
@@ -176,6 +178,7 @@ func leader(c *script.Config)       { c.Follower = false }
 func leaderless(c *script.Config)   { c.Follower, c.Leader = true, "" }
 func silent(c *script.Config)       { c.Silent = true }
 func version1(c *script.Config)     { c.Version1 = true }
+func pongsProbes(c *script.Config)  { c.PongsProbes = true }
 func otherID(c *script.Config)      { c.ID = 0xbb }
 func otherCluster(c *script.Config) { c.ID, c.Name = 0xbb, "other" }
 

@@ -40,12 +40,7 @@ type Address struct {
 }
 
 // leadsTo reports whether s is a session with the node that last answered at a.
-func (a *Address) leadsTo(s Session) bool {
-	if s.Node == 0 {
-		return s.Target == a.Target
-	}
-	return s.Node == a.node
-}
+func (a *Address) leadsTo(s Session) bool { return s.Node == a.node }
 
 // sparedUntil returns until when a handshake with a would bring nothing that the open sessions will not. If a silent
 // node is merely slow, a new connection from each of its clients would make it slower.

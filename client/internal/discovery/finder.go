@@ -43,7 +43,7 @@ const (
 // A Session describes an open session that the client intends to keep.
 type Session struct {
 	Target      Target
-	Node        uint64 // 0 if the node is too old to identify itself
+	Node        uint64 // the process at the other end
 	Standby     bool   // the node does not lead, and will announce the next leader
 	Pinged      bool   // a ping or probe is unanswered
 	Silent      bool   // a reply is overdue
@@ -230,7 +230,7 @@ func (f *Finder) Members(names []string) {
 }
 
 // MemberNamed reports the valid address of a leader that a node at a former address has named. If it is new, it extends
-// the list of voters, which may be out of date, and which an older leader does not send.
+// the list of voters, which may be out of date.
 func (f *Finder) MemberNamed(name string) { f.addresses.addMember(name) }
 
 // FollowerView reports a view on a standby session, the first one included. announced is false if it answers a probe.

@@ -151,14 +151,12 @@ func TestBackoff(t *testing.T) {
 }
 
 func TestSpare(t *testing.T) {
-	for _, node := range []uint64{0, 1} {
-		searching(t, fmt.Sprint("silent node ", node), "a b", func(d *driver) {
-			s := d.connect(at("a"), node)
-			s.Silent, s.SilentSince = true, d.now
-			d.expect(0, "dial b")
-			d.expect(400*ms, "dial a")
-		})
-	}
+	searching(t, "a silent node", "a b", func(d *driver) {
+		s := d.connect(at("a"), 1)
+		s.Silent, s.SilentSince = true, d.now
+		d.expect(0, "dial b")
+		d.expect(400*ms, "dial a")
+	})
 	searching(t, "a slow session", "a b", func(d *driver) {
 		s := d.connect(at("a"), 1)
 		s.Silent, s.SilentSince, s.RoundTrip = true, d.now, 100*ms

@@ -19,24 +19,24 @@ import (
 
 // Config is a node's behavior. It can be changed while the node runs.
 type Config struct {
-	ID        byte          // every byte of the cluster ID
-	Name      string        // the cluster's name
-	Oldest    uint8         // the oldest version among the members
-	Epoch     uint64        // in the answer to a probe; with 0 that is a pong, as from an older node
-	Process   uint64        // the node number in that answer
-	Standby   bool          // accept subscriptions
-	SpreadMS  uint32        // in V
-	Members   []string      // the voters that a leader lists after its V
-	Delay     time.Duration // of every byte that the node sends on a connection accepted from now on
-	HangUp    bool          // close connections after the first frame, without a reply
-	Version1  bool          // refuse a version 2 hello
-	Follower  bool          // answer M
-	Leader    string        // the address in M
-	Full      bool          // close connections at once, or after Delay
-	Silent    bool          // read requests and answer none
-	BadSecret bool          // refuse every secret
-	AtQuota   bool          // refuse every secret for the identity's limit of sessions
-	Manual    string        // kinds of request that only the test answers, besides acquires and watches
+	ID          byte          // every byte of the cluster ID
+	Name        string        // the cluster's name
+	Epoch       uint64        // in the answer to a probe
+	Process     uint64        // the node number in that answer
+	Standby     bool          // accept subscriptions
+	SpreadMS    uint32        // in V
+	Members     []string      // the voters that a leader lists after its V
+	Delay       time.Duration // of every byte that the node sends on a connection accepted from now on
+	HangUp      bool          // close connections after the first frame, without a reply
+	Version1    bool          // refuse a version 2 hello, as a node that is too old
+	PongsProbes bool          // answer a probe with P, as a node that is too old
+	Follower    bool          // answer M
+	Leader      string        // the address in M
+	Full        bool          // close connections at once, or after Delay
+	Silent      bool          // read requests and answer none
+	BadSecret   bool          // refuse every secret
+	AtQuota     bool          // refuse every secret for the identity's limit of sessions
+	Manual      string        // kinds of request that only the test answers, besides acquires and watches
 	// Holder and Token are the grant that Q and F find, until it is released.
 	Holder, Token uint64
 	TLS           *tls.Config
@@ -99,7 +99,7 @@ func (n *Node) Announce(changes ...func(*Config)) {
 
 // views returns a view, followed by the members if a leader has any.
 func (c *Config) views(owner uint64) []wire.Reply {
-	v := wire.Reply{Op: wire.OpView, Owner: owner, Epoch: c.Epoch, Node: c.Process, SpreadMS: c.SpreadMS, Version: c.Oldest}
+	v := wire.Reply{Op: wire.OpView, Owner: owner, Epoch: c.Epoch, Node: c.Process, SpreadMS: c.SpreadMS, Version: wire.Version2}
 	if c.Follower {
 		v.Text = []byte(c.Leader)
 		return []wire.Reply{v}
@@ -230,11 +230,10 @@ func (n *Node) answer(r *Request) {
 	case kind == "H" && r.Version == wire.Version:
 		r.Reply(wire.Reply{Op: wire.OpHelloOK, Version: wire.Version})
 	case kind == "H":
-		s.welcomed.Store(true)
 		s.subscribing = c.Standby && r.Owner == wire.StandbyOwner
 		s.id.Store(uint32(c.ID))
 		id := [16]byte(slices.Repeat([]byte{c.ID}, 16))
-		r.Reply(wire.Reply{Op: wire.OpWelcome, ClusterID: id, Version: c.Oldest, Text: []byte(c.Name)})
+		r.Reply(wire.Reply{Op: wire.OpWelcome, ClusterID: id, Version: wire.Version2, Text: []byte(c.Name)})
 	case kind == "U" && c.BadSecret:
 		r.Refuse(wire.CodeBadSecret)
 		s.closeWrite()
@@ -256,7 +255,7 @@ func (n *Node) answer(r *Request) {
 		s.follower, r.Redirected = true, true
 		r.Move(c.Leader)
 	case strings.Contains(c.Manual, kind):
-	case probe && c.Epoch != 0:
+	case probe && !c.PongsProbes:
 		r.Reply(wire.Reply{Op: wire.OpLeader, Epoch: c.Epoch, Node: c.Process})
 	case kind == "P":
 		r.Answer(wire.OpPong)

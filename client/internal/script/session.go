@@ -27,11 +27,8 @@ type Session struct {
 	config                  *Config // replaces the node's; guarded by Node.mu
 	subscribing, subscribed bool    // since the hello, and since the first probe; guarded by Node.mu
 
-	welcomed, ended, dropped, resetByClient atomic.Bool
+	ended, dropped, resetByClient atomic.Bool
 }
-
-// Version2 reports whether the node has answered a version 2 hello.
-func (s *Session) Version2() bool { return s.welcomed.Load() }
 
 // ClusterID returns the Config.ID that the node presented on this session.
 func (s *Session) ClusterID() byte { return byte(s.id.Load()) }

@@ -48,10 +48,7 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 		if s == nil {
 			return nil, a.failure(kind)
 		}
-		req := a.encode(s)
-		if req.Op == wire.OpAcquireExt && !s.version2 {
-			return nil, a.failure(adapter.Refused)
-		}
+		req := a.encode()
 		sent := time.Now()
 		rep := a.await(ctx, s, s.ask(req))
 		switch {
@@ -62,6 +59,8 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 		case rep.Op == wire.OpMoved && c.has("restart-deadline"):
 			a.setDeadlines(time.Now())
 		case rep.Op == wire.OpMoved:
+		case rep.Code == wire.CodeUnsupported && c.has("weaken-request"):
+			a.Limit = 1
 		case rep.Op == wire.OpBusy && c.has("busy-is-timeout"):
 			return nil, adapter.Timeout
 		case rep.Op == wire.OpTimeout, rep.Op == wire.OpBusy, rep.Op == wire.OpRefused:
@@ -112,7 +111,7 @@ func (a *acquisition) startOver(s *session) bool {
 	return a.Retry && (a.WaitMS > 0 || a.has("retry-wait-zero"))
 }
 
-func (a *acquisition) encode(s *session) wire.Request {
+func (a *acquisition) encode() wire.Request {
 	wait, lease := max(time.Until(a.sendBy), 1), millis(a.LeaseMS)
 	switch {
 	case a.has("zero-becomes-one"):
@@ -134,13 +133,13 @@ func (a *acquisition) encode(s *session) wire.Request {
 	if a.Shared {
 		req.Limit = wire.Unlimited
 	}
-	if a.WaitMS%1000 != 0 && (s.version2 || a.has("fractions-need-version-2")) && !a.has("whole-second-waits") {
+	if a.WaitMS%1000 != 0 && !a.has("whole-second-waits") {
 		req.Op = wire.OpAcquireExt
 	}
-	if a.resent && wait > 0 && s.version2 && !a.has("no-queued-ms") {
+	if a.resent && wait > 0 && !a.has("no-queued-ms") {
 		req.Op, req.WaitedMS = wire.OpAcquireExt, uint32(time.Since(a.start).Milliseconds())
 	}
-	if (req.Limit > 1 || a.Value != "" || max(wait, lease) > 255*time.Second) && !a.has("weaken-request") {
+	if req.Limit > 1 || a.Value != "" || max(wait, lease) > 255*time.Second {
 		req.Op = wire.OpAcquireExt
 	}
 	return req
@@ -185,11 +184,11 @@ func (a *acquisition) await(ctx context.Context, s *session, reply <-chan wire.R
 
 func (a *acquisition) releaseEarlier(s *session, owners []uint64) {
 	for _, owner := range owners {
-		req := wire.Request{Op: wire.OpQuery, Owner: a.newOwner(), Holder: owner, Text: []byte(a.Key)}
-		if s.version2 {
-			req.Op = wire.OpFind
+		req := wire.Request{Op: wire.OpFind, Owner: a.newOwner(), Holder: owner, Text: []byte(a.Key)}
+		if a.has("release-any-holder") {
+			req.Op = wire.OpQuery
 		}
-		if rep := <-s.ask(req); rep.Token != 0 && (rep.Holder == owner || a.has("release-any-holder")) {
+		if rep := <-s.ask(req); rep.Token != 0 {
 			a.newLock(s, rep).release(0)
 		}
 	}

@@ -29,7 +29,7 @@ type Client struct {
 	resolver resolver
 	dialing  sync.Mutex
 	current  atomic.Pointer[session]
-	version1 atomic.Bool
+	oldNodes sync.Map // the addresses at which a node was too old
 	closed   atomic.Bool
 	leading  atomic.Pointer[lock] // of the latest term of a campaign
 	owners   atomic.Uint64
@@ -76,7 +76,8 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 		} else if hasQuery {
 			return adapter.Reply{Error: adapter.Refused, Message: address + "?..."}
 		}
-		return adapter.Reply{Error: c.open(cmd)}
+		kind := c.open(cmd)
+		return adapter.Reply{Error: kind, Message: c.oldNodeProblem()}
 	case "acquire":
 		if c.enclosed(cmd) {
 			return adapter.Reply{Error: adapter.Refused, Message: "a parent holdfast lock holds this key"}
@@ -164,11 +165,8 @@ func (c *Client) request(cluster string, until time.Time, build func() wire.Requ
 		}
 		req := build()
 		req.Owner, sent = c.newOwner(), time.Now()
-		switch {
-		case s.name != cluster && !c.has("tokens-to-new-id"):
+		if s.name != cluster && !c.has("tokens-to-new-id") {
 			return wire.Reply{}, sent, adapter.NotHeld
-		case !s.version2 && (req.Op == wire.OpHolders || req.Op == wire.OpReleaseAfter):
-			return wire.Reply{}, sent, adapter.Refused
 		}
 		select {
 		case rep, ok := <-s.ask(req):

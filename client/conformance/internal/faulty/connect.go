@@ -2,6 +2,7 @@ package faulty
 
 import (
 	"crypto/tls"
+	"fmt"
 	"net"
 	"sync"
 	"time"
@@ -105,7 +106,11 @@ func (c *Client) probe(addr string, from *session) (p probe) {
 	}
 	s := c.standby(addr)
 	if s == nil || c.has("redial-standbys") {
-		s = c.hello(addr)
+		var old bool
+		s, old = c.hello(addr)
+		if old {
+			return c.tooOld(addr)
+		}
 	}
 	if s == nil {
 		return p
@@ -123,14 +128,16 @@ func (c *Client) probe(addr string, from *session) (p probe) {
 	if !trusted || p.refused {
 		return p
 	}
-	rep := wire.Reply{Op: wire.OpPong}
+	rep := wire.Reply{Op: wire.OpLeader}
 	if !c.has("no-ping") {
 		rep = s.call(wire.Request{Op: wire.OpPing})
 	}
 	s.epoch, s.node = rep.Epoch, rep.Node
 	switch {
 	case c.has("one-second-handshake") && time.Since(begin) > time.Second:
-	case (rep.Op == wire.OpPong || rep.Op == wire.OpLeader || rep.Role == wire.RoleLeader) && (!s.version2 || s.id != [16]byte{} || c.has("accept-zero-id")):
+	case rep.Op == wire.OpPong && !c.has("accept-pong") && !c.has("fall-back"):
+		return c.tooOld(addr)
+	case (rep.Op == wire.OpPong || rep.Op == wire.OpLeader || rep.Role == wire.RoleLeader) && (s.id != [16]byte{} || c.has("accept-zero-id") || c.has("fall-back")):
 		p.leader = s
 	case rep.Op == wire.OpMoved && len(rep.Text) > 0 && from == nil:
 		p.leader, p.redirected = c.probe(string(rep.Text), s).leader, true
@@ -145,37 +152,53 @@ func (c *Client) trusts(s, from *session) bool {
 		return accepted != nil && s.id == accepted.id
 	case from == nil:
 		return c.config.Cluster == "" || s.name == c.config.Cluster || c.has("ignore-name")
-	case !s.version2:
-		return from.oldest < 2 || c.has("trust-version-1")
 	}
 	return s.id == from.id || c.has("trust-redirect")
 }
 
-// hello opens a session with the highest version that the node has, or returns nil.
-func (c *Client) hello(addr string) *session {
-	for version := uint8(wire.Version2); version > 0; version-- {
-		if version == wire.Version2 && c.version1.Load() {
-			continue
-		}
-		s := c.dial(addr)
-		if s == nil {
-			return nil
-		}
-		if c.has("secret-with-the-hello") && c.config.Secret != "" {
-			time.AfterFunc(tick, func() { s.call(wire.Request{Op: wire.OpSecret, Text: []byte(c.config.Secret)}) })
-		}
-		rep := s.call(wire.Request{Op: wire.OpHello, Version: version})
-		if rep.Op == wire.OpWelcome || rep.Op == wire.OpHelloOK {
-			s.version2, s.id, s.name, s.oldest = rep.Op == wire.OpWelcome, rep.ClusterID, string(rep.Text), rep.Version
-			return s
-		}
-		s.reset()
-		if c.has("no-fallback") || !s.badVersion.Load() && !c.has("fall-back-on-close") {
-			return nil
-		}
-		c.version1.Store(c.has("remember-version-1") || c.has("fall-back-on-close"))
+// hello opens a session. Without one, it reports whether the node is too old.
+func (c *Client) hello(addr string) (_ *session, old bool) {
+	_, wasOld := c.oldNodes.Load(addr)
+	if wasOld && c.has("remember-old-node") {
+		return nil, true
 	}
-	return nil
+
+	s := c.dial(addr)
+	if s == nil {
+		return nil, false
+	}
+	if c.has("secret-with-the-hello") && c.config.Secret != "" {
+		time.AfterFunc(tick, func() { s.call(wire.Request{Op: wire.OpSecret, Text: []byte(c.config.Secret)}) })
+	}
+	rep := s.call(wire.Request{Op: wire.OpHello, Version: wire.Version2})
+	if rep.Op == wire.OpWelcome {
+		s.id = rep.ClusterID
+		s.name = string(rep.Text)
+		return s, false
+	}
+
+	s.reset()
+	if s.badVersion.Load() && c.has("fall-back") {
+		return c.dial(addr), false // a session without a hello has version 1
+	}
+	return nil, s.badVersion.Load() || c.has("closed-is-old")
+}
+
+// tooOld records that the node at addr is too old.
+func (c *Client) tooOld(addr string) probe {
+	c.oldNodes.Store(addr, true)
+	return probe{refused: !c.has("old-is-unavailable")}
+}
+
+// oldNodeProblem returns the text for an error if a node was too old, and otherwise "".
+func (c *Client) oldNodeProblem() string {
+	if c.has("hide-old-node") {
+		return ""
+	}
+	for addr := range c.oldNodes.Range {
+		return fmt.Sprintf("the node at %s is too old; upgrade it", addr)
+	}
+	return ""
 }
 
 func (c *Client) dial(addr string) *session {

@@ -19,10 +19,8 @@ type session struct {
 	addr        string
 	former      bool // DNS has said that the name in addr does not exist
 	epoch, node uint64
-	version2    bool
 	id          [16]byte
 	name        string
-	oldest      uint8
 
 	retired    atomic.Bool // ended, or has answered M
 	subscribed atomic.Bool
@@ -71,7 +69,7 @@ func (s *session) call(req wire.Request) wire.Reply {
 	if req.Op == wire.OpHello && req.Version == wire.Version2 {
 		req.Owner = wire.StandbyOwner
 	}
-	if req.Op == wire.OpPing && s.version2 {
+	if req.Op == wire.OpPing {
 		req.Owner = wire.ProbeOwner
 		if silent := s.c.current.Load(); silent != nil && !silent.retired.Load() && !s.c.has("plain-probe") {
 			req.Owner |= silent.epoch & 0xffff

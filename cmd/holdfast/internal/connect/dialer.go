@@ -138,7 +138,7 @@ type transientRefusal struct{ error }
 
 func (e transientRefusal) Unwrap() error { return e.error }
 
-// connectError rewords an error from client.Open, and makes a refusal of a TLS mismatch or another cluster.
+// connectError rewords an error from client.Open, and makes a refusal of a TLS mismatch, an old node or another cluster.
 func connectError(err error, clusterName string) error {
 	failed, ok := errors.AsType[*client.Error](err)
 	if !ok {
@@ -150,7 +150,9 @@ func connectError(err error, clusterName string) error {
 			return exit.Errorf(exit.Refused, "connect: %v (%v)", clarifyTLSError(failed.Cause), kept)
 		}
 		return exit.Errorf(exit.Refused, "connect: %v", clarifyTLSError(failed.Cause))
-	case errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrUnsupported):
+	case errors.Is(err, client.ErrUnsupported):
+		return exit.Errorf(exit.Refused, "connect: %v", failed.Cause)
+	case errors.Is(err, client.ErrWrongCluster):
 		if clusterName != "" {
 			refusal := exit.Errorf(exit.Refused, "connect: %v (--cluster-name or HOLDFAST_CLUSTER_NAME is %q)", failed.Cause, clusterName)
 			if errors.Is(err, clientconf.ErrStaleEndpoint) {

@@ -33,6 +33,8 @@ func serveHandshakes(t *testing.T, cluster func() string, leader string) string 
 				reply = wire.Reply{Op: wire.OpWelcome, ClusterID: [16]byte{name[0]}, Version: wire.Version2, Text: name}
 			} else if leader != "" {
 				reply = wire.Reply{Op: wire.OpMoved, Text: []byte(leader)}
+			} else if req.Owner == wire.ProbeOwner {
+				reply = wire.Reply{Op: wire.OpLeader, Epoch: 1, Node: 1}
 			}
 			reply.Owner = req.Owner
 			frame, _ := wire.AppendReply(nil, &reply)

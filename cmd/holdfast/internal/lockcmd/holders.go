@@ -2,8 +2,6 @@ package lockcmd
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -13,23 +11,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
-
-// fetchHolders lists the holders of key. A cluster that speaks only protocol version 1 has at most one, and
-// does not report its label.
-func fetchHolders(ctx context.Context, cl *client.Client, key string) (client.Holders, error) {
-	holders, err := cl.Holders(ctx, key)
-	if !errors.Is(err, client.ErrUnsupported) {
-		return holders, err
-	}
-
-	state, err := cl.Query(ctx, key)
-	holders = client.Holders{Waiters: state.Waiters}
-	held := state.Token != 0
-	if held {
-		holders.List = []client.Holder{{Token: state.Token, Owner: state.Owner, Limit: 1, Remaining: state.Remaining}}
-	}
-	return holders, err
-}
 
 // keyInfo is the state of a key as query and watch print it in JSON. Token, Owner and RemainingMS describe
 // the oldest holder.

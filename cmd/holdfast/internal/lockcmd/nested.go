@@ -82,7 +82,7 @@ func refuseNested(ctx context.Context, env *cli.Env, cl *client.Client, r *lockR
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(enclosing)) {
-		holders, err := fetchHolders(ctx, cl, key)
+		holders, err := cl.Holders(ctx, key)
 		if err != nil {
 			continue
 		}

@@ -37,7 +37,7 @@ are left out, so use -o json in scripts.`,
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return dialer.With(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-			holders, err := fetchHolders(ctx, cl, args[0])
+			holders, err := cl.Holders(ctx, args[0])
 			if err != nil {
 				return err
 			}

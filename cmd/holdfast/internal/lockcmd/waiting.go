@@ -136,6 +136,6 @@ func describeAge(list []client.Holder) string {
 func lookUpHolders(ctx context.Context, cl *client.Client, key string) client.Holders {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	holders, _ := fetchHolders(ctx, cl, key)
+	holders, _ := cl.Holders(ctx, key)
 	return holders
 }
