@@ -15,11 +15,11 @@ type Holder struct {
 	Released    bool   `json:"released"` // released with a delay: the token no longer works
 	Label       string `json:"label"`
 	Value       string `json:"value"`
-	// LeaseVersion changes with every renewal. It is 0 from a node that lacks OpShorten, and for a shared grant.
+	// LeaseVersion changes with every renewal. It is 0 for a shared grant.
 	LeaseVersion uint64 `json:"lease_version,string,omitempty"`
 	// NeverRenewed is set for a gateway's grant that OpAbandon would still release.
 	NeverRenewed bool `json:"never_renewed,omitempty"`
-	// Regrantable is set for a gateway's grant, by a node that has OpRegrant.
+	// Regrantable is set for a gateway's grant to which OpRegrant applies.
 	Regrantable bool `json:"regrantable,omitempty"`
 	// AgeMS is the time since the grant if AgeExact is set, and otherwise a lower bound.
 	AgeMS    int64 `json:"age_ms,omitempty"`

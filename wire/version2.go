@@ -33,7 +33,7 @@ const (
 	OpHolders      Op = 'W' // list a key's holders, optionally once they have changed
 	OpFind         Op = 'F' // look up a grant by the owner of its acquire
 	OpShorten      Op = 'S' // set a lease, even to less than remains; only after a page with a Holder.LeaseVersion
-	OpAbandon      Op = 'O' // release, unless it is a gateway's grant and was renewed; only on a session that got an OpView
+	OpAbandon      Op = 'O' // release, unless it is a gateway's grant and was renewed
 	OpRegrant      Op = 'G' // renew a gateway's grant, and give it a new token; only after a page with Holder.Regrantable
 )
 
@@ -48,7 +48,7 @@ const (
 
 // StandbyOwner is the owner of a version 2 hello that subscribes to leader changes. Its first seven bytes spell
 // "standby". The node then keeps the session open while it does not lead, answers probes with OpView, and announces
-// each new leader with an OpView that has this owner. A node that lacks OpView treats it as any other hello.
+// each new leader with an OpView that has this owner.
 const StandbyOwner = 0x7374616e64627900
 
 // MembersOwner is the owner of an OpView in which the leader lists the client addresses of the voters, separated by
@@ -70,7 +70,7 @@ const (
 	CodeBadLimit     Code = 12 // a limit that is neither 1 to 65535 nor Unlimited
 	CodeBadValue     Code = 13 // a value that is too long or not valid UTF-8
 	CodeBadDelay     Code = 14 // a delayed release whose delay is over the longest lease
-	CodeUnsupported  Code = 15 // a member of the cluster is too old for this request
+	CodeUnsupported  Code = 15 // a leader of release 0.18 has not heard from every member
 	CodeSessionLimit Code = 16 // the node or the identity has as many sessions as it may; also sent in version 1
 )
 

@@ -164,7 +164,7 @@ func (e *execution) answerAsFree(v *view) error {
 // clearOrphan releases the grant of an earlier attempt, and returns errConflict so that a new attempt follows.
 func (e *execution) clearOrphan(ctx context.Context, l lock) error {
 	e.lastRead = nil
-	if !l.neverRenewed { // a caller may rely on it, or the leader is too old to tell
+	if !l.neverRenewed { // a caller may rely on it
 		return errUnknown
 	}
 

@@ -120,23 +120,19 @@ func TestReleaseOfATimedOutCallerSparesTheSuccessor(t *testing.T) {
 }
 
 func TestAdoptionSetsItsTTL(t *testing.T) {
-	for _, oldLeader := range []bool{false, true} {
-		for name, adoption := range adoptions {
-			withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
-				link := g.tap()
-				link.noRegrant = oldLeader
-				p := g.dial()
-				p.want(":1", retakeLock...)
-				p.want(":1", adoption.command...)
-				p.wantTTL("k", adoption.ttl)
+	for name, adoption := range adoptions {
+		withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
+			link := g.tap()
+			p := g.dial()
+			p.want(":1", retakeLock...)
+			p.want(":1", adoption.command...)
+			p.wantTTL("k", adoption.ttl)
 
-				want := map[bool]int{false: 1, true: 0}[oldLeader]
-				if ops := link.takeOps(); strings.Count(ops, "G") != want {
-					t.Errorf("%s, old leader: %v: the requests were %s", name, oldLeader, ops)
-				}
-				p.want(":1", releaseLock...)
-			})
-		}
+			if ops := link.takeOps(); strings.Count(ops, "G") != 1 {
+				t.Errorf("%s: the requests were %s", name, ops)
+			}
+			p.want(":1", releaseLock...)
+		})
 	}
 }
 

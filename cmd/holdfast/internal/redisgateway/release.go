@@ -15,9 +15,9 @@ import (
 // and a command releases only a token that existed while its caller waited. That holds for a new grant, as redsync
 // makes, and for an acquire that finds its own value and extends it, as Spring Integration's does (execution.regrant).
 //
-// A caller can also adopt the old grant under its old token: by reading its value, or if the leader or the other gateway
-// lacks wire.OpRegrant. That renews the grant, and wire.OpAbandon spares a renewed grant, so a release tries that first.
-// A grant that was renewed already needs wire.OpRelease.
+// A caller can also adopt the old grant under its old token: by reading its value, or by a plain extension. Either
+// renews the grant, and wire.OpAbandon spares a renewed grant, so a release tries that first. A grant that was renewed
+// already needs wire.OpRelease.
 
 // release ends the grant that the view has seen, and repeats that by its token until a leader answers.
 func (e *execution) release(ctx context.Context, v *view) error {
@@ -93,9 +93,9 @@ func (e *execution) mayHaveTimedOut() bool {
 }
 
 // mayBeSpared reports whether the grant may still exist after wire.OpAbandon has returned err: because it was renewed,
-// or because the leader lacks that operation, which the client reports as a timeout.
+// or because the request may not have been executed.
 func mayBeSpared(err error) bool {
-	return errors.Is(err, client.ErrNotHeld) || errors.Is(err, client.ErrTimeout) || errors.Is(err, client.ErrIndeterminate)
+	return errors.Is(err, client.ErrNotHeld) || errors.Is(err, client.ErrIndeterminate)
 }
 
 // hasEnded reports whether a grant is gone after wire.OpAbandon has returned abandonErr.

@@ -1,8 +1,6 @@
 package redisgateway
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"net"
 	"slices"
@@ -17,13 +15,11 @@ import (
 
 // A tap watches the requests of a gateway that runs one command at a time, so that each write has one frame.
 type tap struct {
-	mu        sync.Mutex
-	oldLeader bool     // the nodes offer no subscriptions, like those that lack wire.OpAbandon
-	noRegrant bool     // the nodes list no grant as regrantable, like those of 0.17
-	paused    bool     // releases wait
-	delaying  bool     // releases go to delayed instead of the network
-	delayed   [][]byte // frames
-	ops       string   // of the requests for locks
+	mu       sync.Mutex
+	paused   bool     // releases wait
+	delaying bool     // releases go to delayed instead of the network
+	delayed  [][]byte // frames
+	ops      string   // of the requests for locks
 }
 
 // tap must be called before the gateway's first command.
@@ -31,12 +27,6 @@ func (g *gateway) tap() *tap {
 	t := &tap{}
 	g.wrap = func(conn net.Conn) net.Conn { return &tappedConn{Conn: conn, tap: t} }
 	return t
-}
-
-// withoutRegrants makes the gateway's adoptions keep their token, as with a leader of 0.17.
-func (g *gateway) withoutRegrants() *gateway {
-	g.tap().noRegrant = true
-	return g
 }
 
 func (t *tap) delay(on bool) {
@@ -77,13 +67,7 @@ func (t *tap) deliver(c *virtual.Cluster) int {
 type tappedConn struct {
 	net.Conn
 	*tap
-	received []byte // only with noRegrant
 }
-
-var (
-	subscribingOwner = binary.BigEndian.AppendUint64(nil, wire.StandbyOwner)
-	plainOwner       = []byte("no views")
-)
 
 func (c *tappedConn) Write(p []byte) (int, error) {
 	op := wire.Op(p[0])
@@ -106,29 +90,7 @@ func (c *tappedConn) Write(p []byte) (int, error) {
 	if delays {
 		return len(p), nil
 	}
-	if c.oldLeader {
-		p = bytes.ReplaceAll(p, subscribingOwner, plainOwner)
-	}
 	return c.Conn.Write(p)
-}
-
-func (c *tappedConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	copy(p, bytes.ReplaceAll(p[:n], plainOwner, subscribingOwner))
-	if c.noRegrant {
-		c.hideRegrantable(p[:n])
-	}
-	return n, err
-}
-
-// hideRegrantable misspells that member of a page, which may be split between reads.
-func (c *tappedConn) hideRegrantable(p []byte) {
-	for i := range p {
-		c.received = append(c.received, p[i])
-		if bytes.HasSuffix(c.received, []byte(`"regrantable`)) {
-			p[i] = '_'
-		}
-	}
 }
 
 // releases are the ways to end the lock "k" with the value "a", as batches of commands.
@@ -199,7 +161,7 @@ func TestReleaseBehindAPartitionSparesAnAdoptedLock(t *testing.T) {
 	for _, acquireAt := range []string{"gateway", "other"} {
 		for _, closeIsLost := range []bool{false, true} {
 			withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
-				other := startGateway(t, c, "other", Config{}).withoutRegrants()
+				other := startGateway(t, c, "other", Config{})
 				at := map[string]*peer{"gateway": g.dial(), "other": other.dial()}
 				at[acquireAt].want(":1", eval(takeOrRenew, "k", "a", "60000")...)
 				stuck := at["gateway"]
@@ -212,7 +174,7 @@ func TestReleaseBehindAPartitionSparesAnAdoptedLock(t *testing.T) {
 					c.Net.Cut("app", g.host)
 				}
 				check(t, stuck.Close())
-				at["other"].want(":1", eval(takeOrRenew, "k", "a", "60000")...)
+				at["other"].want(":1", extendLock...)
 
 				time.Sleep(time.Second)
 				c.Net.Heal()
@@ -229,9 +191,8 @@ func TestReleaseBehindAPartitionSparesAnAdoptedLock(t *testing.T) {
 // A driver may time out without closing its connection, and adopt the lock through another one to the same gateway.
 func TestOverdueReleaseSparesALockAdoptedAtItsOwnGateway(t *testing.T) {
 	withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
-		retake := eval(takeOrRenew, "k", "a", "60000")
-		startGateway(t, c, "other", Config{}).dial().want(":1", retake...)
-		stuck, again := g.withoutRegrants().dial(), g.dial()
+		startGateway(t, c, "other", Config{}).dial().want(":1", retakeLock...)
+		stuck, again := g.dial(), g.dial()
 		again.want("+OK", "SET", "later", "a", "NX", "EX", "60") // its token shows the grant to be older than the release
 
 		// The name gives the release a session of its own, which connects late.
@@ -243,7 +204,7 @@ func TestOverdueReleaseSparesALockAdoptedAtItsOwnGateway(t *testing.T) {
 		stuck.want("+OK", "CLIENT", "SETNAME", "slow")
 		stuck.send(eval(checkDelete, "k", "a")...)
 		time.Sleep(DefaultCommandTimeout)
-		again.want(":1", retake...)
+		again.want(":1", extendLock...)
 
 		if got := stuck.receive(); !matches(got, "-TRYAGAIN the release waited…") {
 			t.Errorf("the release got %q", got)
@@ -255,9 +216,9 @@ func TestOverdueReleaseSparesALockAdoptedAtItsOwnGateway(t *testing.T) {
 // The gateway learns that the grant was renewed only when its caller has just left.
 func TestSparedGrantIsNotReleasedForACallerThatLeft(t *testing.T) {
 	withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
-		stuck, other := g.dial(), startGateway(t, c, "other", Config{}).withoutRegrants().dial()
+		stuck, other := g.dial(), startGateway(t, c, "other", Config{}).dial()
 		stuck.want("+OK", "SET", "k", "a", "NX", "EX", "60")
-		other.want(":1", eval(takeOrRenew, "k", "a", "60000")...)
+		other.want(":1", extendLock...)
 		stuck.send(eval(checkDelete, "k", "a")...)
 		time.Sleep(virtual.DiskLatency / 2)
 		check(t, stuck.Close())
@@ -311,30 +272,24 @@ func TestRequestsOfARelease(t *testing.T) {
 	for _, tc := range []struct {
 		name              string
 		here, there       string // commands at the releasing gateway, and then at another one
-		oldLeader         bool
 		checked, plainDEL string
 	}{
-		{"never renewed", acquire, "", false, "O", "WO"},
-		{"confirmed", acquire + read, "", false, "O", "WO"},
-		{"renewed", acquire + extend, "", false, "R", "WR"},
-		{"renewed at another gateway", acquire, extend, false, "OWR", "WR"},
-		{"confirmed at another gateway", acquire, read, false, "OWR", "WR"},
-		{"acquired at another gateway", "", acquire, false, "WO", "WO"},
-		{"acquired and renewed at another gateway", "", acquire + extend, false, "WR", "WR"},
-		{"old leader", acquire, "", true, "WR", "WR"},
+		{"never renewed", acquire, "", "O", "WO"},
+		{"confirmed", acquire + read, "", "O", "WO"},
+		{"renewed", acquire + extend, "", "R", "WR"},
+		{"renewed at another gateway", acquire, extend, "OWR", "WR"},
+		{"confirmed at another gateway", acquire, read, "OWR", "WR"},
+		{"acquired at another gateway", "", acquire, "WO", "WO"},
+		{"acquired and renewed at another gateway", "", acquire + extend, "WR", "WR"},
 	} {
 		for release, want := range map[string]string{"DELEX k IFEQ a": tc.checked, "DEL k": tc.plainDEL} {
 			withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
 				link := g.tap()
-				link.oldLeader = tc.oldLeader
 				p, other := g.dial(), startGateway(t, c, "other", Config{}).dial()
 				p.play(tc.here)
 				other.play(tc.there)
 				link.takeOps()
 				p.play(release + " -> :1")
-				if tc.oldLeader && release == "DEL k" {
-					want = "W" + want // unlike a real one, this leader reports that the grant was never renewed
-				}
 				if got := link.takeOps(); got != want {
 					t.Errorf("%s, %s: the requests were %s, want %s", tc.name, release, got, want)
 				}
@@ -374,17 +329,14 @@ func TestOverdueRelease(t *testing.T) {
 	for _, tc := range []struct {
 		name               string
 		first, here, there string // commands at another gateway, at the releasing one, and at the other again
-		oldLeader          bool
 		reply              string
 	}{
-		{"renewed", "", acquire + extend, "", false, ":1"},
-		{"acquired at another gateway", acquire, extend, "", false, ":1"},
-		{"watched", "", acquire + "WATCH k -> +OK", "", false, ":1"},
-		{"old leader", "", acquire, extend, true, ":1"},
-		{"renewed at another gateway", "", acquire, extend, false, "-TRYAGAIN…"},
+		{"renewed", "", acquire + extend, "", ":1"},
+		{"acquired at another gateway", acquire, extend, "", ":1"},
+		{"watched", "", acquire + "WATCH k -> +OK", "", ":1"},
+		{"renewed at another gateway", "", acquire, extend, "-TRYAGAIN…"},
 	} {
 		withGateway(t, 3, func(t *testing.T, c *virtual.Cluster, g *gateway) {
-			g.tap().oldLeader = tc.oldLeader
 			p, other := g.dial(), startGateway(t, c, "other", Config{}).dial()
 			other.play(tc.first)
 			p.play(tc.here)
