@@ -3,6 +3,7 @@
 import itertools
 import struct
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
@@ -44,13 +45,18 @@ class World:
             op, *header = layout.unpack_from(data)
             data = data[data.index(b"\n", layout.size) + 1:]
             if op in b"HP":
-                reply = struct.pack(">cQ", op.replace(b"H", b"I"), header[-1])
-                reply += struct.pack(">QQB", 0, self.cluster_id, 2) + self.cluster_name if op == b"H" else b""
-                self.events.append(lambda reply=reply: session.received(reply + b"\n"))
+                self.events.append(partial(session.received, self.answer_at_once(op, header[-1])))
             else:
                 self.session = session
                 self.requests.append((op.decode(), tuple(header)))
         return True
+
+    def answer_at_once(self, op: bytes, owner: int) -> bytes:
+        if op == wire.OP_HELLO:
+            return struct.pack(">cQQQB", b"I", owner, 0, self.cluster_id, 2) + self.cluster_name + b"\n"
+        if owner >> 16 == wire.PROBE_OWNER >> 16:
+            return struct.pack(">cQQQ", b"L", owner, 1, 1) + b"\n"
+        return struct.pack(">cQ", b"P", owner) + b"\n"
 
     def close(self, session: Session, reset: bool) -> None:
         self.resets += reset

@@ -12,14 +12,15 @@ from holdfast._core import options, wire
 
 GOLDEN = {path.stem: bytes.fromhex(re.sub("#.*", "", path.read_text()))
           for path in sorted((ROOT / "wire/testdata/golden").glob("*.hex"))}
-REPLIES = [name for name in GOLDEN if name.startswith("reply")]
+REQUESTS = [name for name in GOLDEN if re.match("request_(?!query|shorten|abandon|regrant)", name)]  # that it sends
+REPLIES = [name for name in GOLDEN if name.startswith("reply") and name != "reply_hello"]  # that is for version 1
 
 
 def decode(data: bytes) -> list[wire.Reply]:
     return list(wire.Decoder().feed(data))
 
 
-@pytest.mark.parametrize("name", [name for name in GOLDEN if re.match("request_(?!shorten|abandon|regrant)", name)])
+@pytest.mark.parametrize("name", REQUESTS)
 def test_requests_match_the_golden_frames(name: str) -> None:
     """Each golden file has one field per line, which gives the arguments without the codec's own layouts."""
     lines = (ROOT / f"wire/testdata/golden/{name}.hex").read_text().splitlines()

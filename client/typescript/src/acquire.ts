@@ -3,11 +3,8 @@
 import { TRANSPORT_TIMEOUT_MS } from "./call";
 import { RECENT_CALL_MS } from "./connector";
 import { enclosingGrants, refuseIfEnclosed } from "./enclosing";
-import {
-  BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError,
-} from "./errors";
+import { BusyError, IndeterminateError, messageOf, quote, refusal, TimeoutError, UnavailableError } from "./errors";
 import type { Exchange } from "./exchange";
-import { isUpgraded } from "./identity";
 import type { LockSettings } from "./input";
 import { leaseDeadline } from "./lease";
 import { Orphans } from "./orphans";
@@ -15,7 +12,6 @@ import { monotonic } from "./realtime";
 import { keep } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
-import type { Session } from "./session";
 import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
 import { isShort, MAX_SHORT_MS, RefusalCode, ReplyOp, RequestOp } from "./wire";
@@ -147,9 +143,8 @@ export class Acquisition {
       const prompt = now() - this.#start < RECENT_CALL_MS;
       const promptAt = prompt ? 0 : Infinity;
       const session = connector.session ?? await connector.awaitLeader(this.#sendDeadline, this.signals, promptAt);
-      this.#checkSupport(session);
 
-      const exchange = session.sendAcquire((time) => this.#build(session, time), owner, this.#sendDeadline);
+      const exchange = session.sendAcquire((time) => this.#build(time), owner, this.#sendDeadline);
       exchange.toleratesDelay = !prompt;
       await until(exchange.settled, this.#sendDeadline, this.signals);
       session.withdraw(exchange);
@@ -179,19 +174,7 @@ export class Acquisition {
     }
   }
 
-  #checkSupport({ peer }: Session): void {
-    const { waitMs, leaseMs, limit, value, atLeastMs } = this.settings;
-    // A minimum hold ends with a delayed release, which every member must support.
-    if (atLeastMs > 0 && !isUpgraded(peer)) throw needsVersion2("atLeastMs");
-    if (peer) return;
-
-    if (limit !== 1) throw needsVersion2("a lock with several holders");
-    if (value) throw needsVersion2("a value");
-    if (waitMs > MAX_SHORT_MS) throw needsVersion2("a wait over 255 s");
-    if (!isShort(leaseMs)) throw needsVersion2("a lease that is not a whole number of seconds up to 255");
-  }
-
-  #build(session: Session, time: number): Request | undefined {
+  #build(time: number): Request | undefined {
     if (time >= this.#sendDeadline || aborted(this.signals)) return undefined;
     const { key, settings, leaseMs } = this;
     const { limit, value } = settings;
@@ -209,7 +192,7 @@ export class Acquisition {
     const fractional = waitSeconds * 1000 - waitMs >= NOTICEABLE_DELAY_MS;
     const needsMilliseconds = fractional || !isShort(leaseMs) || !isShort(settings.waitMs);
     const needsMoreFields = late || limit !== 1 || value !== "";
-    if (session.peer && (needsMilliseconds || needsMoreFields)) {
+    if (needsMilliseconds || needsMoreFields) {
       const queuedMs = late ? Math.floor(elapsed) : 0;
       return { op: RequestOp.AcquireExt, waitMs, leaseMs, limit, queuedMs, key, value };
     }

@@ -12,7 +12,7 @@ import { ExitGaps } from "./exitgaps";
 import { Handshake } from "./handshake";
 import type { Host } from "./host";
 import { Hosts } from "./hosts";
-import { checkAgreement, describe, isUpgraded } from "./identity";
+import { checkAgreement, describe } from "./identity";
 import type { Identity, PresentedIdentity } from "./identity";
 import { afterMicrotasks } from "./realtime";
 import type { Session } from "./session";
@@ -224,13 +224,7 @@ export class Connector {
     if (view && !session.leads) this.#followerView(session, view);
     this.#recordMembers(session);
 
-    if (session.usable) {
-      if (isUpgraded(session.peer)) {
-        // Earlier referrals may date from before the upgrade.
-        for (const { referral } of this.#hosts.all) delete referral.allowVersion1;
-      }
-      this.#wakeWaiters();
-    }
+    if (session.usable) this.#wakeWaiters();
     this.#update();
   }
 
@@ -250,7 +244,7 @@ export class Connector {
   /** Takes the session's list of voters, once its cluster is the accepted one. */
   #recordMembers(session: Session): void {
     const { peer, members } = session;
-    if (!members || !peer?.id || peer.id !== this.identity?.id) return;
+    if (!members || peer.id !== this.identity?.id) return;
 
     session.members = undefined;
     this.#hosts.recordMembers(members, peer);
@@ -303,7 +297,7 @@ export class Connector {
 
       // A recovered cluster has a new ID too, so the node is rejected only if DNS contradicts its address.
       const contradicted = session && this.#isOtherCluster(session.peer)
-        && await host.contradicts(session.route.ip, session.peer?.id);
+        && await host.contradicts(session.route.ip, session.peer.id);
       if (contradicted) {
         session?.drain();
         session = undefined; // in case the next handshake fails
@@ -333,8 +327,8 @@ export class Connector {
     }
   }
 
-  #isOtherCluster(peer: Identity | undefined): boolean {
-    return Boolean(peer?.id) && this.identity !== undefined && peer?.id !== this.identity.id;
+  #isOtherCluster(peer: Identity): boolean {
+    return peer.id !== "" && this.identity !== undefined && peer.id !== this.identity.id;
   }
 
   /**
@@ -351,7 +345,7 @@ export class Connector {
     this.#finder.setMoved(route.target, moved);
 
     for (const each of atMembers) {
-      if (peer && moved) {
+      if (moved) {
         // Draining would leave the acquires in the queues of the previous cluster.
         each.close(new Error(`the endpoint ${route.address.name} belongs to ${describe(peer)}`));
       } else if (leads && each.term.node === term.node) {
@@ -382,13 +376,11 @@ export class Connector {
   }
 
   /** Waits for the endpoints if a leader's identity is not the accepted one, and throws if they contradict it. */
-  async #awaitEndpoints(peer: Identity | undefined, search: Search): Promise<void> {
-    const isNew = peer !== undefined && peer.id !== this.identity?.id;
-    const isDowngrade = peer === undefined && isUpgraded(this.#sessions.latest?.peer);
-    if (!isNew && !isDowngrade) return;
+  async #awaitEndpoints(peer: Identity, search: Search): Promise<void> {
+    if (peer.id === this.identity?.id) return;
 
     // Replacing a cluster can end all locks, so for that every endpoint gets a full attempt.
-    const replaces = isNew && this.identity !== undefined;
+    const replaces = this.identity !== undefined;
     const deadline = now() + (replaces ? INTERVAL_MS + this.config.connectTimeoutMs : AGREEMENT_TIMEOUT_MS);
     const endpoints = () => this.#hosts.statuses.filter(({ host }) => host.endpoint);
     const allTried = () => endpoints().every(({ attempt }) => attempt);
@@ -400,7 +392,7 @@ export class Connector {
       if (attempt?.peer?.id) presented.push({ endpoint: host.address.name, identity: attempt.peer });
     }
     for (const standby of this.#sessions.standbys) {
-      if (peer && standby.peer?.id !== peer.id) standby.drain(); // its address may lead to the new cluster by now
+      if (standby.peer.id !== peer.id) standby.drain(); // its address may lead to the new cluster by now
     }
     checkAgreement(peer, this.identity, presented);
   }
@@ -411,10 +403,10 @@ export class Connector {
     if (error) throw error;
 
     const previous = this.identity;
-    const replaces = peer !== undefined && previous !== undefined && peer.id !== previous.id;
+    const replaces = previous !== undefined && peer.id !== previous.id;
     if (replaces) this.#replaceCluster(previous, peer, host);
 
-    this.#sessions.identity = peer ?? previous;
+    this.#sessions.identity = peer;
     this.#sessions.adopt(session);
   }
 

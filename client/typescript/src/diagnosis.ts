@@ -25,10 +25,13 @@ export function whyNoLeader(statuses: AddressStatus[], misconfigured: boolean): 
   const options = { cause: errors[0] };
 
   if (errors.some((error) => error instanceof WrongClusterError)) return new WrongClusterError(message, options);
-  if (errors.some((error) => error instanceof UnsupportedError)) return new UnsupportedError(message, options);
-  // One node's refusal is not final, because each node loads its access rules separately (rule bad-secret).
-  const refused = misconfigured && errors.some((error) => error instanceof RefusedError);
-  return refused ? new RefusedError(message, options) : new UnavailableError(message, options);
+
+  // One node's refusal is not final, because each has its own access rules and release (rules bad-secret and old-node).
+  const refused = misconfigured && errors.find((error) => error instanceof RefusedError);
+  if (!refused) return new UnavailableError(message, options);
+
+  const Kind = refused instanceof UnsupportedError ? UnsupportedError : RefusedError;
+  return new Kind(message, options);
 }
 
 function describeStatus({ host, attempt }: AddressStatus): string {

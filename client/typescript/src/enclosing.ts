@@ -3,7 +3,7 @@
 
 import { call } from "./call";
 import type { Connector } from "./connector";
-import { needsVersion2, quote, RefusedError } from "./errors";
+import { quote, RefusedError } from "./errors";
 import { fs } from "./node";
 import type { Signals } from "./time";
 import { ReplyOp, RequestOp } from "./wire";
@@ -115,9 +115,6 @@ async function holdersFrom(connector: Connector, token: bigint, { key, deadline,
       name: () => `acquire ${quote(key)}`,
       signals,
       deadline,
-      check(session) {
-        if (!session.peer) throw needsVersion2("listing holders");
-      },
       build: () => ({ op: RequestOp.Holders, waitMs: 0, version: 0n, after: token - 1n, key }),
     });
     return reply.op === ReplyOp.Page ? reply.holders : [];

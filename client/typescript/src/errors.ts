@@ -43,7 +43,10 @@ export class RefusedError extends HoldfastError {
   readonly code = "refused";
 }
 
-/** The request needs protocol version 2, which the leader or another member lacks. */
+/**
+ * The nodes are too old for this client. A leader of release 0.18 also refuses some features this way until it has
+ * heard from every member.
+ */
 export class UnsupportedError extends RefusedError {}
 
 /** No leader was reached in time. The request was definitely not executed. */
@@ -107,8 +110,4 @@ export function messageOf(error: unknown): string {
 export function refusal(operation: string, reply: { code: number; text: string }): RefusedError {
   const Kind = reply.code === RefusalCode.Unsupported ? UnsupportedError : RefusedError;
   return new Kind(`${operation}: refused with code ${reply.code}: ${printable(reply.text)}`);
-}
-
-export function needsVersion2(feature: string): UnsupportedError {
-  return new UnsupportedError(`${feature} needs protocol version 2; upgrade every node of the cluster`);
 }

@@ -1,9 +1,9 @@
-// Connecting to one node: version negotiation, identity, secret and the ping that finds out whether it leads.
+// Connecting to one node: identity, secret and the probe that finds out whether it leads.
 
 import type { Config } from "./config";
-import { refusal } from "./errors";
+import { refusal, UnsupportedError } from "./errors";
 import type { Exchange } from "./exchange";
-import { checkIdentity } from "./identity";
+import { checkIdentity, NO_IDENTITY } from "./identity";
 import type { Expectation } from "./identity";
 import { Session } from "./session";
 import type { Route } from "./session";
@@ -16,7 +16,7 @@ const PROBE_EPOCH_MASK = 0xffffn;
 
 /** One attempt to connect to a node. */
 export class Handshake {
-  /** The latest connection. */
+  /** Set once the connection is dialed. */
   session?: Session;
 
   constructor(
@@ -27,22 +27,6 @@ export class Handshake {
   ) {}
 
   /**
-   * Resolves when the ping is answered. Given the epoch of a silent leader, an older follower answers once it knows
-   * another.
-   */
-  async run(silentEpoch = 0n): Promise<Session> {
-    try {
-      return await this.#attempt(2, PROBE_OWNER | (silentEpoch & PROBE_EPOCH_MASK));
-    } catch (error) {
-      // Only a refusal shows that a node lacks version 2: a tunnel may hang up at any time.
-      if (this.session?.refusalCode !== RefusalCode.BadVersion) throw error;
-    }
-
-    checkIdentity(this.expected, undefined);
-    return this.#attempt(1);
-  }
-
-  /**
    * Gives up unless the node has accepted the connection. Until then, even an unreferenced socket keeps the process
    * alive.
    */
@@ -50,7 +34,11 @@ export class Handshake {
     if (this.session?.connection.connecting) this.session.close(new Error("the search has ended"));
   }
 
-  async #attempt(version: number, probeOwner?: bigint): Promise<Session> {
+  /**
+   * Resolves when the probe is answered. Given the epoch of a silent leader, a follower that does not subscribe the
+   * session answers once it knows another leader.
+   */
+  async run(silentEpoch = 0n): Promise<Session> {
     this.signal.throwIfAborted();
     const security = this.config.tls(this.config.observer);
     const session = new Session(this.route, security);
@@ -62,13 +50,15 @@ export class Handshake {
       await this.#roundTrip(session.connection.connected);
       connected = !session.error;
       await this.#roundTrip(session.connection.opened, "connected, but the TLS handshake timed out");
-      await this.#greet(session, version, Boolean(security), probeOwner);
+      await this.#greet(session, Boolean(security), PROBE_OWNER | (silentEpoch & PROBE_EPOCH_MASK));
       return session;
     } catch (error) {
       session.close(new Error("the handshake failed"));
+      if (session.refusalCode === RefusalCode.BadVersion) throw tooOld();
+
       // In TLS 1.3 a node refuses a certificate after the client's side of the TLS handshake has ended, and a reset
       // can overtake its alert. So any failure between the TCP connect and the welcome may be due to the files.
-      const mayBeTls = connected && !session.peer;
+      const mayBeTls = connected && session.peer === NO_IDENTITY;
       if (mayBeTls && security?.fileProblems) (error as Error).message += ` (${security.fileProblems})`;
       throw error;
     } finally {
@@ -88,15 +78,14 @@ export class Handshake {
     }
   }
 
-  async #greet(session: Session, version: number, encrypted: boolean, probeOwner?: bigint): Promise<void> {
+  async #greet(session: Session, encrypted: boolean, probeOwner: bigint): Promise<void> {
     const { label } = this.config;
     const secret = this.config.secret();
     const sendRest = () => ({
       known: secret === undefined ? undefined : session.send(() => ({ op: RequestOp.Secret, secret })),
-      pong: session.send(() => ({ op: RequestOp.Ping }), probeOwner),
+      probe: session.send(() => ({ op: RequestOp.Ping }), probeOwner),
     });
-    const helloOwner = version === 2 ? STANDBY_OWNER : undefined; // which subscribes to announcements
-    const hello = session.send(() => ({ op: RequestOp.Hello, version, label }), helloOwner);
+    const hello = session.send(() => ({ op: RequestOp.Hello, label }), STANDBY_OWNER); // that owner subscribes
 
     // Pipelining saves a round trip, but a secret must wait until the identity is checked, and until the node has
     // shown that it expects no TLS (rule withhold-secret).
@@ -105,19 +94,22 @@ export class Handshake {
     const pipelined = withholdSecret ? undefined : sendRest();
 
     const welcome = await this.#roundTrip(replyTo(hello));
-    if (welcome.op === ReplyOp.Welcome) {
-      if (version === 1) throw new Error("invalid reply: I does not answer a hello of version 1");
-      session.peer = { name: welcome.name, id: welcome.id, oldest: welcome.oldest };
-    }
+    if (welcome.op === ReplyOp.Welcome) session.peer = { name: welcome.name, id: welcome.id };
     checkIdentity(this.expected, session.peer);
 
-    const { known, pong } = pipelined ?? sendRest();
+    const { known, probe } = pipelined ?? sendRest();
     if (known) await this.#roundTrip(replyTo(known));
-    await this.#roundTrip(replyTo(pong));
+    const answer = await this.#roundTrip(replyTo(probe));
+    if (answer.op === ReplyOp.Pong) throw tooOld(); // the leader has not said in which term it leads
 
     // A leader has a cluster ID, and the next connection learns it (rule zero-id).
-    if (session.leads && session.peer?.id === "") throw new Error("the node has only just joined its cluster");
+    if (session.leads && session.peer.id === "") throw new Error("the node has only just joined its cluster");
   }
+}
+
+/** Returns the error of the rule old-node. A closed connection is no sign of such a node: a full one does that. */
+function tooOld(): UnsupportedError {
+  return new UnsupportedError("the node is too old for this client; upgrade it to release 0.18 or later");
 }
 
 /** Waits for the reply. It throws for a refusal, and if the session ends first. */

@@ -17,16 +17,17 @@ export const PING_AFTER_MS = 250;
 /** A ping is overdue after this time plus two round trips, but no later than the maximum. */
 export const MIN_PING_TIMEOUT_MS = 100;
 const MAX_PING_TIMEOUT_MS = 1000;
-/** Applies to a leader that is too old to identify itself, because its followers would have to be polled. */
-const LEGACY_PING_TIMEOUT_MS = 750;
-/** How long a ping may stay unanswered if another address leads, and either node is too old to identify itself. */
-const REPLACED_TIMEOUT_MS = 1250;
+/**
+ * Applies instead to a standby session whose node has not led. No call waits for its replies, and an overdue probe
+ * causes a new handshake, which would slow down a follower that is busy with an election.
+ */
+const FOLLOWER_PING_TIMEOUT_MS = 750;
 /** How long a ping may stay unanswered in any case. */
 const DEAD_TIMEOUT_MS = 5000;
 
 /** What the health check needs of its Session, and of the latest one with a leader. */
 interface CheckedSession {
-  readonly route: { readonly address: Address; readonly ip: string };
+  readonly route: { readonly address: Address };
   readonly term: Term;
   readonly promoted: boolean;
   readonly usable: boolean;
@@ -114,7 +115,7 @@ export class Health {
 
   /** The time after which a ping is overdue. */
   get #pingTimeout(): number {
-    if (this.session.term.epoch === 0n) return LEGACY_PING_TIMEOUT_MS;
+    if (this.session.term.epoch === 0n) return FOLLOWER_PING_TIMEOUT_MS;
     return Math.min(MIN_PING_TIMEOUT_MS + 2 * this.roundTrip, MAX_PING_TIMEOUT_MS);
   }
 
@@ -125,14 +126,8 @@ export class Health {
     if (idleStandby) return DEAD_TIMEOUT_MS; // no call would gain from an early close
 
     const latest = session.supervisor?.latest;
-    if (!latest || latest === session) return DEAD_TIMEOUT_MS;
-
-    const bothIdentified = latest.term.epoch !== 0n && session.term.epoch !== 0n;
-    if (bothIdentified) return supersedes(latest.term, session.term) ? this.#pingTimeout : DEAD_TIMEOUT_MS;
-
-    const sameIp = latest.route.ip === session.route.ip;
-    const samePort = latest.route.address.port === session.route.address.port;
-    return sameIp && samePort ? DEAD_TIMEOUT_MS : REPLACED_TIMEOUT_MS;
+    const superseded = latest !== undefined && supersedes(latest.term, session.term);
+    return superseded ? this.#pingTimeout : DEAD_TIMEOUT_MS;
   }
 
   #schedule(time: number): void {

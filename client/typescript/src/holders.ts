@@ -3,7 +3,7 @@
 import type { KeyState } from "./api";
 import { call, MAX_ATTEMPT_TIMEOUT_MS, TRANSPORT_TIMEOUT_MS } from "./call";
 import type { Connector } from "./connector";
-import { needsVersion2, quote, UnavailableError } from "./errors";
+import { quote, UnavailableError } from "./errors";
 import { now } from "./time";
 import type { Signals } from "./time";
 import { ReplyOp, RequestOp } from "./wire";
@@ -71,9 +71,6 @@ async function readPage(connector: Connector, { key, version, after }: Selector,
     deadline: now() + waitMs + TRANSPORT_TIMEOUT_MS,
     attemptTimeoutMs: waitMs + MAX_ATTEMPT_TIMEOUT_MS,
     background: waitMs > 0,
-    check(session) {
-      if (!session.peer) throw needsVersion2("listing or watching holders");
-    },
     build: () => ({ op: RequestOp.Holders, waitMs, version, after, key }),
   });
 

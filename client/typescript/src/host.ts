@@ -1,7 +1,7 @@
 // One name that the client dials: its IP addresses, and what each of those has answered.
 
 import type { Address } from "./address";
-import type { Identity, Referral } from "./identity";
+import type { Identity } from "./identity";
 import { dns, isIP } from "./node";
 import { now, until } from "./time";
 
@@ -22,13 +22,13 @@ export interface Attempt {
 
 /** An endpoint, an address from a redirect, or a member. */
 export class Host {
-  /** What the latest redirect to it, or list of members, implies. */
-  referral: Referral = {};
+  /** The identity of the node that last redirected here, or listed it as a member. */
+  referrer?: Identity;
   /** The last known addresses. */
   ips: string[];
   /**
    * Has the last known addresses instead, once DNS has said that the name does not exist. They may have been reused, so
-   * it is no endpoint and has no referral: only the accepted cluster is trusted there. It is never looked up.
+   * it is no endpoint and has no referrer: only the accepted cluster is trusted there. It is never looked up.
    */
   former?: Host;
   /** The latest ones in this search, by the index of the IP address. */
@@ -77,7 +77,7 @@ export class Host {
   }
 
   /** Gives DNS more time, and reports whether the name has lost an address at which another cluster has answered. */
-  async contradicts(ip: string, clusterId: string | undefined): Promise<boolean> {
+  async contradicts(ip: string, clusterId: string): Promise<boolean> {
     // The search may have ended during an earlier wait. If each waited again, no call with a short wait would succeed.
     if (clusterId === this.#uncontradicted) return false;
 

@@ -8,7 +8,6 @@ import type { Target } from "./discovery/addresses";
 import type { Finder } from "./discovery/finder";
 import { Host } from "./host";
 import type { Attempt } from "./host";
-import { referralBy } from "./identity";
 import type { Expectation, Identity } from "./identity";
 import type { Session } from "./session";
 import { now } from "./time";
@@ -51,14 +50,10 @@ export class Hosts {
   }
 
   /** Returns what a node at the host must present (rules cluster-name and redirect-identity). */
-  expectationFor({ endpoint, referral }: Host, accepted: Identity | undefined): Expectation {
-    // A referral without a cluster ID says less than the accepted identity, which has one.
-    const cluster = referral.cluster?.id ? referral.cluster : (accepted ?? referral.cluster);
-    return {
-      name: this.config.clusterName,
-      cluster: endpoint ? undefined : cluster,
-      allowVersion1: referral.allowVersion1,
-    };
+  expectationFor({ endpoint, referrer }: Host, accepted: Identity | undefined): Expectation {
+    // A referrer without a cluster ID says less than the accepted identity, which has one.
+    const cluster = referrer?.id ? referrer : (accepted ?? referrer);
+    return { name: this.config.clusterName, cluster: endpoint ? undefined : cluster };
   }
 
   /** Learns the host that the session's node has named as its leader. */
@@ -74,16 +69,7 @@ export class Hosts {
     // An address that only members have named remains a member address, so that the client leaves it for an endpoint.
     if (this.finder.isMember(route.target) && this.finder.isMember(address)) return;
 
-    const sender = this.get(route.target);
-    const host = this.#getOrAdd(address);
-    if (peer) {
-      host.referral = referralBy(peer);
-    } else {
-      // A version 1 node has no identity, so it passes on the one that was expected of it.
-      const cluster = sender?.endpoint ? undefined : sender?.referral.cluster;
-      host.referral = { cluster, allowVersion1: !this.config.clusterName };
-    }
-
+    this.#getOrAdd(address).referrer = peer;
     this.finder.leaderNamed(address.name, now());
     this.#prune();
   }
@@ -94,7 +80,7 @@ export class Hosts {
     this.finder.members(addresses.map(({ name }) => name));
 
     for (const address of addresses) {
-      if (this.finder.isMember(address)) this.#getOrAdd(address).referral = referralBy(sender);
+      if (this.finder.isMember(address)) this.#getOrAdd(address).referrer = sender;
     }
     this.#prune();
   }

@@ -2,7 +2,7 @@
 
 import { call, TRANSPORT_TIMEOUT_MS } from "./call";
 import type { Connector } from "./connector";
-import { needsVersion2, NotHeldError, quote } from "./errors";
+import { NotHeldError, quote } from "./errors";
 import { renewalAttemptTimeout } from "./lease";
 import { monotonic } from "./realtime";
 import type { Session } from "./session";
@@ -38,10 +38,7 @@ export async function release(connector: Connector, grant: GrantRef, holdUntil =
     signals,
     deadline: now() + TRANSPORT_TIMEOUT_MS,
     mutates: true,
-    check(session) {
-      checkGeneration(grant, session);
-      if (!session.peer && holdUntil > monotonic()) throw needsVersion2("a delayed release");
-    },
+    check: (session) => checkGeneration(grant, session),
     build() {
       const delayMs = Math.ceil(holdUntil - monotonic());
       if (delayMs <= 0) return { op: RequestOp.Release, token, key };
@@ -71,10 +68,7 @@ export async function keep(
     mutates: true,
     attemptTimeoutMs: renewalAttemptTimeout(leaseMs),
     toleratesDelayUntil,
-    check(session) {
-      checkGeneration(grant, session);
-      if (!session.peer && !isShort(leaseMs)) throw needsVersion2(`a lease of ${leaseMs} ms`);
-    },
+    check: (session) => checkGeneration(grant, session),
     build() {
       if (isShort(leaseMs)) return { op: RequestOp.Keep, lease: leaseMs / 1000, token, key };
       return { op: RequestOp.KeepExt, leaseMs, token, key };
@@ -101,11 +95,10 @@ export async function find(
     background: true,
     build(_, session) {
       asked.push(session.term);
-      return session.peer ? { op: RequestOp.Find, holder, key } : { op: RequestOp.Query, key };
+      return { op: RequestOp.Find, holder, key };
     },
   });
 
-  // A Query reports the oldest holder, whichever acquire it belongs to.
   const found = reply.op === ReplyOp.State && reply.token !== 0n && reply.holder === holder;
   if (!found) return { asked };
   return { grant: { key, token: reply.token, generation }, asked };

@@ -9,7 +9,7 @@ import { messageOf, refusal } from "./errors";
 import { Exchange } from "./exchange";
 import type { Build } from "./exchange";
 import { Health, MIN_PING_TIMEOUT_MS } from "./health";
-import type { Identity } from "./identity";
+import { NO_IDENTITY } from "./identity";
 import { Buffer } from "./node";
 import { freshOwners, nextOwner } from "./owner";
 import { afterMicrotasks } from "./realtime";
@@ -42,8 +42,8 @@ export interface Supervisor {
 }
 
 export class Session {
-  /** What the node presented; undefined on a version 1 session. */
-  peer?: Identity;
+  /** What the node has presented in its welcome. */
+  peer = NO_IDENTITY;
   /** The cluster's generation when the session was admitted. */
   generation = 0;
   /** Why the session has ended. */
@@ -275,7 +275,7 @@ export class Session {
     if (reply.op === ReplyOp.Busy) reply.reason = this.#busyCause;
     exchange.settle(reply);
 
-    const answeredAtOnce = reply.op === ReplyOp.HelloOk || reply.op === ReplyOp.Welcome || reply.op === ReplyOp.Pong;
+    const answeredAtOnce = reply.op === ReplyOp.Welcome || reply.op === ReplyOp.Pong;
     if (answeredAtOnce) this.health.recordRoundTrip(exchange);
     if (this.#awaitsPong && exchange.request.op === RequestOp.Ping) {
       this.#awaitsPong = false;
@@ -328,6 +328,5 @@ export class Session {
     this.leaderAddress = view.leads ? undefined : view.address;
     // A follower keeps the epoch in which it last led, so that its successor's term supersedes it.
     this.term = { epoch: view.leads ? view.epoch : this.term.epoch, node: view.node };
-    if (this.peer) this.peer = { ...this.peer, oldest: view.oldest };
   }
 }

@@ -71,7 +71,7 @@ export class Sessions implements Supervisor {
 
   /** Makes a connection its node's standby session, or closes it. */
   keepAsStandby(session: Session): void {
-    const id = session.peer?.id;
+    const { id } = session.peer;
     // Before a cluster is accepted, any ID will do. It is compared when the node announces that it leads.
     const idFits = this.identity ? id === this.identity.id : Boolean(id);
     const eligible = session.live && session.subscribed && idFits;
@@ -98,16 +98,16 @@ export class Sessions implements Supervisor {
     else if (this.standbys.includes(session)) this.#receiveLeadership(session);
 
     // The node may know of a later epoch than that of the client's leader.
-    const epoch = this.leader?.term.epoch ?? 0n;
-    const leaderIsBehind = view?.op === ReplyOp.View && epoch !== 0n && epoch < view.epoch;
-    if (leaderIsBehind) this.leader?.suspect(); // its answer shows whether it was elected again
+    const { leader } = this;
+    const leaderIsBehind = leader !== undefined && view?.op === ReplyOp.View && leader.term.epoch < view.epoch;
+    if (leaderIsBehind) leader.suspect(); // its answer shows whether it was elected again
 
     this.onChange(session, view);
   }
 
   /** Handles the news that the node of a standby session leads. */
   #receiveLeadership(session: Session): void {
-    if (session.peer?.id !== this.identity?.id) {
+    if (session.peer.id !== this.identity?.id) {
       session.drain(); // only a search compares a new identity with the endpoints
       return;
     }

@@ -1,6 +1,6 @@
 // The order of leaders.
 
-/** A node's process, and the latest epoch in which it has led. Both are 0 if it is too old to tell. */
+/** A node's process, and the latest epoch in which it has led. The epoch is 0 if it has not. */
 export interface Term {
   readonly epoch: bigint;
   readonly node: bigint;
@@ -11,5 +11,5 @@ export interface Term {
  * elected again while a session with it stays open.
  */
 export function supersedes(next: Term, old: Term): boolean {
-  return old.epoch > 0n && next.epoch > old.epoch && next.node !== old.node;
+  return next.epoch > old.epoch && next.node !== old.node;
 }

@@ -3,6 +3,8 @@
 
 import { Buffer } from "./node";
 
+/** Of the protocol. */
+const VERSION = 2;
 export const UNLIMITED = 0xffffffff;
 /** The longest wait or lease of version 1. */
 export const MAX_SHORT_MS = 255_000;
@@ -14,7 +16,7 @@ export const STANDBY_OWNER = 0x7374616e64627900n;
 export const MEMBERS_OWNER = 0x6d656d6265727300n;
 const NEWLINE = 0x0a;
 
-// The ops have the names of the Go package wire. Those with Ext take milliseconds, and need version 2.
+// The ops have the names of the Go package wire. Those with Ext take milliseconds.
 // The enums are const, so the compiler inlines their values.
 export const enum RequestOp {
   Acquire = "A",
@@ -23,7 +25,6 @@ export const enum RequestOp {
   ReleaseAfter = "D",
   Keep = "K",
   KeepExt = "L",
-  Query = "Q",
   Find = "F",
   Holders = "W",
   Hello = "H",
@@ -42,7 +43,6 @@ export const enum ReplyOp {
   NotHeld = "N",
   State = "S",
   Page = "O",
-  HelloOk = "H",
   Welcome = "I",
   Known = "U",
   Pong = "P",
@@ -75,10 +75,9 @@ export type Request =
   | { op: RequestOp.ReleaseAfter; delayMs: number; token: bigint; key: string }
   | { op: RequestOp.Keep; lease: number; token: bigint; key: string }
   | { op: RequestOp.KeepExt; leaseMs: number; token: bigint; key: string }
-  | { op: RequestOp.Query; key: string }
   | { op: RequestOp.Find; holder: bigint; key: string }
   | { op: RequestOp.Holders; waitMs: number; version: bigint; after: bigint; key: string }
-  | { op: RequestOp.Hello; version: number; label: string }
+  | { op: RequestOp.Hello; label: string }
   | { op: RequestOp.Secret; secret: string }
   | { op: RequestOp.Cancel | RequestOp.Ping };
 
@@ -111,7 +110,6 @@ export interface ViewReply {
   epoch: bigint;
   node: bigint;
   spreadMs: number;
-  oldest: number;
   leads: boolean;
   address: string;
 }
@@ -133,12 +131,12 @@ export type Reply = { owner: bigint } & (
   | PageReply
   | { op: ReplyOp.Busy; reason?: string }
   | { op: ReplyOp.Timeout | ReplyOp.Released | ReplyOp.Kept | ReplyOp.NotHeld }
-  | { op: ReplyOp.Pong | ReplyOp.HelloOk | ReplyOp.Known }
+  | { op: ReplyOp.Pong | ReplyOp.Known }
   | { op: ReplyOp.State; token: bigint; holder: bigint; remainingMs: number; waiters: number }
   | { op: ReplyOp.Leader; epoch: bigint; node: bigint }
   | { op: ReplyOp.Moved; address: string }
   | { op: ReplyOp.Refused; code: number; text: string }
-  | { op: ReplyOp.Welcome; id: string; oldest: number; name: string } // id is hexadecimal, and empty if it is zero
+  | { op: ReplyOp.Welcome; id: string; name: string } // id is hexadecimal, and empty if it is zero
 );
 
 /** The ops of the replies that may answer each request. */
@@ -149,10 +147,9 @@ const ANSWERS: Record<RequestOp, readonly ReplyOp[]> = {
   [RequestOp.ReleaseAfter]: [ReplyOp.Released, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.Keep]: [ReplyOp.Kept, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.KeepExt]: [ReplyOp.Kept, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
-  [RequestOp.Query]: [ReplyOp.State, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.Find]: [ReplyOp.State, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.Holders]: [ReplyOp.Page, ReplyOp.Timeout, ReplyOp.Busy, ReplyOp.Moved, ReplyOp.Refused],
-  [RequestOp.Hello]: [ReplyOp.HelloOk, ReplyOp.Welcome, ReplyOp.Refused],
+  [RequestOp.Hello]: [ReplyOp.Welcome, ReplyOp.Refused],
   [RequestOp.Secret]: [ReplyOp.Known, ReplyOp.Refused],
   [RequestOp.Ping]: [ReplyOp.Pong, ReplyOp.Leader, ReplyOp.View, ReplyOp.Moved],
   [RequestOp.Cancel]: [],
@@ -196,14 +193,12 @@ function layout(request: Request, owner: bigint): [header: Field[], text: string
       return [[uint8(request.lease), owner, request.token], request.key];
     case RequestOp.KeepExt:
       return [[uint32(request.leaseMs), owner, request.token], request.key];
-    case RequestOp.Query:
-      return [[owner], request.key];
     case RequestOp.Find:
       return [[owner, request.holder], request.key];
     case RequestOp.Holders:
       return [[uint32(request.waitMs), owner, request.version, request.after], request.key];
     case RequestOp.Hello:
-      return [[uint8(request.version), owner], request.label];
+      return [[uint8(VERSION), owner], request.label];
     case RequestOp.Secret:
       return [[owner], request.secret];
     default:
@@ -247,7 +242,6 @@ const SIZES: Record<ReplyOp, { header: number; maxText: number }> = {
   [ReplyOp.NotHeld]: { header: 9, maxText: 0 },
   [ReplyOp.State]: { header: 33, maxText: 0 },
   [ReplyOp.Page]: { header: 33, maxText: 16384 },
-  [ReplyOp.HelloOk]: { header: 10, maxText: 0 },
   [ReplyOp.Welcome]: { header: 26, maxText: 255 },
   [ReplyOp.Known]: { header: 9, maxText: 0 },
   [ReplyOp.Pong]: { header: 9, maxText: 0 },
@@ -271,7 +265,7 @@ export class WrongPortError extends Error {
   }
 }
 
-/** No valid reply starts like this, because the version in a HelloOk is 1. */
+/** No reply in this version of the protocol starts with H. */
 const HTTP = new TextEncoder().encode("HTTP/");
 
 /** Splits a byte stream into replies. */
@@ -329,7 +323,6 @@ function parse(op: ReplyOp, header: DataView, text: string): Reply {
         epoch: u64(9),
         node: u64(17),
         spreadMs: u32(25),
-        oldest: u8(29),
         leads: u8(30) === 1,
         address: text,
       };
@@ -338,13 +331,10 @@ function parse(op: ReplyOp, header: DataView, text: string): Reply {
     case ReplyOp.Refused:
       expect(u8(1) !== 0, "a refusal has code 0");
       return { op, owner: u64(2), code: u8(1), text };
-    case ReplyOp.HelloOk:
-      expect(u8(1) === 1, "a hello has a version other than 1");
-      return { op, owner: u64(2) };
     case ReplyOp.Welcome: {
       expect(u8(25) !== 0, "a welcome has oldest version 0");
       const id = (u64(9) << 64n) | u64(17);
-      return { op, owner: u64(1), id: id ? id.toString(16).padStart(32, "0") : "", oldest: u8(25), name: text };
+      return { op, owner: u64(1), id: id ? id.toString(16).padStart(32, "0") : "", name: text };
     }
     case ReplyOp.Page:
       expect(u64(9) !== 0n, "a list of holders has version 0");

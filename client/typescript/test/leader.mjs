@@ -3,6 +3,7 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { Client } from "../dist/index.js";
+import { PROBE_OWNER } from "../dist/wire.js";
 
 /** For each request, the offset of its owner and the size of its header. */
 const LAYOUTS = {
@@ -84,14 +85,15 @@ export class Leader {
   }
 
   handle(op, request) {
-    const { subject, reply } = request;
+    const { owner, subject, reply } = request;
     if (op === "X") this.acquires.push(request);
     if (this.on[op]) this.on[op](request);
     else if (op === "H") reply("I", 0n, 1n, [2], "prod");
     else if (op === "P" && this.members) request.lead(this.members);
+    else if (op === "P" && owner >> 16n === PROBE_OWNER >> 16n) reply("L", 1n, 1n);
     else if (op === "P") reply("P");
     else if (op === "R") reply(this.grants.delete(subject) ? "R" : "N");
-    else reply("S", ...[...this.grants].find(([, owner]) => owner === subject) ?? [0n, 0n], 0n);
+    else reply("S", ...[...this.grants].find(([, holder]) => holder === subject) ?? [0n, 0n], 0n);
   }
 }
 

@@ -21,13 +21,10 @@ const requests = {
   acquire_try: [{ op: "A", wait: 0, lease: 255, key: "k" }, 0xfffffffffffffffen],
   cancel: [{ op: "C" }, owner],
   find: [{ op: "F", holder: owner, key }, 0xa0cn],
-  hello: [{ op: "H", version: 1, label: "web1/billing/42" }, 0xa0en],
-  hello_2: [{ op: "H", version: 2, label: "web1" }, 0xa0en],
-  hello_unnamed: [{ op: "H", version: 1, label: "" }, 1n],
+  hello_2: [{ op: "H", label: "web1" }, 0xa0en],
   keep: [{ op: "K", lease: 15, token, key }, 0xa0bn],
   keep_extended: [{ op: "L", leaseMs: 86400000, token, key }, 0xa0bn],
   ping: [{ op: "P" }, 0xa0dn],
-  query: [{ op: "Q", key }, 0xa0cn],
   release: [{ op: "R", token, key }, 0xa0an],
   release_delayed: [{ op: "D", delayMs: 300000, token, key }, 0xa0an],
   secret: [{ op: "U", secret: "hf_Zm9v" }, 0xa0fn],
@@ -40,7 +37,6 @@ const replies = {
   acquired: { op: "A", owner, token, waitedMs: 2570, slot: 0 },
   busy: { op: "B", owner },
   granted: { op: "G", owner, token, waitedMs: 2570, slot: 9 },
-  hello: { op: "H", owner: 0xa0en },
   holders: { op: "O", owner: 0xa10n, version, count: 2, waiters: 10, next: token, holders: [holder] },
   holders_free: { op: "O", owner: 0xa10n, version, count: 0, waiters: 0, next: 0n, holders: [] },
   kept: { op: "K", owner: 0xa0bn },
@@ -56,8 +52,8 @@ const replies = {
   state: { op: "S", owner: 0xa0cn, token, holder: owner, remainingMs: 10000, waiters: 10 },
   state_free: { op: "S", owner: 0xa0cn, token: 0n, holder: 0n, remainingMs: 0, waiters: 0 },
   timeout: { op: "T", owner },
-  view: { op: "V", owner: 0x7374616e64627900n, epoch: 2570n, node: owner, spreadMs: 1290, oldest: 2, leads: false, address: "n2:7430" },
-  welcome: { op: "I", owner: 0xa0en, id: "000102030405060708090a0b0c0d0e0f", oldest: 2, name: "prod" },
+  view: { op: "V", owner: 0x7374616e64627900n, epoch: 2570n, node: owner, spreadMs: 1290, leads: false, address: "n2:7430" },
+  welcome: { op: "I", owner: 0xa0en, id: "000102030405060708090a0b0c0d0e0f", name: "prod" },
 };
 
 function decode(...chunks) {
@@ -70,6 +66,7 @@ function decode(...chunks) {
 test("every golden file has a case", () => {
   const names = [...Object.keys(replies).map((n) => `reply_${n}.hex`), ...Object.keys(requests).map((n) => `request_${n}.hex`)];
   names.push("request_shorten.hex", "request_abandon.hex", "request_regrant.hex"); // only gateways send them
+  names.push("request_hello.hex", "request_hello_unnamed.hex", "request_query.hex", "reply_hello.hex"); // for version 1
   assert.deepEqual(names.sort(), readdirSync(goldenDir).sort());
 });
 
@@ -105,7 +102,6 @@ test("invalid replies are rejected", () => {
     "A with token 0": `41 ${one} ${zero} 00000000 0a`,
     "G with token 0": `47 ${one} ${zero} ${zero} 0a`,
     "code 0": `45 00 ${one} 0a`,
-    "hello of version 2": `48 02 ${one} 0a`,
     "oldest 0": `49 ${one} ${one} ${one} 00 0a`,
     "holders of version 0": `4f ${one} ${zero} ${zero} ${zero} 5b5d 0a`,
     "text too long": `4d ${one} ${"61".repeat(513)}`,

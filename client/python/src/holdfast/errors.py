@@ -37,7 +37,10 @@ class Refused(Error):
 
 
 class Unsupported(Refused):
-    """The request needs protocol version 2, which a node of the cluster lacks."""
+    """The nodes are too old for this client.
+
+    A leader of release 0.18 also refuses some features this way until it has heard from every member.
+    """
 
 
 class Unavailable(Error):

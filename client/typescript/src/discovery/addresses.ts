@@ -23,7 +23,7 @@ export interface Target {
 /** An open session that the client intends to keep. */
 export interface Session {
   target: Target;
-  /** 0 if the node is too old to identify itself. */
+  /** The process at the other end. */
   node: bigint;
   /** Whether the node does not lead, and will announce the next leader. */
   standby: boolean;
@@ -75,9 +75,9 @@ export class Address implements Target {
     return name === this.name && index === this.index && former === this.former;
   }
 
-  /** Reports whether the session's node has last answered here. One that cannot identify itself goes by address. */
-  leadsTo({ node, target }: Session): boolean {
-    return node === 0n ? this.is(target) : node === this.node;
+  /** Reports whether the session's node has last answered here. */
+  leadsTo({ node }: Session): boolean {
+    return node === this.node;
   }
 
   /**

@@ -5,9 +5,9 @@ import random
 from functools import partial
 from logging import DEBUG
 
-from ..errors import Busy, Error, Indeterminate, LockLost, Refused, Timeout, Unavailable, Unsupported
+from ..errors import Busy, Error, Indeterminate, LockLost, Refused, Timeout, Unavailable
 from . import wire
-from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
+from .engine import TRANSPORT_TIMEOUT, Engine
 from .grant import Grant
 from .lease import Group, Lease
 from .maximum import start_maximum_hold
@@ -195,8 +195,7 @@ class Acquire:
 
         The environment alone proves nothing: a grant may have ended, or belong to another cluster.
         """
-        def build(session: Session, owner: int) -> bytes:
-            require_version2(session, "listing holders")
+        def build(_: Session, owner: int) -> bytes:
             return wire.encode_holders(owner, key, wait_ms=0, holders_version=0, after=min(owners) - 1)
 
         try:
@@ -249,7 +248,7 @@ class Acquire:
                 continue
 
             owner = owner or new_owner()  # only now, or a memory image of a waiting call would repeat it
-            frame, wait_sent = self._encode(session, key, owner, again)
+            frame, wait_sent = self._encode(key, owner, again)
             request = session.send(owner, frame, droppable=True, tolerates_delay=not urgent)
             if request is None:  # definitely unsent
                 continue
@@ -285,16 +284,11 @@ class Acquire:
             return self.engine.interruption()
         return self._timeout()
 
-    def _encode(self, session: Session, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
+    def _encode(self, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
         """Return the frame to write now, and the wait in it."""
         spec = self.spec
-        if spec.at_least and session.peer.oldest < 2:
-            raise Unsupported("at_least needs protocol version 2 on every node; upgrade the cluster",
-                              wire.CODE_UNSUPPORTED)
         lease = self._first_lease(key)
         extended = spec.limit != 1 or spec.value or max(spec.wait, lease) > wire.MAX_SECONDS_V1
-        if extended:
-            require_version2(session, "a limit, a shared lock, a value, or a wait or lease over 255 s")
 
         # Only what is left of the wait is sent. It is 0 only for an immediate attempt.
         now = self.engine.now()
@@ -305,9 +299,7 @@ class Acquire:
         late = self.wait > 0 and (again or now - self.began >= NEGLIGIBLE)
         # A whole number of seconds leaves a fraction too, once earlier keys have used a part of it.
         fractional = self.wait % 1 != 0 or whole_seconds - left >= NEGLIGIBLE
-        # Milliseconds need version 2 only on the leader. Without it, the wait is rounded up instead of refused.
-        precise = (late or fractional) and session.peer.version2
-        if not extended and not precise:
+        if not (extended or late or fractional):
             return wire.encode_acquire(owner, key, wait=whole_seconds, lease=lease), whole_seconds
 
         queued_ms = int((now - self.began) * 1000) if late else 0

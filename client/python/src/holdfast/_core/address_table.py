@@ -1,10 +1,9 @@
 """What each address has presented, for the identity checks and for explaining why there is no leader."""
 
-import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from ..errors import Error, Refused, Unavailable, Unsupported, WrongCluster
+from ..errors import Error, Refused, Unavailable, WrongCluster
 from .discovery import Finder, Target
 from .session import Identity, Rejected, Unreachable, WrongPort
 
@@ -13,8 +12,7 @@ from .session import Identity, Rejected, Unreachable, WrongPort
 class Referral:
     """What the latest redirect to a name implies."""
 
-    cluster: Identity = Identity()  # of the node that redirected
-    allow_v1: bool = False  # that cluster may have members with only version 1
+    cluster: Identity | None = None  # of the node that redirected
 
 
 @dataclass
@@ -23,14 +21,12 @@ class Record:
     endpoint: bool
     referral: Referral  # shared by all addresses of the name
     member: bool = False  # as in Address
-    v1_until: float = -math.inf  # until then, the address is polled with version 1
     uncontradicted: int = 0  # the latest new cluster ID here that DNS has had its time to contradict
 
     # The rest is about the latest handshake or probe in this search.
     tried: bool = False
     seen: Identity = Identity()  # endpoints only
     error: Error | None = None
-    named: str = ""  # as the leader
 
     def note(self, peer: Identity, error: Error | None) -> None:
         self.tried = True
@@ -73,7 +69,6 @@ class AddressTable:
             record.tried = False
             record.seen = Identity()
             record.error = None
-            record.named = ""
 
     def misconfigured(self, reached_leader: bool) -> bool:
         """Report whether every name has given an answer that another attempt will not change."""
@@ -96,9 +91,8 @@ class AddressTable:
         if any(isinstance(record.error, WrongCluster) for record in failed):
             return WrongCluster(detail)
 
-        # Each node loads its own access rules, so the refusal of one does not speak for the cluster.
+        # Each node has its own access rules and release, so the refusal of one does not speak for the cluster.
         refusals = [record.error for record in failed if isinstance(record.error, Refused)]
-        for error in refusals:
-            if isinstance(error, Unsupported) or self.misconfigured(reached_leader):
-                return type(error)(detail, error.code)
+        if refusals and self.misconfigured(reached_leader):
+            return type(refusals[0])(detail, refusals[0].code)
         return Unavailable(f"no leader reachable: {detail}")

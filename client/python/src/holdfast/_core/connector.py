@@ -60,11 +60,9 @@ class Connector:
 
     def promoted(self, leader: Session) -> None:
         self.finder.end_search(self.scheduler.now())
-        for record in self._addresses:
-            if leader.peer.oldest >= 2:  # any upgrade is over
-                record.referral.allow_v1 = False
-            if record.target == leader.target:
-                record.error = None
+        record = self._addresses.by_target.get(leader.target)
+        if record:
+            record.error = None
         self.replan()
 
     def viewed(self, session: Session, reply: wire.View | wire.Moved) -> None:
@@ -97,7 +95,6 @@ class Connector:
         for record in self._addresses:
             if record.member and not record.target.former:
                 record.referral.cluster = session.peer
-                record.referral.allow_v1 = session.peer.oldest == 1
         self.replan()
 
     def ended(self, session: Session) -> None:
@@ -250,7 +247,6 @@ class Connector:
         if session in self.sessions.open:
             self.finder.follower_view(session.term.node, announced=False, now=self.scheduler.now())
 
-        record.named = session.leader_address
         self._record_redirect(session)
 
     def _record_redirect(self, session: Session) -> None:
@@ -271,18 +267,11 @@ class Connector:
         if self.finder.is_member(session.target) and self.finder.is_member(Target(name)):
             return  # the leader's address remains a member address, for _leave_members
 
-        source = self._addresses.by_target.get(session.target)  # first, because the new name may evict it
         self.finder.leader_named(name, self.scheduler.now())
         self._addresses.sync()
         named = self._addresses.by_target.get(Target(name))
-        if not named or name == session.address:
-            return
-        if session.peer.version2:
+        if named and name != session.address:  # a redirect to itself is no referral
             named.referral.cluster = session.peer
-            named.referral.allow_v1 = session.peer.oldest == 1
-        else:  # the node has no identity, so it passes on what was expected of itself
-            named.referral.cluster = source.referral.cluster if source and not source.endpoint else Identity()
-            named.referral.allow_v1 = not self.config.cluster_name
 
     def _is_new(self, peer: Identity) -> bool:
         return peer.id not in (0, self.sessions.cluster.id)
@@ -290,15 +279,12 @@ class Connector:
     def _replaces(self, peer: Identity) -> bool:
         return self.sessions.cluster.id != 0 and self._is_new(peer)
 
-    def _is_downgrade(self, peer: Identity) -> bool:
-        return not peer.version2 and self.sessions.latest is not None and self.sessions.latest.peer.oldest > 1
-
     def _is_running(self, search: int) -> bool:
         return self.finder.searching and search == self._searches
 
     def _await_endpoints(self, peer: Identity, search: int) -> Steps[None]:
         """Give the other endpoints time to contradict a leader whose identity has not been accepted yet."""
-        if not self._is_new(peer) and not self._is_downgrade(peer):
+        if not self._is_new(peer):
             return
 
         agreement_time = AGREEMENT_TIMEOUT
@@ -317,16 +303,14 @@ class Connector:
             raise session.error
 
         peer = session.peer
-        identified = [record for record in self._addresses if record.seen.id]
-        all_upgraded = bool(identified) and all(record.seen.oldest > 1 for record in identified)
-        if self._is_downgrade(peer) and all_upgraded:
-            raise WrongCluster(f"the node has only protocol version 1, but {identified[0].seen} has no such member")
         if not self._is_new(peer):
             return
 
         for standby in self.sessions.standbys():
             if standby.peer.id != peer.id:  # its address may lead to the new cluster by now
                 standby.drain()
+
+        identified = [record for record in self._addresses if record.seen.id]
         for other in identified:
             if other.seen.id != peer.id:
                 raise WrongCluster(f"the node belongs to {peer}, but {other.target.name} belongs to {other.seen}; "
@@ -348,7 +332,9 @@ class Connector:
         self.sessions.close_all(Unavailable(reason), but=leader)
         for record in self._addresses:
             learned_from_node = not record.endpoint and not record.target.former
-            if learned_from_node and record.referral.cluster.id != leader.peer.id:
+            referrer = record.referral.cluster
+            learned_from_new_cluster = referrer is not None and referrer.id == leader.peer.id
+            if learned_from_node and not learned_from_new_cluster:
                 self.finder.forget(record.target.name)
         self._addresses.sync()
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from logging import DEBUG, ERROR, WARNING
 from typing import Protocol
 
-from ..errors import Cancelled, Closed, Error, Indeterminate, NotHeld, Unavailable, Unsupported
+from ..errors import Cancelled, Closed, Error, Indeterminate, NotHeld, Unavailable
 from . import wire
 from .background_releases import BackgroundReleases
 from .connector import Connector
@@ -23,12 +23,6 @@ CLOSE_TIMEOUT = 2.0
 OUTAGE_WARNING_AFTER = 3.0
 OUTAGE_WARNING_EVERY = 60.0
 MAX_PENDING = 8192  # per session, well below the number at which the server stops reading
-
-
-def require_version2(session: Session, what: str) -> None:
-    if not session.peer.version2:
-        raise Unsupported(f"{what} needs protocol version 2, which {session.address} lacks; upgrade the cluster",
-                          wire.CODE_UNSUPPORTED)
 
 
 @dataclass(slots=True)

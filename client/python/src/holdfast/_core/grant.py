@@ -6,7 +6,7 @@ from functools import partial
 
 from ..errors import Indeterminate, NotHeld, Unavailable
 from . import wire
-from .engine import MAX_ATTEMPT_TIMEOUT, TRANSPORT_TIMEOUT, Engine, require_version2
+from .engine import MAX_ATTEMPT_TIMEOUT, TRANSPORT_TIMEOUT, Engine
 from .scheduler import Steps
 from .session import Session
 
@@ -27,10 +27,9 @@ class Grant:
 
     def keep(self, lease: int, until: float, tolerated_delay: float = 0) -> Steps[float]:
         """Renew the grant, and return the time from which the new lease counts."""
-        def build(session: Session, owner: int) -> bytes:
+        def build(_: Session, owner: int) -> bytes:
             if lease <= wire.MAX_SECONDS_V1:
                 return wire.encode_keep(owner, self.key, self.token, lease)
-            require_version2(session, "a lease over 255 s")
             return wire.encode_keep_ext(owner, self.key, self.token, lease_ms=lease * 1000)
 
         outcome = yield from self.engine.call(build, until, attempt_timeout=attempt_timeout_for(lease),
@@ -43,11 +42,10 @@ class Grant:
         """Release the grant, but keep the key taken until the given time."""
         engine = self.engine
 
-        def build(session: Session, owner: int) -> bytes:
+        def build(_: Session, owner: int) -> bytes:
             delay = hold_until - engine.now()  # each attempt sends what is left of it
             if delay <= 0:
                 return wire.encode_release(owner, self.key, self.token)
-            require_version2(session, "a delayed release")
             return wire.encode_release_after(owner, self.key, self.token, delay_ms=math.ceil(delay * 1000))
 
         engine.task.finishes = True

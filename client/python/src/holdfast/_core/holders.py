@@ -8,7 +8,7 @@ from logging import DEBUG, WARNING
 
 from ..errors import Busy, Unavailable, WrongCluster
 from . import wire
-from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
+from .engine import TRANSPORT_TIMEOUT, Engine
 from .scheduler import Steps
 from .session import Session
 
@@ -37,8 +37,7 @@ class Holders:
 def _page(engine: Engine, key: bytes, known: int, after: int) -> Steps[wire.Page]:
     wait = WATCH_WAIT if known else 0
 
-    def build(session: Session, owner: int) -> bytes:
-        require_version2(session, "listing holders")
+    def build(_: Session, owner: int) -> bytes:
         return wire.encode_holders(owner, key, wait_ms=wait * 1000, holders_version=known, after=after)
 
     until = engine.now() + wait + TRANSPORT_TIMEOUT

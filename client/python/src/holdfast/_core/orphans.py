@@ -136,17 +136,14 @@ class Orphans:
 
         def build(session: Session, owner: int) -> bytes:
             asked.append(session.term)
-            if session.peer.version2:
-                return wire.encode_find(owner, self.key, holder=orphan)
-            return wire.encode_query(owner, self.key)
+            return wire.encode_find(owner, self.key, holder=orphan)
 
         until = engine.now() + max(TRANSPORT_TIMEOUT, self.spec.covering_lease)
         outcome = yield from engine.call(build, until, tolerated_delay=math.inf)
         state = outcome.reply
         assert isinstance(state, wire.State)
 
-        # A version 1 session can only ask for the key's oldest holder, which may be another client.
-        if state.token and state.holder in self.owners:
+        if state.token and state.holder == orphan:
             engine.log(DEBUG, "releasing the orphaned grant of %r with token %d", self.key.decode(), state.token)
             yield from Grant(engine, self.key, state.token, engine.generation).release_eventually()
             return True

@@ -3,7 +3,7 @@
 import math
 import os
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
 from ..errors import Error, Refused, Unavailable, Unsupported
@@ -15,9 +15,11 @@ from .scheduler import Scheduler, Task
 # then avoid the session, and the search for another leader begins.
 MIN_PING_TIMEOUT = 0.1
 MAX_PING_TIMEOUT = 1.0
-LEGACY_PING_TIMEOUT = 0.75  # for a leader too old to identify itself, because its followers would have to be polled
+# This applies instead to a standby session whose node has not led. No call waits for its replies, and an overdue probe
+# causes a new handshake, which would slow down a follower that is busy with an election.
+FOLLOWER_PING_TIMEOUT = 0.75
 
-_MEASURES_ROUND_TRIP = (wire.HelloOK, wire.Welcome, wire.Pong)
+_MEASURES_ROUND_TRIP = (wire.Welcome, wire.Pong)
 
 
 @dataclass
@@ -65,29 +67,24 @@ class WrongPort(Unavailable):
 
 @dataclass(frozen=True)
 class Identity:
-    """What a node presents in its welcome. All zero for a node with only version 1."""
+    """What a node presents in its welcome. It is empty until then."""
 
     name: str = ""
     id: int = 0  # 0 until the node has joined a cluster
-    oldest: int = 0  # the lowest protocol version among the members
-
-    @property
-    def version2(self) -> bool:
-        return self.oldest != 0
 
     def __str__(self) -> str:
         return f"cluster {self.name!r} (ID {self.id:032x})"
 
 
 class Term(NamedTuple):
-    """A node's process, and the latest epoch in which it has led. All zero if it is too old to tell."""
+    """A node's process, and the latest epoch in which it has led. The epoch is 0 if it has not."""
 
     epoch: int = 0
     node: int = 0
 
     def supersedes(self, old: "Term") -> bool:
         """The epoch alone would not do: a node can be elected again while a session with it stays open."""
-        return self.epoch > old.epoch > 0 and self.node != old.node
+        return self.epoch > old.epoch and self.node != old.node
 
 
 @dataclass(slots=True)
@@ -217,7 +214,7 @@ class Session:
         if self.pinged_at is None:
             return math.inf
         if not self.term.epoch:
-            return self.pinged_at + LEGACY_PING_TIMEOUT
+            return self.pinged_at + FOLLOWER_PING_TIMEOUT
         return self.pinged_at + min(MIN_PING_TIMEOUT + 2 * self.round_trip, MAX_PING_TIMEOUT)
 
     def suspect(self) -> None:
@@ -302,7 +299,6 @@ class Session:
     def _receive_view(self, view: wire.View) -> None:
         self.subscribed = True
         self.spread = view.spread_ms / 1000
-        self.peer = replace(self.peer, oldest=view.oldest)
 
         self.leads = view.role == wire.ROLE_LEADER
         if self.leads:

@@ -14,8 +14,7 @@ from .session import Identity, Network, Session
 
 PING_AFTER = 0.25  # how long a session with pending requests may be silent before it is pinged
 IDLE_PING_AFTER = 6.0  # while the calls only wait for keys, and a standby session would announce another leader
-REPLACED_TIMEOUT = 1.25  # for a pong, if another address leads and either node is too old to identify itself
-DEAD_TIMEOUT = 5.0  # for a pong in any case
+DEAD_TIMEOUT = 5.0  # for a pong, without evidence that another node leads
 SUSPECTED_POLL = 0.05  # between the checks of a suspected session
 RECENT_CALL = 1.0  # for which an acquire or a watch is still expected to be answered promptly
 
@@ -153,7 +152,7 @@ class Sessions:
 
         # The node may know of a later term than that of the client's leader.
         leader = self.leader()
-        if leader and isinstance(reply, wire.View) and 0 < leader.term.epoch < reply.epoch:
+        if leader and isinstance(reply, wire.View) and leader.term.epoch < reply.epoch:
             leader.suspect()  # its answer shows whether it was elected again
             self._supervisor.search(urgent=False)  # now, so that the search learns of this view
         self._supervisor.viewed(session, reply)
@@ -220,11 +219,6 @@ class Sessions:
         latest = self.latest or session
         if latest.term.supersedes(session.term):
             return session.overdue_at()
-
-        both_identified = session.term.epoch != 0 and latest.term.epoch != 0
-        other_address_leads = self.leader() is not None and latest.address != session.address
-        if other_address_leads and not both_identified:
-            return pinged_at + REPLACED_TIMEOUT
         return pinged_at + DEAD_TIMEOUT
 
     def _check_health(self, session: Session) -> Steps[None]:

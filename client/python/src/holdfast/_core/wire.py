@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple
 
+VERSION = 2  # of the protocol
 UNLIMITED = 0xFFFFFFFF  # the limit of a shared lock
 MAX_SECONDS_V1 = 255
 ROLE_LEADER = 1
@@ -20,7 +21,7 @@ CODE_BAD_VERSION = 6
 CODE_UNSUPPORTED = 15
 CODE_SESSION_LIMIT = 16
 
-# The opcodes of requests. They are no enum, because reading a member of one is slow in Python 3.11.
+# The opcodes of requests.
 OP_ACQUIRE = b"A"
 OP_ACQUIRE_EXT = b"X"
 OP_KEEP = b"K"
@@ -28,7 +29,6 @@ OP_KEEP_EXT = b"L"
 OP_RELEASE = b"R"
 OP_RELEASE_AFTER = b"D"
 OP_CANCEL = b"C"
-OP_QUERY = b"Q"
 OP_FIND = b"F"
 OP_HOLDERS = b"W"
 OP_PING = b"P"
@@ -198,20 +198,8 @@ class View(Reply):
 
 
 @dataclass(slots=True)
-class HelloOK(Reply):
-    """The session uses version 1."""
-
-    op = "H"
-    version: int
-    owner: int
-
-    def is_valid(self) -> bool:
-        return self.version == 1
-
-
-@dataclass(slots=True)
 class Welcome(Reply):
-    """The session uses version 2."""
+    """The node has accepted the hello, and presents its cluster."""
 
     op = "I"
     owner: int
@@ -272,7 +260,6 @@ _REPLIES = {ord(layout.kind.op): layout for layout in [
     _Layout(struct.Struct(">Q"), Pong),
     _Layout(struct.Struct(">QQQ"), Leader),
     _Layout(struct.Struct(">QQQIBB"), View, max_text=512),
-    _Layout(struct.Struct(">BQ"), HelloOK),
     _Layout(struct.Struct(">Q16sB"), Welcome, max_text=255),
     _Layout(struct.Struct(">Q"), Known),
     _Layout(struct.Struct(">Q"), Moved, max_text=512),
@@ -287,7 +274,6 @@ _REQUESTS = {
     OP_RELEASE: struct.Struct(">cQQ"),
     OP_RELEASE_AFTER: struct.Struct(">cIQQ"),
     OP_CANCEL: struct.Struct(">cQ"),
-    OP_QUERY: struct.Struct(">cQ"),
     OP_FIND: struct.Struct(">cQQ"),
     OP_HOLDERS: struct.Struct(">cIQQQ"),
     OP_PING: struct.Struct(">cQ"),
@@ -303,11 +289,10 @@ ANSWERS: dict[bytes, set[type[Reply]]] = {
     OP_KEEP_EXT: {Kept, NotHeld, Moved, Refused},
     OP_RELEASE: {Released, NotHeld, Moved, Refused},
     OP_RELEASE_AFTER: {Released, NotHeld, Moved, Refused},
-    OP_QUERY: {State, Moved, Refused},
     OP_FIND: {State, Moved, Refused},
     OP_HOLDERS: {Page, Timeout, Busy, Moved, Refused},
     OP_PING: {Pong, Leader, View, Moved},
-    OP_HELLO: {HelloOK, Welcome, Refused},
+    OP_HELLO: {Welcome, Refused},
     OP_SECRET: {Known, Refused},
 }
 
@@ -346,10 +331,6 @@ def encode_cancel(owner: int) -> bytes:
     return _encode(OP_CANCEL, owner)
 
 
-def encode_query(owner: int, key: bytes) -> bytes:
-    return _encode(OP_QUERY, owner, text=key)
-
-
 def encode_find(owner: int, key: bytes, holder: int) -> bytes:
     return _encode(OP_FIND, owner, holder, text=key)
 
@@ -362,8 +343,8 @@ def encode_ping(owner: int) -> bytes:
     return _encode(OP_PING, owner)
 
 
-def encode_hello(owner: int, label: bytes, version: int) -> bytes:
-    return _encode(OP_HELLO, version, owner, text=label)
+def encode_hello(owner: int, label: bytes) -> bytes:
+    return _encode(OP_HELLO, VERSION, owner, text=label)
 
 
 def encode_secret(owner: int, secret: bytes) -> bytes:
@@ -387,7 +368,7 @@ class Decoder:
 
     def feed(self, data: bytes) -> Iterator[Reply]:
         data = self._rest + data
-        if data.startswith(b"HTTP/"):  # never a valid reply, because the version in a HelloOK is 1
+        if data.startswith(b"HTTP/"):  # no reply in this version of the protocol starts with H
             raise HTTPReply("this port speaks HTTP, so it is probably the admin port or the HTTP API: "
                             "use the client port (7420 by default)")
 

@@ -29,7 +29,7 @@ class Session:
     """An open session that the client intends to keep."""
 
     target: Target
-    node: int  # 0 if the node is too old to identify itself
+    node: int  # the process at the other end
     standby: bool = False  # the node does not lead, and will announce the next leader
     pinged: bool = False  # a ping or probe is unanswered
     silent_since: float | None = None  # set while a reply is overdue
@@ -60,7 +60,7 @@ class Address:
 
     def leads_to(self, session: Session) -> bool:
         """Report whether the session is with the node that last answered here."""
-        return session.node == self.node if session.node else session.target == self.target
+        return session.node == self.node
 
     def spared_until(self, sessions: list[Session]) -> float:
         """Return until when a handshake would bring nothing that the open sessions will not.
