@@ -30,8 +30,7 @@ type addr struct {
 	uncontradicted [16]byte          // the latest new cluster ID here that DNS has had its time to contradict
 }
 
-// addrTable has an entry for each address that discovery knows. The connector writes it, and the verifier and the
-// diagnosis draw their conclusions from it.
+// addrTable has an entry for each address that discovery knows. See addrTracker.
 type addrTable map[target]*addr
 
 // sync adds and removes entries to match known.

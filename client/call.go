@@ -109,7 +109,7 @@ func (k *call) onTimer(now time.Duration) {
 		// The renewal is overdue. From here on it counts as a prompt call, which makes the search for a leader urgent.
 		k.toleratesDelay = false
 		c.promptCalls++
-		poke(c.connector.wake)
+		c.tracker.notify()
 	}
 
 	switch {

@@ -4,6 +4,7 @@ import (
 	"container/heap"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client/internal/clock"
 	"github.com/holdfast-lock/holdfast/wire"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // A Client acquires locks from one cluster. It multiplexes all requests over a few connections to the
@@ -38,6 +40,15 @@ type Client struct {
 
 	enclosing []enclosingGrant // from the environment; constant
 
+	// These parts supply the sessions. The pointers are constant, and mu guards the state behind them.
+	tracker   *addrTracker
+	verifier  *verifier
+	diagnosis *diagnosis
+	dialer    *nodeDialer
+	admitter  *admitter
+	connector *connector
+	grower    *grower
+
 	tickets  ticketPool
 	watchers atomic.Int64 // running Watch iterations
 
@@ -45,7 +56,6 @@ type Client struct {
 	// and never across I/O. The reader and the writer take it once per batch. Use lock and unlock instead
 	// of locking it directly.
 	mu            sync.Mutex
-	connector     *connector
 	sessions      sessionList // open sessions, usable or not
 	urgent        callList    // releases, renewals, queries and pings without a session
 	waiting       callList    // acquires without a session
@@ -99,11 +109,37 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 		return c, nil
 	}
 
-	if err := c.connector.awaitLeader(ctx); err != nil {
+	if err := c.awaitLeader(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
+}
+
+// maxOverloadTime is how long Open keeps trying while a node seems to be overloaded.
+const maxOverloadTime = 20 * time.Second
+
+// awaitLeader waits for the leader like Ping, but for longer if DNS is slow or a node is overloaded.
+func (c *Client) awaitLeader(ctx context.Context) error {
+	const maxTotal = 2 * tcp.LookupTimeout // an endpoint, then the leader that it names
+	begin := c.now()
+	for {
+		pingBegan := c.now()
+		err := c.Ping(ctx)
+		misconfigured := errors.Is(err, ErrWrongAddress) || errors.Is(err, ErrTLS) || isWrongCluster(err)
+		if !errors.Is(err, ErrUnavailable) || misconfigured || c.now()-begin > maxTotal {
+			return err
+		}
+
+		c.lock()
+		lookupEndedLate := c.dialer.slowLookupAt > pingBegan+transportTimeout/5 // it used over a fifth of the ping's time
+		slowDNS := c.diagnosis.awaitsLookup() || lookupEndedLate
+		overloaded := c.diagnosis.suggestsOverload() && c.now()-begin < maxOverloadTime
+		c.unlock()
+		if !slowDNS && !overloaded {
+			return err
+		}
+	}
 }
 
 // newClient returns a client that is not connected yet. Its first call starts leader discovery.
@@ -136,7 +172,7 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		generation: 1,
 		enclosing:  parseEnclosing(os.Getenv(envEnclosing)),
 	}
-	c.connector = newConnector(c, names)
+	c.assembleConnector(names)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logEnabled = c.log.Enabled(c.ctx, slog.LevelError)
 
@@ -150,12 +186,25 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 	return c, nil
 }
 
+// assembleConnector creates the connector and the other parts that supply the sessions.
+func (c *Client) assembleConnector(endpoints []string) {
+	c.tracker = newAddrTracker(endpoints, c.logLocked)
+	c.verifier = &verifier{cfg: &c.cfg, addrs: c.tracker.addrs}
+	c.diagnosis = &diagnosis{cfg: &c.cfg, addrs: c.tracker.addrs, redirects: &c.tracker.redirects}
+	c.dialer = &nodeDialer{c: c, tracker: c.tracker, verifier: c.verifier}
+	c.admitter = &admitter{c: c, tracker: c.tracker, verifier: c.verifier, addrTried: make(chan struct{})}
+	c.grower = &grower{c: c, dialer: c.dialer, verifier: c.verifier}
+	c.connector = &connector{
+		c: c, tracker: c.tracker, dialer: c.dialer, admitter: c.admitter, verifier: c.verifier, diagnosis: c.diagnosis,
+	}
+}
+
 // Cluster returns the identity of the cluster to which the client last connected. It is empty before the first
 // connection.
 func (c *Client) Cluster() ClusterInfo {
 	c.lock()
 	defer c.unlock()
-	leader := c.connector.verifier.leader
+	leader := c.verifier.leader
 	if !leader.hasID() {
 		return ClusterInfo{}
 	}
@@ -291,7 +340,7 @@ func (c *Client) pickSession(op wire.Op) *session {
 	}
 
 	if best != nil && best.load >= growLoad && usable < c.cfg.sessions {
-		c.connector.grow(best.addr)
+		c.grower.grow(best.addr)
 	}
 	return best
 }
@@ -307,7 +356,7 @@ func (c *Client) needsLeader() bool {
 func (c *Client) anyUsable() bool { return c.sessions.anyUsable() }
 
 // whyNoLeader returns an error that lists the latest failure of each address. Requires c.mu.
-func (c *Client) whyNoLeader() error { return c.connector.diagnosis.whyNoLeader() }
+func (c *Client) whyNoLeader() error { return c.diagnosis.whyNoLeader() }
 
 // startSession starts a session that carries no calls until it is promoted. Requires c.mu.
 func (c *Client) startSession(nc *nodeConn, now time.Duration) *session {
@@ -325,7 +374,7 @@ func (c *Client) startSession(nc *nodeConn, now time.Duration) *session {
 	go s.readLoop(nc.replies)
 
 	if nc.subscribed && nc.moved == nil { // the handshake ended with a leader's view
-		c.connector.finder.LeaderView(milliseconds(nc.spreadMS))
+		c.tracker.finder.LeaderView(milliseconds(nc.spreadMS))
 	}
 	return s
 }
@@ -339,7 +388,7 @@ func (c *Client) removeSession(s *session) {
 			break
 		}
 	}
-	c.connector.sessionEnded(s, c.now())
+	c.tracker.sessionEnded(s, c.now())
 
 	// A session may have delayed its ping because s would announce the next leader. Check it again.
 	for _, other := range c.sessions {

@@ -94,7 +94,7 @@ func unreachable(err error) bool {
 type diagnosis struct {
 	cfg       *config
 	addrs     addrTable
-	redirects redirectRun // the latest of this search
+	redirects *redirectRun // the latest of this search
 }
 
 // misconfiguration returns the kind and cause of an error if searching on is unlikely to help. Otherwise why is nil.

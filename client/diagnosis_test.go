@@ -218,7 +218,7 @@ func TestOneRedirectToItselfIsNoWrongAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Close()
-	d := &c.connector.diagnosis
+	d := c.diagnosis
 	for _, a := range d.addrs {
 		a.err = &movedError{leader: "127.0.0.1:1"}
 	}

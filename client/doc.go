@@ -119,7 +119,8 @@ package client
 //   - call.append chooses between the version 1 and version 2 frames.
 //   - session.finish decides whether a request was sent, from the byte count that Write returned.
 //   - discovery.Finder decides when to dial and probe, verifier which nodes to accept, and diagnosis when to give
-//     up. The connector does their I/O.
+//     up. The connector runs their search: the nodeDialer makes the connections, the admitter turns those into
+//     sessions, and the addrTracker records the results.
 //   - session.promote and session.demote decide which session carries calls.
 //   - session.dispatch matches replies. A reply that does not fit its request ends the session.
 //   - Ticket.collect checks a grant against the deadline, the context, the lease and Close. An acquire whose

@@ -152,7 +152,7 @@ func TestNoFormerAddressesWithoutAClusterID(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := openByName(newNetwork(t))
 		c.lock()
-		c.connector.verifier.cluster = identity{} // as if no leader had been found yet
+		c.verifier.cluster = identity{} // as if no leader had been found yet
 		c.unlock()
 		wantErr(t, c.reconnectWith(nxdomain), ErrUnavailable)
 	})
@@ -174,8 +174,8 @@ func TestClientLeavesFormerAddressWhenTheNameMoves(t *testing.T) {
 				w := newNetwork(t)
 				c := openByName(w)
 				c.lock()
-				c.connector.finder.LeaderView(0) // turns the refills on
-				c.connector.recordMembers(c.sessions[0], strings.Join(former.members, " "))
+				c.tracker.finder.LeaderView(0) // turns the refills on
+				c.sessions[0].receiveMembers(strings.Join(former.members, " "))
 				c.unlock()
 
 				w.run("10.0.0.1:7420", former.reply)

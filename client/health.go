@@ -74,7 +74,7 @@ func (s *session) closeAfter() (time.Duration, error) {
 // silence, because the pings of a whole fleet would take the nodes' CPU. See the rules idle-waiter and patient-renewal
 // in wire/PROTOCOL.md. Requires c.mu.
 func (s *session) allowedSilence() time.Duration {
-	spread := s.c.connector.finder.Spread()
+	spread := s.c.tracker.finder.Spread()
 	onlyWaiting := s.load == s.acquires+s.watches
 	fleetCanWait := spread > 0 && s.c.promptCalls == 0
 	expectsReply := s.waitAddedSinceRead || (!onlyWaiting && !fleetCanWait)

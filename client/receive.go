@@ -94,7 +94,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		case reply.Op == wire.OpMoved:
 			s.moved(string(reply.Text), now)
 		case reply.Op == wire.OpView && reply.Owner == wire.MembersOwner:
-			s.c.connector.recordMembers(s, string(reply.Text))
+			s.receiveMembers(string(reply.Text))
 		case reply.Op == wire.OpView && s.subscribed:
 			s.receiveView(reply, now)
 		}
@@ -113,7 +113,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 	s.drop(k)
 	if !s.answered && reply.Op != wire.OpMoved {
 		s.answered = true
-		c.connector.served(s.addr)
+		c.tracker.served(s.addr)
 	}
 
 	switch reply.Op {
@@ -170,7 +170,7 @@ func (s *session) moved(leader string, now time.Duration) {
 	c := s.c
 	moved := &movedError{leader, s.peer}
 	if !s.draining && !s.standby { // only the first of a burst of redirects lengthens the backoff
-		c.connector.recordFailure(s.addr, moved, now)
+		c.tracker.recordFailure(s.addr, moved, now)
 	}
 
 	// Compare the nodes too, because the address of a load balancer leads to several.
@@ -180,7 +180,7 @@ func (s *session) moved(leader string, now time.Duration) {
 		}
 	}
 
-	c.connector.recordRedirect(moved, s.addr, now)
+	c.tracker.recordRedirect(moved, s.addr, now)
 	if c.unassigned() > 0 {
 		c.assignCalls(now)
 	}

@@ -70,7 +70,7 @@ func (l *Lock) startRenewal(now time.Duration) {
 	// In a fleet, the renewal spends up to a third of the remaining lease on waiting for a slow leader or for the
 	// announcement of the next one, because pings and probes from every holder would delay both. This is the rule
 	// patient-renewal in wire/PROTOCOL.md.
-	spread := c.connector.finder.Spread()
+	spread := c.tracker.finder.Spread()
 	k.toleratesDelay = spread > 0 && c.sessions.hasStandby()
 	if k.toleratesDelay {
 		l.overdueAt = max(l.overdueAt, now+min(2*spread, (l.validUntil-now)/3))

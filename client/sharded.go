@@ -100,7 +100,7 @@ func (s *Sharded) ping(ctx context.Context) error {
 	answers := make(chan error, len(s.names))
 	for name, c := range s.clients {
 		go func() {
-			err := c.connector.awaitLeader(ctx)
+			err := c.awaitLeader(ctx)
 			if err != nil {
 				err = fmt.Errorf("cluster %s: %w", name, err)
 			}

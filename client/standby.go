@@ -22,9 +22,9 @@ func (s *session) receiveView(view *wire.Reply, now time.Duration) {
 		return
 	}
 
-	c.connector.recordAttempt(s.addr, s.peer)
+	c.admitter.recordAttempt(s.addr, s.peer)
 	if view.Role == wire.RoleLeader {
-		c.connector.finder.LeaderView(milliseconds(view.SpreadMS))
+		c.tracker.finder.LeaderView(milliseconds(view.SpreadMS))
 		s.receiveLeadership(view.Epoch, now)
 		return
 	}
@@ -44,6 +44,13 @@ func (s *session) receiveView(view *wire.Reply, now time.Duration) {
 	c.connector.followerView(s, moved, announced, now)
 }
 
+// receiveMembers handles a leader's list of voters, which counts only from the admitted cluster. Requires c.mu.
+func (s *session) receiveMembers(list string) {
+	if s.peer.id == s.c.verifier.cluster.id {
+		s.c.tracker.recordMembers(s.addr, s.peer, list)
+	}
+}
+
 // receiveLeadership handles the news that the session's node leads. Requires c.mu.
 func (s *session) receiveLeadership(epoch uint64, now time.Duration) {
 	c := s.c
@@ -52,11 +59,11 @@ func (s *session) receiveLeadership(epoch uint64, now time.Duration) {
 	hasLaterLeader := func(other *session) bool { return other.usable() && other.term.supersedes(s.term) }
 	switch {
 	case !s.standby: // it already carries calls
-	case c.connector.verifier.isNew(s.peer): // only discovery compares a new identity with the endpoints
+	case c.verifier.isNew(s.peer): // only discovery compares a new identity with the endpoints
 		s.drain(now)
 	case slices.ContainsFunc(c.sessions, hasLaterLeader): // the news is stale
 	default:
-		c.connector.verifier.leader = s.peer
+		c.verifier.leader = s.peer
 		s.promote(now)
 	}
 }

@@ -21,7 +21,7 @@ import (
 // unservedSession returns a session with a leader that has no reader, writer or scheduler.
 func unservedSession(conn net.Conn) *session {
 	c := &Client{now: func() time.Duration { return time.Hour }}
-	c.connector = newConnector(c, nil)
+	c.assembleConnector(nil)
 	s := &session{c: c, raw: conn, term: term{1, 1}, pending: map[uint64]*call{}}
 	c.sessions = sessionList{s}
 	return s

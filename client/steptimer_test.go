@@ -65,7 +65,7 @@ func TestStepTimerLimitsConnecting(t *testing.T) {
 				c.cfg.dial = hang
 			}
 			began := time.Now()
-			if _, err = c.connector.handshake(t.Context(), target{Name: "127.0.0.1:1"}); !isTimeout(err) || time.Since(began) != defaultDialTimeout {
+			if _, err = c.dialer.handshake(t.Context(), target{Name: "127.0.0.1:1"}); !isTimeout(err) || time.Since(began) != defaultDialTimeout {
 				t.Errorf("got %v after %v", err, time.Since(began))
 			}
 		})
@@ -81,7 +81,7 @@ func timeHandshake(t *testing.T, opts ...Option) (time.Duration, error) {
 	defer c.Close()
 
 	began := time.Now()
-	nc, err := c.connector.handshake(t.Context(), target{Name: "127.0.0.1:1"})
+	nc, err := c.dialer.handshake(t.Context(), target{Name: "127.0.0.1:1"})
 	if err == nil {
 		reset(nc.raw)
 	}

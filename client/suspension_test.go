@@ -186,7 +186,7 @@ func TestAllConnectionsToADeadLeader(t *testing.T) {
 		cl, _ := w.open()
 		for range 3 {
 			cl.mu.Lock()
-			cl.connector.grow(target{Name: "a:1"})
+			cl.grower.grow(target{Name: "a:1"})
 			cl.unlock()
 			w.leader("a:1")
 			synctest.Wait()

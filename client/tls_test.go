@@ -120,7 +120,7 @@ func TestTLSVerifiesNameNotAddress(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			leader, err := cl.connector.handshake(t.Context(), target{Name: name + ":7420"})
+			leader, err := cl.dialer.handshake(t.Context(), target{Name: name + ":7420"})
 			if err == nil {
 				_ = leader.conn.Close()
 			}
