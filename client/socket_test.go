@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/internal/script"
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 func TestOverTCP(t *testing.T) {
