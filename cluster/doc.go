@@ -29,7 +29,6 @@
 //	node.go              Node: assembly, start and proposals
 //	node_divergence.go   the stop of a follower whose lock table differs
 //	node_membership.go   an operator's changes to the members and the leader
-//	node_pause.go        whether the members can store a pause
 //	node_relay.go        requests that one node forwards to another
 //	node_restore.go      the restore of a backup; missinggrants.go makes it idempotent
 //	node_shutdown.go     the order of the stop
@@ -122,18 +121,6 @@
 //
 // A node that is in no configuration finds the leader by probing and repeats a join request. Package
 // internal/membership has the leader's rules for joins, removals and new addresses.
-//
-// # Protocol versions
-//
-// Extended operations (see package fsm) stop a node of release 0.1, so a leader writes the first one
-// only when every member, voter or not, has reported protocol version 2: see [Node.CheckExtendedOps].
-// The reports are not saved (see internal/peers), so a restarted node probes once a second until it has heard from
-// every member.
-//
-// Once the table has applied an extended operation, reports no longer restrict the leader, and it neither
-// adds nor promotes a server of an older release.
-//
-// A pause needs version 3 in the same way ([Node.CheckPause]), but only while it lasts: see replica.PauseSweeper.
 //
 // # Leadership
 //

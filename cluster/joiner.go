@@ -106,13 +106,13 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 	}
 }
 
-// needsFrequentProbes reports whether a member that has a leader should probe at every check. It does while a member's
-// protocol version is unknown, while a voter is silent, because that voter may return as part of another cluster, and
-// while a peer belongs to another cluster, so that the status soon shows the operator's repair.
+// needsFrequentProbes reports whether a member that has a leader should probe at every check. It does while a voter is
+// silent, because that voter may return as part of another cluster, and while a peer belongs to another cluster, so that
+// the status soon shows the operator's repair.
 func (j *joiner) needsFrequentProbes() bool {
 	n := j.n
 	voterIsSilent := slices.ContainsFunc(n.monitor.Links(), func(l failover.Link) bool { return !l.Works() })
-	return n.protocols.AwaitsReport() || voterIsSilent || len(n.others.foreignPeers()) > 0
+	return voterIsSilent || len(n.others.foreignPeers()) > 0
 }
 
 func (j *joiner) setWaiting(why string) {

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -72,7 +71,7 @@ type Node struct {
 	shutdown  *gracefulShutdown
 	discovery *discovery
 	prober    *peers.Prober
-	protocols *peers.Protocols
+	httpAddrs *peers.HTTPAddrs
 	monitor   *peerMonitor
 	health    *healthMeter
 	lead      *leadership
@@ -110,7 +109,6 @@ type options struct {
 	trans   func(*transport.Transport) raft.Transport // wraps outbound RPCs
 	handler func(transport.Handler) transport.Handler // wraps the handler of peer requests
 
-	protocol uint8 // reported to peers instead of the real version, unless 0
 }
 
 // Open validates the configuration, opens or creates the data directory, and listens on the peer port. The
@@ -178,8 +176,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	report := peers.Report{Version: cmp.Or(opt.protocol, peers.ProtocolPause), HTTPAddr: cfg.AdvertiseHTTPAddr}
-	n.protocols = peers.NewProtocols(n.replica.Self(), report, n.table, n.replica.Servers)
+	n.httpAddrs = peers.NewHTTPAddrs(n.replica.Self(), cfg.AdvertiseHTTPAddr, n.replica.Servers)
 
 	if ln == nil {
 		ln, err = net.Listen("tcp", cfg.PeerAddr)
@@ -222,7 +219,7 @@ func (n *Node) openTransport(ln net.Listener) {
 
 	n.stream = transport.NewStream(transport.Config{
 		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr, Namespace: n.cfg.PeerNamespace,
-		Protocol: n.protocols.Of(n.id.Self.ID()).Version, HTTPAddr: n.cfg.AdvertiseHTTPAddr, Peers: n.cfg.peerAddrs(),
+		HTTPAddr: n.cfg.AdvertiseHTTPAddr, Peers: n.cfg.peerAddrs(),
 		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
 		Handler: handler, Ping: peerHandler{n}.Ping, Logger: n.log,
 	})
@@ -293,7 +290,7 @@ func (n *Node) watchTokens(ctx context.Context) {
 func (n *Node) newChanger(ctx context.Context) *membership.Changer {
 	return membership.NewChanger(ctx, membership.Config{
 		Self: n.id.Self, Listed: n.cfg.peerAddrs(), JoinTimeout: n.cfg.JoinTimeout, HeartbeatTimeout: n.cfg.HeartbeatTimeout,
-		Replica: &n.replica, Prober: n.prober, Protocols: n.protocols, Stream: n.stream, Dialer: n.dialer,
+		Replica: &n.replica, Prober: n.prober, Stream: n.stream, Dialer: n.dialer,
 		EverMembers: n.members, Log: n.log, Warnings: &n.warnings,
 	})
 }
@@ -333,7 +330,6 @@ func (n *Node) Start(f FrontEnd) error {
 	n.spawn(func() { n.watchdog.Run(n.ctx) })
 	n.spawn(n.replica.Files().Run)
 	n.spawn(func() { replica.NewCompactor(&n.replica).Run(n.ctx, n.cfg.compactionInterval()) })
-	n.spawn(func() { n.replica.PauseSweeper().Run(n.ctx) })
 	n.spawn(func() { n.elections.Run(n.ctx) })
 	n.spawn(func() { n.crashes.Run(n.ctx) })
 	n.spawn(n.monitor.run)

@@ -68,8 +68,7 @@ func (req *restoreRequest) applyTo(t *fsm.Takeover) {
 // Restore restores the locks of a backup, each with its full lease or delay. Keys that are currently
 // held stay with their holders, and all later tokens exceed the backup's. The restore is atomic and
 // idempotent: after fsm.ErrUnknown, which means that it is not known whether it took effect, call it again.
-// Clients are interrupted briefly, as in a leader change. A backup that needs extended operations is refused
-// unless [Node.CheckExtendedOps] allows them.
+// Clients are interrupted briefly, as in a leader change.
 //
 // Restore calls prepare, unless it is nil, once nothing can refuse the backup any more, and before the first change.
 // An error of prepare ends the restore.
@@ -90,11 +89,6 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table,
 	grants, err := grantsByToken(table)
 	if err != nil {
 		return res, err
-	}
-	if slices.ContainsFunc(grants, needsExtendedOp) {
-		if err := n.CheckExtendedOps(); err != nil {
-			return res, fmt.Errorf("%w: the backup has locks that need protocol version 2, but %w", ErrRefused, err)
-		}
 	}
 
 	if prepare != nil {
@@ -175,11 +169,6 @@ func stageEntry(epoch uint64, stamp time.Duration, grants []fsm.Grant) fsm.Entry
 		entry.Ops = append(entry.Ops, stageOp(g))
 	}
 	return entry
-}
-
-func needsExtendedOp(g fsm.Grant) bool {
-	op := stageOp(g)
-	return op.Extended()
 }
 
 // grantsByToken returns the table's grants in the order in which they were made. They can keep their

@@ -113,12 +113,8 @@ func (h peerHandler) Forward(ctx context.Context, from serverid.Name, request js
 	return transport.ForwardResponse{Answer: (*handler)(ctx, from.Node, request)}
 }
 
-func (h peerHandler) Reported(peer serverid.Name, protocol uint8) {
-	h.n.protocols.Record(peer.ID(), protocol)
-}
-
 func (h peerHandler) Advertised(peer serverid.Name, addr string) {
-	h.n.protocols.RecordHTTPAddr(peer.ID(), addr)
+	h.n.httpAddrs.Record(peer.ID(), addr)
 }
 
 // Hosts returns a node's hosts in the peer list and the latest configuration, and those in the configurations

@@ -145,7 +145,7 @@ func TestRemovedNodeStaysOutWithAnEmptyDisk(t *testing.T) {
 	}
 }
 
-// forgetfulPeer omits the former members from its answers to probes while hide is set, as release 0.17 always does.
+// forgetfulPeer omits the former members from its answers to probes while hide is set.
 type forgetfulPeer struct {
 	transport.Handler
 	hide *atomic.Bool

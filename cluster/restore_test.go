@@ -177,7 +177,7 @@ func TestRestoreAndRecoverExtendedGrants(t *testing.T) {
 		tn.start()
 		check("the recovery")
 		if !tn.n.table.Extended() {
-			t.Error("the recovered cluster would admit an older release")
+			t.Error("the recovered table is not extended")
 		}
 	})
 }
@@ -200,7 +200,6 @@ func TestRestoreAgainAtNextLeader(t *testing.T) {
 		table := savedWith(t, extendedOps...)
 		restore := func(want Restoration) {
 			t.Helper()
-			eventually(t, "all members have reported", func() bool { return c.leader().n.CheckExtendedOps() == nil })
 			if res, err := c.leader().n.Restore(t.Context(), backup.Manifest{Cluster: "test"}, table, nil); err != nil || res != want {
 				t.Fatalf("%+v, %v; want %+v", res, err, want)
 			}
@@ -220,3 +219,5 @@ func TestRestoreAgainAtNextLeader(t *testing.T) {
 		}
 	})
 }
+
+func noPause(Recovered) time.Duration { return 0 }

@@ -125,7 +125,7 @@ func (n *Node) Status() Status {
 			takeover := n.currentTakeover(r, name.Node)
 			s.LeaderClientAddr = takeover.ClientAddr
 			s.LeaderAdminAddr = takeover.AdminAddr
-			s.LeaderHTTPAddr = n.protocols.Of(id).HTTPAddr
+			s.LeaderHTTPAddr = n.httpAddrs.Of(id)
 		}
 	}
 
@@ -317,24 +317,4 @@ func (n *Node) ClusterIdentity() (name string, id [16]byte) {
 		return n.cfg.ClusterName, id
 	}
 	return n.cfg.ClusterName, n.replica.ClusterID()
-}
-
-// OldestProtocol returns 1 if a member is known to run a release without protocol version 2, and otherwise 2.
-func (n *Node) OldestProtocol() uint8 {
-	if n.protocols.MemberWith(peers.ProtocolBasic) != "" {
-		return peers.ProtocolBasic
-	}
-	return peers.ProtocolExtended
-}
-
-// CheckExtendedOps returns nil if extended operations may be written to the log: the table has already applied
-// one, or every member has reported that it supports them. Otherwise the error names a member and the remedy.
-func (n *Node) CheckExtendedOps() error {
-	if node := n.protocols.MemberWith(peers.ProtocolBasic); node != "" {
-		return fmt.Errorf("member %s runs an older release: upgrade it, or run 'holdfast member remove %s'", node, node)
-	}
-	if node := n.protocols.MemberWith(peers.ProtocolUnknown); node != "" {
-		return fmt.Errorf("member %s is unreachable and may run an older release: start it, or run 'holdfast member remove %s'", node, node)
-	}
-	return nil
 }

@@ -153,9 +153,7 @@
 // counter, a deadline is inconsistent with its lease, or the holders of a key conflict.
 //
 // The base version is 3 once an extended operation has been executed. Until then it is 2 if any grant has an
-// identity, and 1 otherwise. Identities have their own snapshot version and operation kinds so that a
-// release without identity support stops instead of ignoring ownership, while a cluster that never used
-// them can still be downgraded.
+// identity, and 1 otherwise.
 //
 // The golden files in testdata pin both formats. Neither decoder allocates more than a small multiple
 // of its input, and both are fuzzed:

@@ -29,7 +29,7 @@ func validatePause(d time.Duration) error {
 func (t *Table) pause(d time.Duration) Outcome {
 	t.state.pauseEnd = t.state.clock + d
 	if d == 0 {
-		t.endPause()
+		t.state.pauseEnd = 0
 	}
 	return Outcome{Code: Paused, Deadline: t.state.pauseEnd}
 }
@@ -39,13 +39,8 @@ func (t *Table) advanceClock(stamp time.Duration) {
 	s := &t.state
 	s.clock = max(s.clock, stamp)
 	if s.paused() && s.clock >= s.pauseEnd {
-		t.endPause()
+		t.state.pauseEnd = 0
 	}
-}
-
-func (t *Table) endPause() {
-	t.state.pauseEnd = 0
-	t.resumedAt = t.state.applied
 }
 
 func (s *state) paused() bool { return s.pauseEnd != 0 }
@@ -68,14 +63,6 @@ func (t *Table) PauseLeft() time.Duration {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.state.pauseLeft()
-}
-
-// ResumedAt returns the index of the latest entry that this table has applied to end a pause, or 0. It is not
-// replicated. A release that knows no pause can read a snapshot from that index on, until the next pause.
-func (t *Table) ResumedAt() uint64 {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.resumedAt
 }
 
 // PauseLeft is Table.PauseLeft for the view.

@@ -32,11 +32,11 @@ func TestPauseLastsUntilItsDeadline(t *testing.T) {
 	}
 	for name, table := range map[string]*Table{"applied": table, "restored": restored, "refounded": table.Refound()} {
 		applyAfter(t, table, time.Minute-time.Nanosecond, Op{Kind: KindTick})
-		if left := table.PauseLeft(); left != time.Millisecond || table.ResumedAt() != 0 {
+		if left := table.PauseLeft(); left != time.Millisecond {
 			t.Errorf("%s: %v left just before the deadline", name, left)
 		}
 		applyAfter(t, table, time.Nanosecond, Op{Kind: KindTick})
-		if table.PauseEnd() != 0 || table.ResumedAt() != table.AppliedIndex() {
+		if table.PauseEnd() != 0 {
 			t.Errorf("%s: at the deadline, the pause ends at %v", name, table.PauseEnd())
 		}
 	}

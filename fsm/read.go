@@ -16,8 +16,7 @@ func (t *Table) Lookup(key string) (Grant, bool) {
 	return found(t.findOldest(key))
 }
 
-// Extended reports whether an extended operation (see Op.Extended) has ever been executed. From then on
-// the cluster cannot be downgraded to a release without them.
+// Extended reports whether an extended operation (see Op.Extended) has ever been executed.
 func (t *Table) Extended() bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

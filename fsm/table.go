@@ -37,7 +37,6 @@ type Table struct {
 
 	staged     []grantRecord // awaiting the next Takeover; never part of a snapshot
 	hasGranted bool          // this cluster has granted a lock, or may have
-	resumedAt  uint64        // see ResumedAt
 }
 
 // state is the part of a Table that a snapshot captures.

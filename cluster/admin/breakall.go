@@ -154,7 +154,7 @@ func (h *handler) breakSliceGracefully(ctx context.Context, m *adminapi.Matched,
 	// Broken grants stay in the table. Skip them, or every request would spend its time on the same ones.
 	var skipped int
 	var deadline time.Duration
-	broken, last, err := h.breakGracefully(ctx, s.slice(m, func(g fsm.Grant) bool {
+	broken, last, err := h.cfg.Clients.BreakGracefully(ctx, s.slice(m, func(g fsm.Grant) bool {
 		if g.Released {
 			skipped++
 			deadline = max(deadline, g.Deadline)

@@ -2,12 +2,9 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"iter"
 	"slices"
 
-	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
@@ -36,18 +33,9 @@ func withFreeIn(c adminapi.Changed, ms int64) adminapi.Changed {
 
 // breakOneGracefully is the graceful form of Clients.Break.
 func (h *handler) breakOneGracefully(ctx context.Context, key string, token uint64, by string) (fsm.Grant, error) {
-	n, g, err := h.breakGracefully(ctx, slices.Values([]fsm.Grant{{Key: key, Token: token}}), by)
+	n, g, err := h.cfg.Clients.BreakGracefully(ctx, slices.Values([]fsm.Grant{{Key: key, Token: token}}), by)
 	if err == nil && n == 0 {
 		err = errGrantGone
 	}
 	return g, err
-}
-
-// breakGracefully returns the number of grants that it broke, and the one that ends last.
-func (h *handler) breakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant], by string) (n int, last fsm.Grant, err error) {
-	n, last, err = h.cfg.Clients.BreakGracefully(ctx, grants, by)
-	if errors.Is(err, errors.ErrUnsupported) {
-		err = fmt.Errorf("%w: break gracefully: %w", cluster.ErrRefused, err)
-	}
-	return n, last, err
 }

@@ -27,7 +27,6 @@ import (
 type fakeNode struct {
 	status      cluster.Status
 	ready, live error
-	extended    error // returned by CheckExtendedOps
 	roster      cluster.Roster
 	asked       []string // requested changes, as "add n4 addr"
 	answer      error    // returned for every change
@@ -77,11 +76,9 @@ func (n *fakeNode) change(words ...string) error {
 	return n.answer
 }
 
-func (n *fakeNode) Status() cluster.Status  { return n.status }
-func (n *fakeNode) CheckExtendedOps() error { return n.extended }
-func (n *fakeNode) CheckPause() error       { return nil }
-func (n *fakeNode) Ready() error            { return n.ready }
-func (n *fakeNode) Liveness() error         { return n.live }
+func (n *fakeNode) Status() cluster.Status { return n.status }
+func (n *fakeNode) Ready() error           { return n.ready }
+func (n *fakeNode) Liveness() error        { return n.live }
 
 func (n *fakeNode) History() *history.Recorder { return n.history }
 

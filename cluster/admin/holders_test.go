@@ -2,7 +2,6 @@ package admin
 
 import (
 	"encoding/json"
-	"errors"
 	"html"
 	"net/http"
 	"regexp"
@@ -107,23 +106,17 @@ func TestInvalidCursorIsRejected(t *testing.T) {
 
 func TestStatusReportsProtocol2(t *testing.T) {
 	s := newSite(t)
-	check := func(state, problem string, longest time.Duration) {
+	check := func(state string, longest time.Duration) {
 		t.Helper()
 		var got adminapi.Status
 		if err := json.Unmarshal([]byte(s.get("/v1/status", http.StatusOK)), &got); err != nil {
 			t.Fatal(err)
 		}
-		if got.Protocol2 != state || got.Protocol2Problem != problem || got.LongestLease() != longest {
-			t.Errorf("got %q, %q, %v; want %q, %q, %v", got.Protocol2, got.Protocol2Problem, got.LongestLease(), state, problem, longest)
+		if got.Protocol2 != state || got.LongestLease() != longest {
+			t.Errorf("got %q, %v; want %q, %v", got.Protocol2, got.LongestLease(), state, longest)
 		}
 	}
-	s.node.extended = errors.New("member n2 runs an older release")
-	check(adminapi.Protocol2Unavailable, "member n2 runs an older release", 255*time.Second)
-	if !strings.Contains(s.get("/", http.StatusOK), "unavailable: member n2") {
-		t.Error("the page does not name the member")
-	}
-	s.node.extended = nil
-	check(adminapi.Protocol2Available, "", 255*time.Second)
+	check(adminapi.Protocol2Available, 255*time.Second)
 	s.share("a", 2, "")
-	check(adminapi.Protocol2InUse, "", time.Hour)
+	check(adminapi.Protocol2InUse, time.Hour)
 }

@@ -118,14 +118,3 @@ func TestNodeWithoutALeaderSpeaksOnlyForItself(t *testing.T) {
 		}
 	}
 }
-
-func TestStalePageDoesNotCallFeaturesUnavailable(t *testing.T) {
-	s := newSite(t)
-	s.node.extended = errors.New("member n3 is unreachable and may run an older release")
-	for down, shown := range []bool{true, true, false} {
-		s.follow(down)
-		if strings.Contains(s.get("/", http.StatusOK), `id="features">`) != shown {
-			t.Errorf("with %d members down, the hint is wrongly shown or hidden", down)
-		}
-	}
-}

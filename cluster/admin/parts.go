@@ -29,8 +29,6 @@ type Node interface {
 	Quorum() quorum.Observer
 	History() *history.Recorder // nil if the node keeps none
 	FsyncLatency() cluster.FsyncLatency
-	CheckExtendedOps() error // nil if every member can apply extended operations
-	CheckPause() error       // nil if every member can apply a pause
 
 	// The following methods fail with cluster.ErrNotLeader or cluster.ErrRefused. They are idempotent,
 	// so a call that fails with any other error can be retried.

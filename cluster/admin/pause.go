@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -24,7 +23,7 @@ func (h *handler) pause(ctx context.Context, cmd command) (adminapi.Changed, err
 
 	d := time.Duration(*ms) * time.Millisecond
 	before := h.cfg.Clients.Stats().StoredPauseLeft
-	if err := h.storePause(ctx, d); err != nil {
+	if err := h.cfg.Clients.Pause(ctx, d); err != nil {
 		return adminapi.Changed{}, err
 	}
 
@@ -35,19 +34,6 @@ func (h *handler) pause(ctx context.Context, cmd command) (adminapi.Changed, err
 			cluster.ErrRefused, done.Done, own.NoGrantsUntil.UTC().Format(time.RFC3339Nano))
 	}
 	return done, nil
-}
-
-// storePause replaces the pause, unless a member could not apply that.
-func (h *handler) storePause(ctx context.Context, d time.Duration) error {
-	if h.cfg.Node.Status().Role != cluster.RoleLeader { // only the leader's view of the members counts
-		return cluster.ErrNotLeader
-	}
-	if d > 0 {
-		if err := h.cfg.Node.CheckPause(); err != nil {
-			return err
-		}
-	}
-	return h.cfg.Clients.Pause(ctx, d)
 }
 
 // pauseForBackup pauses grants if the backup's cluster may have made grants that this one has never seen. It returns what
@@ -65,12 +51,7 @@ func (h *handler) pauseForBackup(ctx context.Context, m backup.Manifest) (note s
 		return fmt.Sprintf("; grants stay paused for %s", adminapi.RoundPause(own.StoredPauseLeft)), nil
 	}
 
-	err = h.storePause(ctx, d)
-	switch {
-	case errors.Is(err, cluster.ErrRefused):
-		return "", fmt.Errorf("%w; nothing was restored, because the backup may lack grants that jobs still hold; "+
-			"if there are no such jobs, or all nodes have a late enough no-grants-until, add --no-pause", err)
-	case err != nil:
+	if err := h.cfg.Clients.Pause(ctx, d); err != nil {
 		return "", err
 	}
 

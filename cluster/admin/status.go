@@ -28,7 +28,13 @@ func (h *handler) newStatus() adminapi.Status {
 		Grants:         h.cfg.Locks.Len(), Waiters: clients.Waiters, Sessions: clients.Sessions, Watchers: clients.Watchers,
 	}
 
-	h.addProtocol2(&s)
+	s.LongestLeaseMS = ceilMS(h.cfg.Locks.LongestLease())
+	if s.ClusterID != "" {
+		s.Protocol2 = adminapi.Protocol2Available
+		if h.cfg.Locks.Extended() {
+			s.Protocol2 = adminapi.Protocol2InUse
+		}
+	}
 	if node.Replaying {
 		s.Replaying = true
 		s.LongestLeaseMS = ceilMS(node.LongestLease)
@@ -63,21 +69,4 @@ func (h *handler) newStatus() adminapi.Status {
 		s.Members = append(s.Members, adminapi.Member{Node: m.NodeID, Incarnation: m.Incarnation, PeerAddr: m.PeerAddr, Voter: m.Voter})
 	}
 	return s
-}
-
-func (h *handler) addProtocol2(s *adminapi.Status) {
-	table := h.cfg.Locks
-	s.LongestLeaseMS = ceilMS(table.LongestLease())
-
-	if s.ClusterID == "" { // a node that has not joined knows no members
-		return
-	}
-	if table.Extended() {
-		s.Protocol2 = adminapi.Protocol2InUse
-	} else if err := h.cfg.Node.CheckExtendedOps(); err != nil {
-		s.Protocol2 = adminapi.Protocol2Unavailable
-		s.Protocol2Problem = err.Error()
-	} else {
-		s.Protocol2 = adminapi.Protocol2Available
-	}
 }

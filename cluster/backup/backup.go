@@ -72,8 +72,7 @@ type Manifest struct {
 	// least. Read sets it for an older backup that lacks it.
 	LongestLeaseMS int64 `json:"longest_lease_ms"`
 
-	// PauseLeftMS is what was left of the cluster's pause. The table is saved without it, so that a release that knows
-	// no pause can read the backup.
+	// PauseLeftMS is what was left of the cluster's pause. The table is saved without it.
 	PauseLeftMS int64 `json:"pause_left_ms,omitempty"`
 
 	// Origin lists the cluster's ancestors, for the cluster that the backup is restored into. It is zero in a backup from

@@ -163,7 +163,7 @@ func (q *sequencer) admitHead(k *keyState) bool {
 			q.busyAcquire(w.sess, w.owner, k.key, limitHoldersPerKey)
 		case freed == 0 && q.table.Len()+q.grants >= q.cfg.MaxGrants:
 			q.busyAcquire(w.sess, w.owner, k.key, limitGrants)
-		case q.permits(w.sess, w.owner, &op): // checked again: the members or the quota may have changed while it waited
+		case q.permits(w.sess, w.owner, &op): // checked again: the quota may have changed while it waited
 			q.startGrant(w, &op)
 			if k.n > 0 { // only further waiters need the new count, and Add allocates
 				holders.Add(w.limit)

@@ -3,7 +3,6 @@ package frontend
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"time"
 
@@ -16,8 +15,6 @@ import (
 // BreakGracefully is like BreakAll, but each grant keeps its slot until its lease ends, and cannot be renewed or
 // released meanwhile. It reads only the grants' keys and tokens. A grant that is in a delayed release already counts as
 // broken, and keeps its deadline. last is the broken grant that ends last, as it is afterwards.
-//
-// The error wraps [errors.ErrUnsupported] if a member may be too old for delayed releases.
 func (s *Server) BreakGracefully(
 	ctx context.Context, grants iter.Seq[fsm.Grant], by string,
 ) (broken int, last fsm.Grant, err error) {
@@ -26,12 +23,6 @@ func (s *Server) BreakGracefully(
 
 // addGracefulBreak adds a graceful break to a batch.
 func (q *sequencer) addGracefulBreak(b *breaks, ref grantRef, by string) {
-	err := q.replicated.CheckExtendedOps()
-	if err != nil {
-		b.resolve(fsm.Grant{}, fmt.Errorf("%w: %w", errors.ErrUnsupported, err))
-		return
-	}
-
 	before, _ := q.table.LookupToken(ref.key, ref.token)
 	notify := func(err error) {
 		if q.breakSuccessor((*sequencer).addGracefulBreak, b, ref, by, err) {

@@ -92,15 +92,3 @@ func TestGracefulBreakSparesAGrantInFlight(t *testing.T) {
 		p.next(wire.OpKept, 2)
 	})
 }
-
-func TestGracefulBreakNeedsExtendedOps(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
-		p := b.dial()
-		p.send(acquire(1, "k", 0, 10))
-		token := p.next(wire.OpAcquired, 1).Token
-		b.log.setTooOld(errors.New("n3 is too old"))
-		b.startGracefulBreak(token, 0, errors.ErrUnsupported)
-		p.send(keep(2, "k", token, 10))
-		p.next(wire.OpKept, 2)
-	})
-}

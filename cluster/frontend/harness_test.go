@@ -26,7 +26,6 @@ type memLog struct {
 	mu      sync.Mutex
 	entries []fsm.Entry // every entry proposed, decoded
 	hint    string
-	tooOld  error // the result of CheckExtendedOps
 	resigns []string
 }
 

@@ -107,7 +107,7 @@ func (q *sequencer) forgetRenewals(e *entry) {
 // confirms it, so the leader needs one replicated bit: whether the grant was ever renewed.
 //
 // That bit is the parity of the lease in milliseconds. A gateway acquires with an even lease, and every renewal gets an
-// odd one. It thus survives leader changes and snapshots in the formats that older nodes read.
+// odd one. It thus survives leader changes and snapshots without a field of its own.
 
 // renewedBit is set in the lease, in milliseconds, of an adoptable grant that has been renewed.
 const renewedBit = 1

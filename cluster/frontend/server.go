@@ -35,11 +35,6 @@ type Log interface {
 	VoterClientAddrs() string
 	// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined.
 	ClusterIdentity() (name string, id [16]byte)
-	// OldestProtocol returns the lowest version of the client protocol that a member is known to speak.
-	OldestProtocol() uint8
-	// CheckExtendedOps returns nil if every member can apply extended operations (see fsm.Op.Extended).
-	// Otherwise its error tells the client's operator which member to upgrade.
-	CheckExtendedOps() error
 	// GrantAge returns how long the grant with this token has been held, or a lower bound if exact is false.
 	GrantAge(token uint64) (age time.Duration, exact bool)
 }

@@ -58,9 +58,6 @@ func (c *simChecker) proposed(n *simNode, e *fsm.Entry) {
 	freed, granted := map[string]bool{}, map[uint64]bool{}
 	for i := range e.Ops {
 		op := &e.Ops[i]
-		if op.Extended() && !c.w.odds.upgraded {
-			c.fail("n%d proposed %+v, which a member does not understand", n.id, *op)
-		}
 		switch op.Kind {
 		case fsm.KindRelease, fsm.KindExpire:
 			freed[op.Key] = true

@@ -2,13 +2,11 @@ package frontend
 
 import (
 	"bytes"
-	"errors"
 	"hash/crc32"
 	"log/slog"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // simNode is one process: the real sequencer and lock table on top of the simulated Raft, driven the way
@@ -261,17 +259,6 @@ func (n *simNode) VoterClientAddrs() string { return "" }
 
 // GrantAge implements Log.
 func (n *simNode) GrantAge(uint64) (time.Duration, bool) { return 0, false }
-
-// OldestProtocol implements Log.
-func (n *simNode) OldestProtocol() uint8 { return wire.Version2 }
-
-// CheckExtendedOps implements Log.
-func (n *simNode) CheckExtendedOps() error {
-	if !n.w.odds.upgraded {
-		return errors.New("a member is too old")
-	}
-	return nil
-}
 
 // Resign implements Log as a no-op. It is called from another goroutine, which would make the history
 // nondeterministic, so run detects the step-down itself.

@@ -19,13 +19,6 @@ func (c *simChecker) checkReply(n *simNode, r *wire.Reply) {
 	req.reply = r.Op
 	g := c.findGrant(req.key, max(r.Token, req.token))
 	allowed := n.q.cfg.Access.May(req.sess.identity, secure.Acquire, []byte(req.key))
-	if r.Code == wire.CodeUnsupported {
-		c.w.seen.Unsupported++
-		if c.w.odds.upgraded || req.limit == 1 && req.value == "" && req.delay == 0 && req.lease%time.Second == 0 {
-			c.fail("%c %d is refused as unsupported", req.op, r.Owner)
-		}
-		return
-	}
 	if (req.op == wire.OpAcquire || req.op == wire.OpHolders) && r.Op == wire.OpRefused {
 		c.w.seen.Denied++
 		if allowed {

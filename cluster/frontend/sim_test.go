@@ -83,14 +83,14 @@ type simSeen struct {
 	Terms, Deposed, Stale, Lost                 int // Lost: entries overwritten by a later leader
 	Crashes, Restores, Pauses                   int
 	Guessed, Forbidden, Broken, Denied, Busy    int // Guessed: tokens sent before their grant that matched it
-	Shared, Delayed, Watched, Unsupported       int // Shared: grants beside another holder
+	Shared, Delayed, Watched                    int // Shared: grants beside another holder
 	Requeued                                    int // grants ahead of an earlier arrival, for time already waited
 }
 
 func (s *simSeen) fields() []*int {
 	return []*int{&s.Grants, &s.Releases, &s.Keeps, &s.Expiries, &s.Handoffs, &s.Timeouts, &s.Moved, &s.Unknown,
 		&s.Orphans, &s.Terms, &s.Deposed, &s.Stale, &s.Lost, &s.Crashes, &s.Restores, &s.Pauses,
-		&s.Guessed, &s.Forbidden, &s.Broken, &s.Denied, &s.Busy, &s.Shared, &s.Delayed, &s.Watched, &s.Unsupported, &s.Requeued}
+		&s.Guessed, &s.Forbidden, &s.Broken, &s.Denied, &s.Busy, &s.Shared, &s.Delayed, &s.Watched, &s.Requeued}
 }
 
 func (s *simSeen) add(o *simSeen) {
@@ -181,7 +181,6 @@ type simOdds struct {
 	guess          int      // percentage of requests with a guessed token
 	version2       int      // percentage of requests that use an op of protocol version 2
 	limits         []uint32 // of extended acquires
-	upgraded       bool     // every member understands extended operations
 	keys           int      // number of keys in use
 	burst          int      // the most requests that a client sends at once
 	faults         []func(*simWorld)
@@ -203,7 +202,7 @@ func newSimWorld(seed uint64) *simWorld {
 		faultInterval: time.Duration(pick(150, 500, 1500)) * time.Millisecond, actions: pick(10, 25, 60),
 		actionInterval: time.Duration(pick(5, 40, 150)) * time.Millisecond, tight: pick(0, 0, 1) == 1, small: pick(0, 0, 0, 1) == 1, fastClock: pick(0, 0, 0, 1) == 1,
 	}
-	w.odds.version2, w.odds.upgraded = pick(0, 20, 60, 100), w.chance(90)
+	w.odds.version2 = pick(0, 20, 60, 100)
 	w.odds.limits = [][]uint32{{2}, {1, fsm.Unlimited, fsm.Unlimited}, {1, 2, 3, fsm.Unlimited}, {1}}[w.rnd.IntN(4)]
 	for _, f := range simFaults {
 		if w.rnd.IntN(2) == 0 {

@@ -17,8 +17,7 @@ type storedPause struct {
 func (p *storedPause) left(now time.Duration) time.Duration { return max(p.end-now, 0) }
 
 // Pause replaces the table's pause with one that lasts for d, in whole milliseconds. 0 ends it. No grant follows the
-// new pause in the log. The caller must have checked that every member can apply a pause, unless d is 0. An error that
-// wraps fsm.ErrUnknown means that the pause may have been replaced.
+// new pause in the log. An error that wraps fsm.ErrUnknown means that the pause may have been replaced.
 func (s *Server) Pause(ctx context.Context, d time.Duration) error {
 	// An invalid operation would keep its whole entry from being encoded.
 	if _, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindPause, Delay: d}}}); err != nil {
@@ -49,18 +48,12 @@ func (s *Server) Pause(ctx context.Context, d time.Duration) error {
 // addPause adds a pause operation to the batch. A longer pause takes effect at once, and a shorter one when it is applied.
 func (q *sequencer) addPause(d time.Duration, notify func(error)) {
 	p := &q.storedPause
-	op := fsm.Op{Kind: fsm.KindPause, Delay: d}
-	// With no pause to end, a tick proves that this node still leads, and a member of any release can apply it.
-	if d == 0 && p.unresolved == 0 && q.table.PauseEnd() == 0 {
-		op.Kind = fsm.KindTick
-	}
-
 	p.unresolved++
 	p.end = max(p.end, q.clock.cluster+d)
 	q.updateGrantPause()
 
 	epoch := q.epoch
-	q.add(op, record{notify: func(err error) {
+	q.add(fsm.Op{Kind: fsm.KindPause, Delay: d}, record{notify: func(err error) {
 		if q.leading && q.epoch == epoch {
 			q.pauseResolved()
 		}

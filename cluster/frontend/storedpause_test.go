@@ -52,11 +52,6 @@ func TestGrantsWaitForTheLaterDeadline(t *testing.T) {
 
 func TestUnresolvedPause(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
-		b.storePause(0)
-		if n := b.log.ops(fsm.KindPause); n != 0 {
-			t.Error("ending no pause wrote an entry that stops an older release")
-		}
-
 		// No grant follows a pause in the log, even in the same entry.
 		p := b.dial2()
 		b.log.Set(true, nil)

@@ -11,25 +11,19 @@ import (
 // welcome returns the reply to a version 2 hello.
 func welcome(log Log, owner uint64) *wire.Reply {
 	name, id := log.ClusterIdentity()
-	return &wire.Reply{Op: wire.OpWelcome, Owner: owner, ClusterID: id, Version: log.OldestProtocol(), Text: []byte(name)}
+	return &wire.Reply{Op: wire.OpWelcome, Owner: owner, ClusterID: id, Version: wire.Version2, Text: []byte(name)}
 }
 
 // permits reports whether this cluster can execute op for a client. If not, it refuses the request.
 func (q *sequencer) permits(s *session, owner uint64, op *fsm.Op) bool {
 	switch {
 	case !q.withinLeaseQuota(s, owner, op): // which has refused the request
-	case !op.Extended(): // every member can apply it, and --max-lease is never below its longest lease
-		return true
 	case op.Lease > q.cfg.MaxLease && !q.renewsEarlierLease(op):
 		q.refuse(s, owner, wire.CodeBadLease, fmt.Sprintf("the lease must be 1s to %s, the server's --max-lease", q.cfg.MaxLease))
 	case op.Delay > q.cfg.MaxLease:
 		q.refuse(s, owner, wire.CodeBadDelay, fmt.Sprintf("the delay of a release must be at most %s, the server's --max-lease", q.cfg.MaxLease))
 	default:
-		err := q.replicated.CheckExtendedOps()
-		if err == nil {
-			return true
-		}
-		q.refuse(s, owner, wire.CodeUnsupported, err.Error())
+		return true
 	}
 	return false
 }

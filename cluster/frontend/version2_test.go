@@ -2,7 +2,6 @@ package frontend
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,25 +13,6 @@ import (
 )
 
 func (l *memLog) ClusterIdentity() (string, [16]byte) { return "prod", [16]byte{7} }
-
-func (l *memLog) OldestProtocol() uint8 {
-	if l.CheckExtendedOps() != nil {
-		return wire.Version
-	}
-	return wire.Version2
-}
-
-func (l *memLog) CheckExtendedOps() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.tooOld
-}
-
-func (l *memLog) setTooOld(err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.tooOld = err
-}
 
 // dial2 opens a version 2 session.
 func (b *harness) dial2() *peer {
@@ -249,64 +229,6 @@ func TestEarlyHandoffWaitsForTheQueue(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestExtendedOpsNeedEveryMember(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
-		p := b.dial2()
-		p.send(acquireExt(1, "k", 1, time.Hour), acquireExt(2, "k", 2, time.Hour))
-		token := p.next(wire.OpGranted, 1).Token
-		b.log.setTooOld(errors.New("upgrade n3"))
-		p.send(acquireExt(3, "other", 2, 0), releaseAfter(4, "k", token, time.Second),
-			wire.Request{Op: wire.OpKeepExt, Owner: 5, Token: token, LeaseMS: 256_000, Text: []byte("k")})
-		for owner := range uint64(3) {
-			p.wantRefused(owner+3, wire.CodeUnsupported, "upgrade n3")
-		}
-		p.send(releaseAfter(6, "k", token, 0))
-		p.wantRefused(2, wire.CodeUnsupported, "upgrade n3") // queued before the member changed
-		p.next(wire.OpReleased, 6)
-		if b.table.Extended() {
-			t.Fatal("an extended operation was written")
-		}
-	})
-}
-
-// Only the requests that need a new kind of log entry wait for the last member.
-func TestVersion2RequestsBesideAnOlderMember(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
-		b.log.setTooOld(errors.New("upgrade n3"))
-		p := b.dial()
-		p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: 1})
-		if r := p.next(wire.OpWelcome, 1); r.Version != wire.Version {
-			t.Errorf("the welcome names version %d as the cluster's lowest", r.Version)
-		}
-
-		key := []byte("k")
-		for name, req := range map[string]wire.Request{
-			"milliseconds": {Op: wire.OpAcquireExt, Owner: 2, Limit: 1, LeaseMS: 1500, Text: key},
-			"a value":      {Op: wire.OpAcquireExt, Owner: 2, Limit: 1, LeaseMS: 10_000, Value: []byte("v"), Text: key},
-		} {
-			t.Log("an acquire with", name)
-			p.send(req)
-			p.wantRefused(2, wire.CodeUnsupported, "upgrade n3")
-		}
-
-		p.send(acquireExt(3, "k", 1, 0))
-		first := p.next(wire.OpGranted, 3).Token
-		p.send(wire.Request{Op: wire.OpKeepExt, Owner: 4, Token: first, LeaseMS: 255_000, Text: key})
-		p.next(wire.OpKept, 4)
-		p.send(wire.Request{Op: wire.OpHolders, Owner: 5, Text: key})
-		p.next(wire.OpPage, 5)
-
-		waiter := b.dial2()
-		waiter.send(wire.Request{Op: wire.OpAcquireExt, Owner: 6, Limit: 1, LeaseMS: 200_000, WaitMS: wire.MaxWaitMS, WaitedMS: 5, Text: key})
-		p.send(releaseAfter(7, "k", first, 0))
-		p.next(wire.OpReleased, 7)
-		waiter.next(wire.OpGranted, 6)
-		if b.table.Extended() {
-			t.Error("an extended operation was written")
-		}
-	})
 }
 
 func TestVersion2Bounds(t *testing.T) {

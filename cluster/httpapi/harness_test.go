@@ -43,7 +43,6 @@ type memNode struct {
 
 	mu     sync.Mutex
 	status cluster.Status
-	tooOld error // the result of CheckExtendedOps
 }
 
 func (n *memNode) with(f func()) {
@@ -52,10 +51,9 @@ func (n *memNode) with(f func()) {
 	f()
 }
 
-func (n *memNode) Status() (s cluster.Status)    { n.with(func() { s = n.status }); return s }
-func (n *memNode) CheckExtendedOps() (err error) { n.with(func() { err = n.tooOld }); return err }
-func (n *memNode) LeaderClientAddr() string      { return n.Status().LeaderClientAddr }
-func (n *memNode) Leading() bool                 { return n.Status().Role == cluster.RoleLeader }
+func (n *memNode) Status() (s cluster.Status) { n.with(func() { s = n.status }); return s }
+func (n *memNode) LeaderClientAddr() string   { return n.Status().LeaderClientAddr }
+func (n *memNode) Leading() bool              { return n.Status().Role == cluster.RoleLeader }
 
 // site is a leader's HTTP API and client port on the network of a bubble.
 type site struct {

@@ -211,26 +211,6 @@ func TestShutdownRedirectsWaiters(t *testing.T) {
 	})
 }
 
-func TestPartlyUpgradedCluster(t *testing.T) {
-	t.Parallel()
-	bubble.Run(t, func(t *testing.T) {
-		s := newSite(t)
-		s.node.with(func() { s.node.tooOld = errors.New("member n3 runs an older release") })
-		grant := s.acquire("k")
-		s.do("renew", `{`+grant+`,"lease":"4m15s"}`).want(200)
-		s.do("release", `{`+grant+`,"delay":1}`).fails(unsupported, "n3")
-		s.do("release", `{`+grant+`}`).want(200)
-		for _, field := range []string{`"lease":256`, `"lease":1.5`, `"limit":2`, `"shared":true`, `"value":"v"`} {
-			s.do("acquire", `{"key":"k",`+field+`}`).fails(unsupported, "n3")
-		}
-		s.do("acquire", `{"key":"k","wait":"1h","limit":1,"label":"l"}`).want(200)
-		s.do("holders?key=k", "").want(200, `"total":1`)
-		if s.node.table.Extended() {
-			t.Error("the log has an entry that the older release cannot apply")
-		}
-	})
-}
-
 func TestLongPoll(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {

@@ -32,7 +32,6 @@ var (
 	tooLarge        = failure{http.StatusRequestEntityTooLarge, "too_large"}
 	badContentType  = failure{http.StatusUnsupportedMediaType, "bad_content_type"}
 	busy            = failure{http.StatusTooManyRequests, "busy"}
-	unsupported     = failure{http.StatusNotImplemented, "unsupported"}
 	noLeader        = failure{http.StatusServiceUnavailable, "no_leader"}
 	indeterminate   = failure{http.StatusGatewayTimeout, "indeterminate"}
 )
@@ -157,11 +156,8 @@ func (x *exchange) answer(req *wire.Request, reply *wire.Reply) error {
 }
 
 func refusalKind(code wire.Code) failure {
-	switch code {
-	case wire.CodeForbidden:
+	if code == wire.CodeForbidden {
 		return forbidden
-	case wire.CodeUnsupported:
-		return unsupported
 	}
 	return badRequest
 }

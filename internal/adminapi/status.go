@@ -39,9 +39,8 @@ type Status struct {
 	Sessions int `json:"sessions"` // client connections of this node
 	Watchers int `json:"watchers"` // watch requests waiting at this node
 
-	LongestLeaseMS   int64  `json:"longest_lease_ms,omitempty"`  // of any grant or delayed release so far; 255 s at least
-	Protocol2        string `json:"protocol2,omitempty"`         // one of the Protocol2 constants
-	Protocol2Problem string `json:"protocol2_problem,omitempty"` // why it is unavailable, and the remedy
+	LongestLeaseMS int64  `json:"longest_lease_ms,omitempty"` // of any grant or delayed release so far; 255 s at least
+	Protocol2      string `json:"protocol2,omitempty"`        // one of the Protocol2 constants
 
 	// PauseLeftMS is what is left of the cluster's pause. It does not count the node's --no-grants-until.
 	PauseLeftMS int64 `json:"pause_left_ms,omitempty"`
@@ -73,9 +72,8 @@ const (
 // The values of Status.Protocol2. They describe the features that need log entries of protocol version 2:
 // limits, values, delayed releases and leases that are not whole seconds up to 255.
 const (
-	Protocol2Unavailable = "unavailable" // not every member is known to support them
-	Protocol2Available   = "available"   // but never used, so the cluster can still be downgraded
-	Protocol2InUse       = "in-use"
+	Protocol2Available = "available" // but never used
+	Protocol2InUse     = "in-use"
 )
 
 // LongestLease returns LongestLeaseMS as a Duration.

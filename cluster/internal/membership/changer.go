@@ -39,7 +39,6 @@ type Config struct {
 
 	Replica     *replica.Replica
 	Prober      *peers.Prober
-	Protocols   *peers.Protocols
 	EverMembers *peers.EverMembers
 	Stream      *transport.Stream
 	Dialer      *tcp.Dialer // the one that Stream uses
@@ -142,10 +141,6 @@ func (m *Changer) add(ctx context.Context, server serverid.Name, addr string, co
 	if _, err := m.probeAs(ctx, server, addr); err != nil {
 		return err
 	}
-	// The probe has carried the server's protocol version.
-	if err := m.checkAdmissible(server.ID()); err != nil {
-		return err
-	}
 
 	m.cfg.Log.Info("adding a non-voter", "server", server.String(), "addr", addr)
 	if err := m.configure(ctx, raft.Server{Suffrage: raft.Nonvoter, ID: server.ID(), Address: server.At(addr)}, index); err != nil {
@@ -155,20 +150,6 @@ func (m *Changer) add(ctx context.Context, server serverid.Name, addr string, co
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.pending, server.Node)
-	return nil
-}
-
-// checkAdmissible refuses a server that could not apply the log. The server must have reported.
-func (m *Changer) checkAdmissible(server raft.ServerID) error {
-	if m.cfg.Replica.Table().Extended() && m.cfg.Protocols.Of(server).Version < peers.ProtocolExtended {
-		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data, "+
-			"because features of protocol version 2 have been used: upgrade that node",
-			ErrRefused, serverid.NodeOf(server))
-	}
-	if m.cfg.Replica.NeedsPauseSupport() && m.cfg.Protocols.Of(server).Version < peers.ProtocolPause {
-		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data while grants are paused: "+
-			"upgrade that node, or wait until the pause has ended", ErrRefused, serverid.NodeOf(server))
-	}
 	return nil
 }
 
@@ -200,11 +181,6 @@ func (m *Changer) checkCaughtUp(ctx context.Context, s raft.Server) error {
 
 // promote makes a non-voter a voter. The caller has checked that it has caught up.
 func (m *Changer) promote(ctx context.Context, s raft.Server, index uint64) error {
-	// The first extended operation may have been in flight when the server was added.
-	if err := m.checkAdmissible(s.ID); err != nil {
-		return err
-	}
-
 	m.cfg.Log.Info("promoting a non-voter that has caught up", "server", string(s.ID))
 	if err := m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: s.ID, Address: s.Address}, index); err != nil {
 		return fmt.Errorf("promote %s: %w", s.ID, err)

@@ -4,11 +4,8 @@
 // [Prober] sends single probes. A node with a new data directory answers under its old node ID, so a caller that counts
 // votes must compare the server in the answer. [DialWatch] reports a voter that runs but cannot be dialed.
 //
-// # Protocol versions
-//
-// A probe carries the version in both directions, and every node probes its peers when it starts. Each node
-// therefore learns of an upgrade or downgrade at once, and [Protocols] remembers the report of a peer that has died.
-// Reports are kept in memory only.
+// A probe carries the address of the HTTP API in both directions, and every node probes its peers when it starts. Each
+// node therefore learns of a new address at once. [HTTPAddrs] keeps them in memory.
 //
 // # Origin
 //

@@ -7,7 +7,7 @@
 //	StartRaft, Publish
 //	StopRaft, ReleaseWaiters, Close
 //
-// After Publish, the node runs the loops of [IdentityWriter], [Watchdog], [FileWatch], [Compactor] and [PauseSweeper].
+// After Publish, the node runs the loops of [IdentityWriter], [Watchdog], [FileWatch] and [Compactor].
 //
 // While the disk of a leader that has stepped down hangs, raft still takes the node for the leader, so read the role
 // and the leader from Replica, not from raft.

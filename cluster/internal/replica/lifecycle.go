@@ -64,15 +64,10 @@ func (rp *Replica) Connect(stream *transport.Stream, t *transport.Transport) {
 // OpenStateMachine prepares the lock table for raft. applied runs on raft's FSM goroutine after each batch of entries
 // and each restored snapshot, and configured with each committed configuration in them. Both must be cheap.
 func (rp *Replica) OpenStateMachine(applied func(), configured func(raft.Configuration)) {
-	rp.sweeper = &PauseSweeper{rp: rp, wake: make(chan struct{}, 1)}
-	afterBatch := func() {
-		rp.sweeper.applied()
-		applied()
-	}
 	rp.applier = &Applier{
 		BatchingFSM:  rp.store.TrackFSM(rp.openHistory(&fsm.Adapter{Table: rp.table, Fatal: rp.fatalEntry})),
 		self:         rp.self,
-		applied:      afterBatch,
+		applied:      applied,
 		snapshotAt:   rp.store.SetSnapshotIndex,
 		restored:     rp.noteRestored,
 		configured:   configured,

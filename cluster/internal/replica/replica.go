@@ -50,7 +50,6 @@ type Replica struct {
 
 	// Set by OpenStateMachine.
 	applier *Applier
-	sweeper *PauseSweeper
 	history *history.Recorder // nil if it is turned off
 
 	raft    atomic.Pointer[raft.Raft] // nil before Publish

@@ -44,7 +44,7 @@ func (s *Store) ByteThreshold(snaps []*raft.SnapshotMeta) uint64 {
 // A range that includes the last entry is not a compaction but a conflicting suffix or a log replaced by
 // InstallSnapshot, and is deleted in full.
 func (l *truncatedLog) limitCompaction(lo, hi uint64) (end uint64, ok bool, err error) {
-	if !l.owner.retention.TrimByBytes || l.dropsFirst.Load() {
+	if !l.owner.retention.TrimByBytes {
 		return hi, true, nil
 	}
 

@@ -19,7 +19,6 @@ type truncatedLog struct {
 	owner      *Store
 	snapshot   atomic.Uint64 // last index of the snapshot that the FSM restored or began last
 	unreadable atomic.Uint64 // the entry that getCovered last warned about
-	dropsFirst atomic.Bool   // DropFirstEntry is running
 }
 
 // logPlaceholder is the type of an entry that truncatedLog makes up. Raft would panic rather than apply it.
@@ -130,19 +129,6 @@ func (l *truncatedLog) DeleteRange(lo, hi uint64) error {
 		hi = snapshot
 	}
 	return l.asyncSyncLog.DeleteRange(lo, hi)
-}
-
-// DropFirstEntry deletes the entry with index 1, if the log still has it, whatever the retention. All retained snapshots
-// must cover it, and none may be in progress.
-func (s *Store) DropFirstEntry() error {
-	first, err := s.Log.FirstIndex()
-	if err != nil || first != 1 {
-		return err
-	}
-
-	s.truncated.dropsFirst.Store(true)
-	defer s.truncated.dropsFirst.Store(false)
-	return s.Log.DeleteRange(1, 1) // through the cache, which may have the entry too
 }
 
 // SetSnapshotIndex records the last index of a snapshot that the FSM has restored or begun. The log

@@ -137,7 +137,6 @@ func (s *Stream) dispatch(c net.Conn, h *hello, endHandshake func()) {
 			if err := s.verifyAddr(c, req.Addr); err != nil {
 				return JoinResponse{State: JoinRefused, Reason: err.Error()}
 			}
-			s.cfg.Handler.Reported(h.from, req.Protocol)
 			return s.cfg.Handler.Join(ctx, h.from, req)
 		})
 	case purposeForward:
@@ -152,9 +151,7 @@ func (s *Stream) serveProbe(c net.Conn, from serverid.Name, endHandshake func())
 	defer closeGracefully(c)
 
 	resp := s.cfg.Handler.Probe()
-	resp.Protocol = s.cfg.Protocol
-	resp.Pings = true
-	resp.TakesWaited = true
+	resp.Protocol = protocol
 	resp.Peers = s.cfg.Peers
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	if writeControl(c, resp) != nil {
@@ -169,7 +166,6 @@ func (s *Stream) serveProbe(c net.Conn, from serverid.Name, endHandshake func())
 	if namespacesDiffer(s.cfg.Namespace, req.Namespace) {
 		return // a copy has a member's name, and its HTTP address would replace the member's
 	}
-	s.cfg.Handler.Reported(from, req.Protocol)
 	s.cfg.Handler.Advertised(from, req.HTTPAddr)
 
 	if req.Pings {

@@ -123,7 +123,7 @@ func (s *Stream) dialAndHandshake(ctx context.Context, hostport string, h *hello
 func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 	out := bytes.NewBuffer(h.encode())
 	if h.purpose == purposeProbe {
-		req := probeRequest{Protocol: s.cfg.Protocol, HTTPAddr: s.cfg.HTTPAddr, TakesWaited: true, Pings: h.pings, Namespace: s.cfg.Namespace}
+		req := probeRequest{Protocol: protocol, HTTPAddr: s.cfg.HTTPAddr, Pings: h.pings, Namespace: s.cfg.Namespace}
 		_ = writeControl(out, req)
 	}
 	if _, err := out.WriteTo(c); err != nil {
@@ -172,7 +172,6 @@ func (s *Stream) Probe(ctx context.Context, node, hostport string) (resp ProbeRe
 		return resp, err
 	}
 
-	s.cfg.Handler.Reported(w.server, resp.Protocol)
 	s.cfg.Handler.Advertised(w.server, resp.HTTPAddr)
 	return resp, nil
 }
@@ -211,7 +210,7 @@ func (s *Stream) Join(ctx context.Context, leader serverid.Name, hostport string
 	}
 	defer c.Close()
 
-	req.Protocol = s.cfg.Protocol
+	req.Protocol = protocol
 	if err := writeControl(c, req); err != nil {
 		return resp, err
 	}

@@ -80,8 +80,6 @@ func (h fakeHandler) Forward(_ context.Context, _ serverid.Name, req json.RawMes
 	return ForwardResponse{}
 }
 
-func (fakeHandler) Reported(serverid.Name, uint8) {}
-
 func (fakeHandler) Advertised(serverid.Name, string) {}
 
 func (h fakeHandler) Hosts(node string) (listed, reported []string) {

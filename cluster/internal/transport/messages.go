@@ -22,19 +22,20 @@ type Handler interface {
 	// Hosts returns the hosts for which a node's certificate may be valid: those under which this node
 	// lists it, and those under which authenticated peers do.
 	Hosts(node string) (listed, reported []string)
-	// Reported receives the protocol version of a peer that has sent or answered a probe, or asked to join.
-	Reported(peer serverid.Name, protocol uint8)
 	// Advertised receives the HTTP API address of a peer that has sent or answered a probe; "" if it has none.
 	Advertised(peer serverid.Name, httpAddr string)
 }
 
+// protocol states in probes and join requests that this node can apply extended operations and pauses. A leader of
+// release 0.18 writes neither, and admits no new member to a log that has them, without this statement.
+const protocol = 3
+
 // probeRequest follows the hello of a probe, so that one probe informs both sides.
 type probeRequest struct {
-	Protocol    uint8  `json:"protocol"`
-	HTTPAddr    string `json:"http_addr,omitempty"`
-	TakesWaited bool   `json:"takes_waited,omitempty"` // see ProbeResponse.TakesWaited
-	Pings       bool   `json:"pings,omitempty"`        // pings follow on this connection
-	Namespace   string `json:"namespace,omitempty"`    // see Config.Namespace
+	Protocol  uint8  `json:"protocol"`
+	HTTPAddr  string `json:"http_addr,omitempty"`
+	Pings     bool   `json:"pings,omitempty"`     // pings follow on this connection
+	Namespace string `json:"namespace,omitempty"` // see Config.Namespace
 }
 
 // ProbeResponse describes a node at one instant. It is advisory, never a promise. Releases ignore fields
@@ -59,7 +60,7 @@ type ProbeResponse struct {
 	HTTPAddr   string       `json:"http_addr,omitempty"`
 	Version    string       `json:"version,omitempty"`  // of its program
 	Servers    []ServerInfo `json:"servers,omitempty"`  // its latest configuration
-	Protocol   uint8        `json:"protocol,omitempty"` // see Config.Protocol; set by the Stream
+	Protocol   uint8        `json:"protocol,omitempty"` // see protocol; set by the Stream
 	Crashed    string       `json:"crashed,omitempty"`  // Raft server ID of its leader, if it has seen that process die
 	Slow       bool         `json:"slow,omitempty"`     // it has recently handed over because it was slow
 	Unready    bool         `json:"unready,omitempty"`  // it is not ready, or within its ready delay
@@ -75,11 +76,6 @@ type ProbeResponse struct {
 
 	State         *quorum.State         `json:"state,omitempty"`
 	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown
-
-	// The Stream always sets these, and only release 0.17 reads them. Without Pings it stops pinging this node. Without
-	// TakesWaited it leaves the time already waited out of its redirects to this node.
-	Pings       bool `json:"pings,omitempty"`
-	TakesWaited bool `json:"takes_waited,omitempty"`
 }
 
 // ServerInfo is one server of a Raft configuration.
@@ -103,7 +99,7 @@ type JoinRequest struct {
 	Applied uint64 `json:"applied"`          // its applied index
 	Member  bool   `json:"member,omitempty"` // its data directory has been a member before
 
-	Protocol uint8 `json:"protocol,omitempty"` // see Config.Protocol; set by the Stream
+	Protocol uint8 `json:"protocol,omitempty"` // see protocol; set by the Stream
 }
 
 // JoinState is the leader's answer to a JoinRequest.

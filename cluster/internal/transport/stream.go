@@ -29,7 +29,6 @@ type Config struct {
 	ClusterName string
 	ClusterID   func() serverid.ClusterID // zero while it is unknown
 	Addr        string                    // host:port at which peers dial this node
-	Protocol    uint8                     // the newest client protocol whose log entries this node can apply
 	// Namespace keeps the node from peers that state another one.
 	Namespace string
 	// HTTPAddr is the address of the node's HTTP API, which its probes carry; it may be empty.

@@ -18,7 +18,7 @@ type Member struct{ Node, Incarnation string }
 // Report is what a member tells the others.
 type Report struct {
 	Incarnation string   `json:"incarnation"`
-	Version     string   `json:"version"` // of the program; empty up to release 0.17
+	Version     string   `json:"version"` // of the program
 	Samples     []Sample `json:"samples"`
 }
 

@@ -3,7 +3,6 @@
 package clustertest
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -61,27 +60,18 @@ func checkStoredPause(t *testing.T, dir string, isInSnapshot bool) {
 	c.operate("acquire", "free", "--lease", "1m")
 }
 
-// TestDowngradeAfterAPause gives a release the backup, the directories and the log of a cluster that has been paused.
-func TestDowngradeAfterAPause(t *testing.T) {
+// TestDowngradeDuringAPause gives the last release the backup, the directories and the log of a paused cluster.
+func TestDowngradeDuringAPause(t *testing.T) {
 	t.Parallel()
 	old := lastRelease(t).binary(t)
 	c := Start(t, 3)
-	c.awaitProtocol2()
 	c.operate("acquire", "job", "--lease", "255s")
+	c.operate("pause", "end") // with no pause to end
 	c.operate("pause", "1h")
 	file := filepath.Join(t.TempDir(), "backup.tar")
 	c.operate("snapshot", "save", file)
 	c.runProgram(old, 0, "snapshot", "inspect", file)
 
-	c.operate("pause", "end")
-	for _, n := range c.Nodes {
-		Eventually(t, func() error {
-			if !strings.Contains(n.Log(), "took snapshots without the pause") {
-				return fmt.Errorf("%s still has the pause in its data", n.ID)
-			}
-			return nil
-		})
-	}
 	for i, n := range c.Nodes {
 		n.Stop()
 		n.Program = old
@@ -94,4 +84,5 @@ func TestDowngradeAfterAPause(t *testing.T) {
 	if locks := c.WaitReady().Locks("").Locks; len(locks) != 1 {
 		t.Errorf("the downgraded cluster has %+v", locks)
 	}
+	c.runProgram(old, 73, "acquire", "free", "--lease", "1m")
 }

@@ -53,13 +53,14 @@ func TestRepeatedRestoreBesideRelease(t *testing.T) {
 	sameState(t, c)
 }
 
-// awaitProtocol2 waits until every node knows that all members have version 2.
+// awaitProtocol2 waits until every node allows extended operations. A node of release 0.18 does so only once it has
+// probed all members.
 func (c *Cluster) awaitProtocol2() {
 	c.t.Helper()
 	for _, n := range c.Nodes {
 		Eventually(c.t, func() error {
-			if s := n.status(); s.Protocol2 != adminapi.Protocol2Available {
-				return fmt.Errorf("on %s, protocol 2 is %s: %s", n.ID, s.Protocol2, s.Protocol2Problem)
+			if state := n.status().Protocol2; state != adminapi.Protocol2Available {
+				return fmt.Errorf("on %s, protocol 2 is %s", n.ID, state)
 			}
 			return nil
 		})

@@ -18,14 +18,6 @@ var frontendMutants = []mutant{
 	{"the clock stops during a pause", "cluster/frontend/storedpause.go",
 		" || q.table.PauseEnd() != 0 }", " }",
 		"./cluster/frontend", "TestStoredPauseOutlastsATerm"},
-	// A pause stops the members that have not been upgraded.
-	{"a pause starts beside an older member", "cluster/node_pause.go",
-		"version < peers.ProtocolPause", "version < peers.ProtocolExtended",
-		"./cluster", "TestPauseNeedsEveryMember"},
-	// After a downgrade, a node with a new disk exits.
-	{"an empty node is sent the entries of a pause", "cluster/internal/storage/truncatedlog.go",
-		"first != 1", "first != 0",
-		"./cluster", "TestOlderNodeJoinsOnlyAfterThePause"},
 	// A scheduler skips its job in silence, although no machine runs it.
 	{"a wait times out during a grant pause", "cluster/frontend/requests.go",
 		" || q.grantPause.active()", "",

@@ -71,17 +71,6 @@ var nodeMutants = []mutant{
 		"clear(q.accounts)", "",
 		"./cluster/frontend", "TestGrantOfAnEarlierTermUsesNoQuota"},
 
-	// A node of an older release stops on an entry that it cannot read.
-	{"a member's protocol version is not checked", "cluster/internal/peers/protocols.go",
-		"report.Version = max(version, ProtocolBasic)", "report.Version = max(version, ProtocolExtended)",
-		"./cluster", "TestExtendedOpsNeedEveryMember"},
-	{"a restore ignores older members", "cluster/node_restore.go",
-		"if slices.ContainsFunc(grants, needsExtendedOp) {", "if false {",
-		"./cluster", "TestExtendedOpsNeedEveryMember"},
-	{"an extended cluster admits an older release", "cluster/internal/membership/changer.go",
-		"if m.cfg.Replica.Table().Extended() && m.cfg.Protocols.Of(server).Version < peers.ProtocolExtended {", "if false {",
-		"./cluster", "TestExtendedClusterRefusesOlderRelease"},
-
 	// After a restore, a job that has already run can free its key and run again.
 	{"a restore forgets a delayed release", "cluster/node_restore.go",
 		"Value: g.Value, Released: g.Released}", "Value: g.Value}",

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // Log applies entries to a table in the order proposed, and keeps none. It commits at once, unless a test
@@ -76,12 +75,6 @@ func (*Log) VoterClientAddrs() string { return "" }
 
 // ClusterIdentity names the cluster "test".
 func (*Log) ClusterIdentity() (name string, id [16]byte) { return "test", [16]byte{1} }
-
-// OldestProtocol knows no older member.
-func (*Log) OldestProtocol() uint8 { return wire.Version2 }
-
-// CheckExtendedOps allows them.
-func (*Log) CheckExtendedOps() error { return nil }
 
 // GrantAge knows no ages.
 func (*Log) GrantAge(uint64) (age time.Duration, exact bool) { return 0, false }

@@ -50,8 +50,7 @@ type Config struct {
 	Patience    time.Duration
 	Progress    io.Writer
 	Credentials Credentials
-	// ExclusiveOnly leaves out semaphores, read/write locks and delayed releases, whose use prevents a
-	// downgrade to a release without protocol version 2.
+	// ExclusiveOnly leaves out semaphores, read/write locks and delayed releases.
 	ExclusiveOnly bool
 
 	// CutCmd cuts {node} off from its peers but not from clients, and HealCmd ends that. Both are optional.

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -137,11 +136,6 @@ func TestProductionDrill(t *testing.T) {
 		s.expectCommands("KILL start TERM start KILL start TERM start TERM start TERM start cut heal")
 		if job.Err() != nil || !strings.Contains(rep.others.String(), "held 2 grants before the drill; 1 expired") {
 			s.t.Errorf("job: %v; %v", job.Err(), rep.others)
-		}
-		var status adminapi.Status
-		s.Leader().GetJSON("/v1/status", &status)
-		if status.Protocol2 == adminapi.Protocol2InUse {
-			s.t.Error("the drill has changed the data format")
 		}
 	})
 }

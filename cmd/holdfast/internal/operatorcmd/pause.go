@@ -22,9 +22,8 @@ It is stored in the cluster's data, and time without a leader does not count.
 "holdfast pause end" ends the pause. After a recovery or a restore, first make
 sure that no job still works under a lost grant: see "Pause grants" in the manual.
 
-A pause cannot start while a member runs an older release, or has not answered
-since the leader's process started. The command also fails if the leader's
---no-grants-until pauses grants for longer than you ask.`,
+The command fails if the leader's --no-grants-until pauses grants for longer
+than you ask.`,
 		Example: `  holdfast pause 2h
   holdfast pause end`,
 		Args: cli.ExactArgs("DURATION|end"),

@@ -39,10 +39,7 @@ leader or a recovery has made a second cluster, and 77 if the nodes reject the
 credentials, or belong to another cluster or to several.
 
 LONGEST-LEASE is the longest lease or delayed release granted so far, 255 s at
-least. PROTOCOL-2 says whether --limit, --shared, --value, --at-least and long
-leases are "unavailable" (until every member supports them), "available", or
-"in-use" (after their first use). HTTP is the address of the node's HTTP API for
-locks, if it has one.
+least. HTTP is the address of the node's HTTP API for locks, if it has one.
 
 Warnings name the nodes whose data files are missing or outdated, those at a limit
 on connections, the running peers that a node cannot dial, the files that a node
@@ -116,7 +113,7 @@ func allVotersReady(statuses []adminclient.NodeStatus) bool {
 }
 
 func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
-	t := table.New("ADMIN", "NODE", "ROLE", "LEADER", "TERM", "APPLIED", "GRANTS", "WAITERS", "SESSIONS", "LONGEST-LEASE", "PROTOCOL-2", "HTTP")
+	t := table.New("ADMIN", "NODE", "ROLE", "LEADER", "TERM", "APPLIED", "GRANTS", "WAITERS", "SESSIONS", "LONGEST-LEASE", "HTTP")
 	for _, st := range statuses {
 		if st.Status == nil {
 			node := "-"
@@ -137,7 +134,7 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 			longest = "unknown"
 		}
 		t.Add(st.Address, st.Node, st.Role, st.Leader.Node, st.Term, st.AppliedIndex, grants, st.Waiters, st.Sessions,
-			longest, st.Protocol2, st.HTTPAddr)
+			longest, st.HTTPAddr)
 	}
 	for _, st := range statuses {
 		if st.Error != "" && !(st.Refused && adminclient.OnlyRefusals(statuses)) { // the command's error lists those
@@ -145,9 +142,6 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 		}
 		if st.Status != nil && st.NotReady != "" && st.Role != adminapi.RoleSuperseded { // whose reason is a problem too
 			notes = append(notes, fmt.Sprintf("%s is not ready: %s", escape.Text(st.Node), escape.Text(st.NotReady)))
-		}
-		if st.IsLeader() && st.Protocol2Problem != "" {
-			notes = append(notes, fmt.Sprintf("protocol 2 is unavailable: %s", escape.Text(st.Protocol2Problem)))
 		}
 	}
 	for _, w := range warnings.Of(statuses) {
