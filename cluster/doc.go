@@ -28,11 +28,14 @@
 //	config.go            Config, its defaults and its validation
 //	node.go              Node: assembly, start and proposals
 //	node_divergence.go   the stop of a follower whose lock table differs
+//	node_health.go       readiness, liveness and what the node measures of its disk and links
 //	node_membership.go   an operator's changes to the members and the leader
+//	node_referral.go     what a client is told of the cluster, its leader and its voters
 //	node_relay.go        requests that one node forwards to another
 //	node_restore.go      the restore of a backup; missinggrants.go makes it idempotent
 //	node_shutdown.go     the order of the stop
-//	status.go            Status, and what else a node reports without asking a peer
+//	status.go            Status: the node, as it describes itself without asking a peer
+//	role.go              Role, and how it follows from raft's state
 //	roster.go            Roster: the members, as they answer a probe
 //	formermember.go      FormerMember: the same for a stopped node
 //	offline.go           operations on a stopped node's data directory

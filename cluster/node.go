@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -401,3 +402,6 @@ func (n *Node) OnEntry(f func(appended time.Time)) {
 // disconnected from its peers, and the process must exit. The error is withheld while files of the data
 // directory are missing, because the lock table in memory may then be the last copy.
 func (n *Node) Failed() <-chan error { return n.replica.Failed() }
+
+// History returns the node's lock history for package admin, or nil if Config.HistoryBytes is 0.
+func (n *Node) History() *history.Recorder { return n.replica.History() }

@@ -18,7 +18,7 @@ const (
 	gracefulAllPath = "/v1/locks/break-all-graceful"
 )
 
-// errGrantGone is answered 410, so that no caller takes an older node's 404 for a free key.
+// errGrantGone is answered 410, so that no caller takes the 404 of an unknown route for a free key.
 var errGrantGone = fmt.Errorf("%w", frontend.ErrNotHeld)
 
 func (cmd *command) graceful() bool { return cmd.Path == gracefulPath || cmd.Path == gracefulAllPath }

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sort"
 	"strings"
-	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/lastscan"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -15,8 +15,7 @@ import (
 // page, each scan therefore reads further ahead than the last, and the pages in between cost no scan.
 const (
 	readAheadGrowth = 4
-	maxReadAhead    = 100_000     // grants, which take 14 MB
-	readAheadLife   = time.Second // how much older than a new scan a page may be
+	maxReadAhead    = 100_000 // grants, which take 14 MB
 )
 
 // position is a place in the order of a lock list.
@@ -55,23 +54,21 @@ type lockReader struct {
 // readAhead is what remains of a scan.
 type readAhead struct {
 	lockPage
-	reader  lockReader
-	after   position // the last grant that was served
-	size    int      // how many grants the scan looked for
-	expires time.Time
+	reader lockReader
+	after  position // the last grant that was served
+	size   int      // how many grants the scan looked for
 }
 
 // lockPager serves the pages of lock lists. It keeps only the latest scan, so no page is older than one that it has served
 // before. The semaphore handler.scan guards it.
 type lockPager struct {
-	latest atomic.Pointer[readAhead]
-	forget *time.Timer // clears latest, to free the memory
+	latest lastscan.Cache[readAhead]
 }
 
 // page returns the page that q selects. If necessary it calls scan, with a limit of at least q.limit.
 func (p *lockPager) page(reader lockReader, q lockQuery, scan func(lockQuery) lockPage) lockPage {
 	ahead := p.latest.Load()
-	continues := ahead != nil && ahead.reader == reader && q.after.compare(ahead.after) >= 0 && time.Now().Before(ahead.expires)
+	continues := ahead != nil && ahead.reader == reader && q.after.compare(ahead.after) >= 0
 	wider := q
 	if continues {
 		skipped := sort.Search(len(ahead.grants), func(i int) bool { return positionOf(ahead.grants[i]).compare(q.after) > 0 })
@@ -83,12 +80,7 @@ func (p *lockPager) page(reader lockReader, q lockQuery, scan func(lockQuery) lo
 	}
 
 	scanned := &readAhead{lockPage: scan(wider), reader: reader, size: wider.limit}
-	scanned.expires = time.Now().Add(readAheadLife)
 	p.latest.Store(scanned)
-	if p.forget != nil {
-		p.forget.Stop() // it would retain the previous scan
-	}
-	p.forget = time.AfterFunc(readAheadLife, func() { p.latest.CompareAndSwap(scanned, nil) })
 	return p.serve(scanned, q.limit)
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/internal/lastscan"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
@@ -155,7 +156,7 @@ func TestReadAheadServesOnlyItsReaderAndOnlyBriefly(t *testing.T) {
 
 		third = begin("boss")
 		s.apply(0, fsm.Op{Kind: fsm.KindTick})
-		time.Sleep(readAheadLife)
+		time.Sleep(lastscan.Life)
 		synctest.Wait()
 		if s.srv.h.pager.latest.Load() != nil || list("boss", third).AppliedIndex != s.index {
 			t.Error("the scan has outlived its time")

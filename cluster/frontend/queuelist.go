@@ -3,54 +3,25 @@ package frontend
 import (
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
-// queueScanLife is how long the later pages of a list of waiters use an earlier scan to find where they start. Without
-// that, each page would scan and sort all queues.
-const queueScanLife = time.Second
-
-// queueScan is the latest scan of all queues.
-type queueScan struct {
-	mu     sync.Mutex
-	keys   []HotKey    // sorted, and never modified; nil after queueScanLife
-	forget *time.Timer // clears keys
-}
-
-func (q *queueScan) load() []HotKey {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.keys
-}
-
-func (q *queueScan) store(keys []HotKey) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.keys = keys
-	if q.forget != nil {
-		q.forget.Stop()
-	}
-	if keys != nil {
-		q.forget = time.AfterFunc(queueScanLife, func() { q.store(nil) })
-	}
-}
-
-// sortedQueues returns the length of key's queue or, if key is empty, of all queues by key.
+// sortedQueues returns the length of key's queue or, if key is empty, of all queues by key. The later pages of a list
+// use an earlier scan to find where they start. The caller must not modify the result.
 func (s *Server) sortedQueues(key string, laterPage bool) []HotKey {
 	if key != "" {
 		return s.queueLengths(key)
 	}
-	if keys := s.queueScan.load(); laterPage && keys != nil {
-		return keys
+	if keys := s.queueScan.Load(); laterPage && keys != nil {
+		return *keys
 	}
 
 	keys := s.queueLengths("")
 	slices.SortFunc(keys, func(a, b HotKey) int { return strings.Compare(a.Key, b.Key) })
 	keys = slices.CompactFunc(keys, func(a, b HotKey) bool { return a.Key == b.Key }) // the scan may visit a key twice
-	s.queueScan.store(keys)
+	s.queueScan.Store(&keys)
 	return keys
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/lastscan"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -53,7 +54,7 @@ func TestOnlyLaterPagesOfWaitersUseAnEarlierScan(t *testing.T) {
 		}
 
 		enqueue("a", 1)
-		time.Sleep(queueScanLife)
+		time.Sleep(lastscan.Life)
 		synctest.Wait()
 		expect("", 2, "8: b2 c1")
 		time.Sleep(10 * time.Second)

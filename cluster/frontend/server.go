@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
+	"github.com/holdfast-lock/holdfast/cluster/internal/lastscan"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
@@ -56,7 +57,7 @@ type Server struct {
 	log        *slog.Logger
 	stats      counters
 	clients    activity.Clients
-	queueScan  queueScan
+	queueScan  lastscan.Cache[[]HotKey]
 	audience   audience.Tracker
 	clocks
 	q *sequencer // owned by run

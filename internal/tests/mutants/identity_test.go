@@ -57,7 +57,7 @@ var identityMutants = []mutant{
 		"./cmd/holdfast/internal/operatorcmd", "TestStatusFailsForSeveralClusters"},
 
 	// One outdated node makes clients refuse the whole cluster.
-	{"an outdated node presents its cluster ID", "cluster/status.go",
+	{"an outdated node presents its cluster ID", "cluster/node_referral.go",
 		"if n.others.withholdsClusterID() {", "if false {",
 		"./internal/tests/systemtest", "TestOldNodesGiveWay"},
 
