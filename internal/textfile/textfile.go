@@ -23,8 +23,8 @@ const byteOrderMark = "\ufeff"
 // asn1Sequence is the first byte of every certificate and key in a binary format, such as DER or PKCS #12.
 const asn1Sequence = 0x30
 
-// Read returns the text of a file as UTF-8 with LF line endings and without byte-order marks. Content
-// that is neither UTF-8 nor UTF-16 is returned unchanged, because a secret may be binary. The text of an
+// Read returns the text of a file as UTF-8 with LF line endings and without byte-order marks. UTF-16 needs
+// its mark. Content that is not valid UTF-8 is returned unchanged, because a secret may be binary. The text of an
 // empty file is empty but not nil.
 func Read(path string) ([]byte, error) {
 	f, err := os.Open(path)
@@ -47,6 +47,9 @@ func Read(path string) ([]byte, error) {
 	if !utf8.Valid(data) {
 		return data, nil
 	}
+	if bytes.IndexByte(data, 0) >= 0 {
+		return nil, fmt.Errorf("%s has zero bytes, as UTF-16 does; save it as UTF-8", path)
+	}
 	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
 	data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
 	text := make([]byte, 0, len(data))
@@ -56,15 +59,10 @@ func Read(path string) ([]byte, error) {
 	return text, nil
 }
 
-// utf16Order returns the byte order of UTF-16 text, or nil for anything else. Text without a byte-order
-// mark is recognized by two leading ASCII characters.
+// utf16Order returns the byte order that a leading byte-order mark of UTF-16 states, or nil if there is none.
 func utf16Order(data []byte) binary.ByteOrder {
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		ascii := func(i int) bool {
-			return len(data) >= i+2 && 0 < order.Uint16(data[i:]) && order.Uint16(data[i:]) < utf8.RuneSelf
-		}
-		hasMark := len(data) >= 2 && order.Uint16(data) == 0xfeff
-		if hasMark || (ascii(0) && ascii(2)) {
+		if len(data) >= 2 && order.Uint16(data) == 0xfeff {
 			return order
 		}
 	}

@@ -26,8 +26,6 @@ func TestRead(t *testing.T) {
 		"\ufeffa\n\ufeffb\n":               "a\nb\n",
 		"\xff\xfe\xe9\x00\r\x00\n\x00":     "é\n",
 		"\xfe\xff\x00a\xd8\x3d\xdd\x12":    "a\U0001F512",
-		"a\x00b\x00":                       "ab",
-		"\x00a\x00b":                       "ab",
 		"\x91\r\x00\xff a binary secret\r": "\x91\r\x00\xff a binary secret\r",
 	} {
 		if got, err := read(t, content); err != nil || got == nil || string(got) != want {
@@ -38,10 +36,12 @@ func TestRead(t *testing.T) {
 
 func TestReadRejects(t *testing.T) {
 	for name, c := range map[string]struct{ content, want string }{
-		"odd length":     {"\xff\xfea\x00b", "truncated"},
-		"lone surrogate": {"\xff\xfea\x00\x3d\xd8", "truncated"},
-		"UTF-32":         {"\xff\xfe\x00\x00a\x00\x00\x00", "save it as UTF-8"},
-		"too large":      {strings.Repeat("x", MaxBytes+1), "larger than"},
+		"odd length":              {"\xff\xfea\x00b", "truncated"},
+		"lone surrogate":          {"\xff\xfea\x00\x3d\xd8", "truncated"},
+		"UTF-32":                  {"\xff\xfe\x00\x00a\x00\x00\x00", "save it as UTF-8"},
+		"UTF-16LE without a mark": {"a\x00b\x00", "save it as UTF-8"},
+		"UTF-16BE without a mark": {"\x00a\x00b", "save it as UTF-8"},
+		"too large":               {strings.Repeat("x", MaxBytes+1), "larger than"},
 	} {
 		if _, err := read(t, c.content); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want an error with %q", name, err, c.want)
