@@ -191,13 +191,10 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 		header.Set("Content-Type", contentType)
 		header.Set("Holdfast-Operator", escape.Text(c.Operator))
 		code, body, err := c.roundTrip(ctx, http.MethodPost, addr, path, bytes.NewReader(content), header)
-		if err == nil && lacksGracefulBreak(path, code, body) {
-			return false, Errorf(ErrRefused, "%s or its leader runs a release without graceful breaks: "+
-				"upgrade all nodes, or stop the holder and then break the lock with --now", redact.URL(addr))
-		}
-		if err == nil && lacksPause(path, code) {
-			return false, Errorf(ErrRefused, "%s or its leader runs a release that cannot store a pause: "+
-				"upgrade all nodes, or use their setting no-grants-until", redact.URL(addr))
+		// Only an immediate break answers 404 for a missing grant. Elsewhere that status must not read as a free key.
+		if err == nil && code == http.StatusNotFound && path != breakPath {
+			return false, Errorf(ErrRefused, "%s or its leader does not know the route %s: "+
+				"check that the address is a node's admin port, and upgrade all nodes", redact.URL(addr), path)
 		}
 		if err == nil {
 			err = refusalOf(code, body)

@@ -200,8 +200,8 @@ func TestLostResponseIsIndeterminate(t *testing.T) {
 	})
 }
 
-// An older node's 404 must not read as a free key, least of all as a success after an unknown outcome.
-func TestGracefulBreakOnAnOlderNode(t *testing.T) {
+// The 404 of an unknown route must not read as a free key, least of all as a success after an unknown outcome.
+func TestUnknownRouteIsNoFreeKey(t *testing.T) {
 	for _, tc := range []struct {
 		codes []int
 		want  error

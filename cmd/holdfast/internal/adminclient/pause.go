@@ -2,7 +2,6 @@ package adminclient
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
@@ -15,6 +14,3 @@ func (c *Client) Pause(ctx context.Context, d time.Duration) (adminapi.Changed, 
 	ms := (d + time.Millisecond - 1).Milliseconds()
 	return c.change(ctx, pausePath, adminapi.Change{PauseMS: &ms})
 }
-
-// lacksPause reports whether a response comes from a node that does not know the route of a pause.
-func lacksPause(path string, code int) bool { return path == pausePath && code == http.StatusNotFound }

@@ -3,12 +3,9 @@ package adminclient
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
@@ -169,53 +166,29 @@ func (c *Client) TransferLeadership(ctx context.Context, node string) (adminapi.
 	return c.change(ctx, "/v1/leader/transfer", adminapi.Change{Node: node})
 }
 
-// gracefulSuffix turns the route of a break into that of its graceful form.
-const gracefulSuffix = "-graceful"
+const breakPath = "/v1/locks/break"
 
+// breakRoute returns the route of a break, or that of its graceful form.
 func breakRoute(path string, graceful bool) string {
 	if graceful {
-		return path + gracefulSuffix
+		return path + "-graceful"
 	}
 	return path
 }
 
-// lacksGracefulBreak reports whether a response comes from a node that does not know a graceful route. With an access
-// file, such a leader first demands "admin: true", as for any forwarded change that it does not know.
-func lacksGracefulBreak(path string, code int, body []byte) bool {
-	demandsAdmin := code == http.StatusForbidden && strings.Contains(errorText(body), "admin: true")
-	return strings.HasSuffix(path, gracefulSuffix) && (code == http.StatusNotFound || demandsAdmin)
-}
-
 // Break ends one grant: at once or, if graceful is set, with its lease.
 func (c *Client) Break(ctx context.Context, key, token string, graceful bool) (adminapi.Changed, error) {
-	return c.change(ctx, breakRoute("/v1/locks/break", graceful), adminapi.Change{Key: key, Token: token})
+	return c.change(ctx, breakRoute(breakPath, graceful), adminapi.Change{Key: key, Token: token})
 }
 
 // BreakAll ends or previews the selected grants. Unless it fails, the result has Matched.
 func (c *Client) BreakAll(ctx context.Context, selection adminapi.Change, graceful bool) (adminapi.Changed, error) {
-	done, err := c.change(ctx, breakRoute("/v1/locks/break-all", graceful), selection)
-	if errors.Is(err, ErrNotHeld) || (err == nil && done.Matched == nil) { // no grant is named, so a 404 is for the route
-		return done, Errorf(ErrRefused, "the cluster's version cannot break several locks at once: upgrade all nodes, or break one KEY at a time")
-	}
-	return done, err
+	return c.change(ctx, breakRoute("/v1/locks/break-all", graceful), selection)
 }
 
-// Restore restores the locks of an uncompressed backup. With mayPause, it refuses a node whose release never pauses.
+// Restore restores the locks of an uncompressed backup. With mayPause, the leader first pauses grants if necessary.
 func (c *Client) Restore(ctx context.Context, archive []byte, mayPause bool) (adminapi.Changed, error) {
-	send := func(query string) (adminapi.Changed, error) {
-		return c.send(ctx, "/v1/snapshot/restore"+query, "application/x-tar", archive, 10*time.Minute)
-	}
-
-	done, err := send(fmt.Sprint("?pause=", mayPause))
-	neverPauses := errors.Is(err, ErrRefused) && strings.Contains(err.Error(), "unknown parameter") // release 0.17
-	switch {
-	case neverPauses && mayPause:
-		return done, Errorf(ErrRefused, "nothing was restored, because the node's release cannot pause grants: upgrade all nodes; "+
-			"if no job holds a grant that the backup lacks, or all nodes have a late enough no-grants-until, add --no-pause")
-	case neverPauses:
-		return send("")
-	}
-	return done, err
+	return c.send(ctx, fmt.Sprint("/v1/snapshot/restore?pause=", mayPause), "application/x-tar", archive, 10*time.Minute)
 }
 
 // get returns the document that read decodes.

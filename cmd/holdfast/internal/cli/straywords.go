@@ -57,14 +57,7 @@ func splitRuns(flags *pflag.FlagSet, args []string) (keys []string, runs []keyRu
 // ListKeys returns the keys of "holdfast lock" in command-line order. It refuses a slip among several keys.
 func ListKeys(flags *pflag.FlagSet, args []string) ([]string, error) {
 	keys, runs := splitRuns(flags, args)
-	// Scripts that are older than a flag may have keys that resemble it, such as "once=1". They only get a warning.
-	strict := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.VisitAll(func(f *pflag.Flag) {
-		if !slices.Contains([]string{"once", "at-most", "kill-mode"}, f.Name) {
-			strict.AddFlag(f)
-		}
-	})
-	word, problem := findSlip(strict, keys, runs)
+	word, problem := findSlip(flags, keys, runs)
 	if problem != "" && len(keys) > 1 {
 		return nil, exit.Usagef("%q would be locked as a key, but %s; for a key, write --key %s", word, problem, escape.ShellWord(word))
 	}
@@ -87,10 +80,7 @@ func checkingSlips(env *Env, validate cobra.PositionalArgs) cobra.PositionalArgs
 			return invalid
 		}
 		if takesSeveral && len(keys) > 1 {
-			if _, refused := ListKeys(cmd.Flags(), words); refused == nil { // the command reports a refusal itself
-				env.Warnf("warning: %q is taken as a key, but %s; for a key, write --key %s", word, problem, escape.ShellWord(word))
-			}
-			return invalid
+			return invalid // ListKeys refuses the slip
 		}
 		literally := "end the command with -- " + escape.ShellWord(word)
 		if takesSeveral {

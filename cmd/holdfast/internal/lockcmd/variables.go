@@ -53,8 +53,8 @@ func inheritsLease(env *cli.Env) bool {
 		return lease == recorded
 	}
 
-	// Release 0.17 records no lease, and a filter such as that of sudo or docker may pass on only the documented variables.
-	isEnclosed := env.Getenv(envEnclosing) != "" || (env.Getenv(envKey) != "" && env.Getenv(envToken) != "")
+	// A filter such as that of sudo or docker may pass on only the documented variables.
+	isEnclosed := env.Getenv(envKey) != "" && env.Getenv(envToken) != ""
 	_, err := strconv.ParseUint(lease, 10, 64)
 	return isEnclosed && err == nil
 }

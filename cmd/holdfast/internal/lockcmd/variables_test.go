@@ -72,8 +72,6 @@ func TestLeaseOfAnEnclosingLock(t *testing.T) {
 		cfg := &lockConfig{lockRequest: &lockRequest{keys: []string{"outer"}, lease: lease, shared: true}, dialer: &connect.Dialer{}}
 		return childEnviron(cli.New(environ, nil, nil, nil), cfg, map[string]grantID{"outer": {token: 7, owner: 1}})
 	}
-	const grant = "key=k&owner=1&process=1&token=7"
-	belowRelease := []string{"HOLDFAST_LEASE=15", envEnclosing + "=" + grant}
 	filtered := []string{"HOLDFAST_KEY=k", "HOLDFAST_TOKEN=7", "HOLDFAST_LEASE=15"}
 
 	for name, c := range map[string]struct {
@@ -84,10 +82,8 @@ func TestLeaseOfAnEnclosingLock(t *testing.T) {
 		"through two locks":      {below(below(nil, time.Minute), time.Hour), true},
 		"changed":                {append(below(nil, time.Minute), "HOLDFAST_LEASE=90"), false},
 		"changed to the outer's": {append(below(below(nil, time.Minute), time.Hour), "HOLDFAST_LEASE=60"), false},
-		"0.17":                   {belowRelease, true},
-		"0.17, changed":          {append(belowRelease, "HOLDFAST_LEASE=5m"), false},
-		"0.17 below this":        {[]string{"HOLDFAST_LEASE=15", envEnclosing + "=" + grant + " lease=60 " + grant}, true},
 		"filtered":               {filtered, true},
+		"filtered, changed":      {append(filtered, "HOLDFAST_LEASE=5m"), false},
 		"a script's own token":   {[]string{"HOLDFAST_TOKEN=7", "HOLDFAST_LEASE=15"}, false},
 	} {
 		accepted, stderr := lockWithVariables(t, "", c.environ...)

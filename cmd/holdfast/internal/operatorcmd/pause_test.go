@@ -86,7 +86,7 @@ func TestBadPauseChangesNothing(t *testing.T) {
 	})
 }
 
-func TestPauseCommandRefusals(t *testing.T) {
+func TestPauseEndReportsTheLeadersSetting(t *testing.T) {
 	operate(t, func(all operator, c *virtual.Cluster) {
 		for _, n := range c.Nodes {
 			n.Stop()
@@ -95,10 +95,6 @@ func TestPauseCommandRefusals(t *testing.T) {
 		c.Nodes[0].Start()
 		c.Nodes[1].Start()
 		c.WaitLeader()
-		all.exits(exit.Refused, "pause 2h", "member n3 is unreachable")
-
-		c.Nodes[2].Start()
-		c.WaitReady()
 		all.exits(0, "pause 2h")
 		all.exits(exit.Refused, "pause end", "ended the pause.*--no-grants-until still pauses")
 		all.wantPaused(true)
@@ -168,29 +164,6 @@ func TestBackupThatIsAheadPausesUnlessItIsRefused(t *testing.T) {
 		all.wantPaused(false)
 		all.exits(0, "snapshot restore "+write("test", 1000), "paused grants")
 		all.wantPaused(true)
-	})
-}
-
-func TestRestoreThatCannotPauseIsRefused(t *testing.T) {
-	operate(t, func(all operator, c *virtual.Cluster) {
-		file := all.save()
-		loseAll(c)
-		restartWithoutN3 := func(until time.Time) {
-			for _, n := range c.Running() {
-				n.Kill()
-			}
-			for _, n := range c.Nodes[:2] {
-				n.Config.FrontEnd.NoGrantsUntil = until
-				n.Start()
-			}
-			c.WaitLeader()
-		}
-
-		restartWithoutN3(time.Time{})
-		all.exits(exit.Refused, "snapshot restore "+file, "member n3 is unreachable.*nothing was restored.*--no-pause")
-		all.exits(0, "snapshot restore --no-pause "+file)
-		restartWithoutN3(time.Now().Add(time.Hour))
-		all.exits(exit.Refused, "snapshot restore "+file, "no-grants-until, add --no-pause") // the next leader may lack the setting
 	})
 }
 

@@ -36,7 +36,7 @@ func TestFullDiskIsOnlyReported(t *testing.T) {
 		all := operator{t, c, []string{c.Nodes[0].Admin, c.Nodes[1].Admin, c.Nodes[2].Admin}}
 		all.expectSummary("warn", "The disk of n3 has only 0 inodes free", 2)
 		for _, o := range []operator{all, all.at(c.Nodes[0])} {
-			o.exits(0, "status --expect-voters 3", `(available|:\d+) *-?\n.*warning: the disk of n2 .*\n.*warning: the disk of n3 .*\n\z`)
+			o.exits(0, "status --expect-voters 3", `(4m15s|:\d+) *-?\n.*warning: the disk of n2 .*\n.*warning: the disk of n3 .*\n\z`)
 		}
 		if status := all.exits(0, "status -o json"); strings.Contains(status, `"ready": false`) || strings.Contains(status, "\"problems\": [\n") {
 			t.Errorf("scripts would act on this:\n%s", status)

@@ -24,7 +24,7 @@ const (
 
 var writtenSettings = []string{dataDirSetting, joinOnlySetting}
 
-// pauseSetting is only read. Up to release 0.17, a recovery wrote it too.
+// pauseSetting is only read. An operator may have set it.
 const pauseSetting = "no-grants-until"
 
 // imageDataDir is the data directory unless the template names one.

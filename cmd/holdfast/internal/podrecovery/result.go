@@ -90,7 +90,7 @@ const (
 	releaseAnnotation = "meta.helm.sh/release-name" // absent if a reconciler has only rendered the chart
 )
 
-// printedSettings includes a pause that an earlier release has written, which the operator's values may still lack.
+// printedSettings includes a pause that only the StatefulSet may have, so that new values do not drop it.
 var printedSettings = []string{dataDirSetting, joinOnlySetting, pauseSetting}
 
 func (s *site) showValues() {

@@ -60,7 +60,7 @@ type Comparison struct {
 	OtherRules       bool     // the access rules differ in any way
 }
 
-// Host is a host's report. It passes between releases as JSON, so fields may only be added.
+// Host is a host's report. It passes between releases as JSON, so keep every field that the last release reads.
 type Host struct {
 	Clock   time.Time `json:"clock"`
 	Running bool      `json:"running"`
@@ -71,8 +71,7 @@ type Host struct {
 	NoGrantsUntil time.Time     `json:"no_grants_until"`
 	MaxLease      time.Duration `json:"max_lease"`
 
-	Rebuilds     bool `json:"rebuilds"`      // only operators with release 0.17 read it
-	MemoryBudget int  `json:"memory_budget"` // as installed, or else the default for its memory
+	MemoryBudget int `json:"memory_budget"` // as installed, or else the default for its memory
 
 	StoresPause  bool   `json:"stores_pause"`  // its program can write and read a data directory with a pause
 	StartProblem string `json:"start_problem"` // why its node would refuse its settings, as for a port without authentication

@@ -91,7 +91,7 @@ func (list Nodes) storedPause() (left time.Duration) {
 	return left
 }
 
-// settingPause returns the most that is left of any no-grants-until. Up to release 0.17, that was a recovery's pause.
+// settingPause returns the most that is left of any no-grants-until.
 func (list Nodes) settingPause() (left time.Duration) {
 	for _, n := range list.reached() {
 		left = max(left, timeLeft(n.NoGrantsUntil, n.Host.Clock), timeLeft(n.Host.NoGrantsUntil, n.Host.Clock))

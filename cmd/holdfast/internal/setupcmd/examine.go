@@ -43,7 +43,6 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			h.Running = exec.CommandContext(cmd.Context(), "systemctl", "is-active", "--quiet", "holdfast").Run() == nil
 			base, _ := recovery.SplitDir(cmp.Or(h.DataDir, args[2]))
 			h.Data = examineTree(base)
-			h.Rebuilds = true
 			h.StoresPause = true
 			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment,EnvironmentFiles,ExecStart").Output()
 			machine, _ := memlimit.Of(os.DirFS("/"))
@@ -59,7 +58,7 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 // hostReport is the output of "examine-host".
 type hostReport struct {
 	recovery.Host
-	// FileDecidesExposure is missing from the report of release 0.17, whose nodes start with any open port.
+	// FileDecidesExposure is false if the unit may set what its configuration file leaves open, so that no refusal is certain.
 	FileDecidesExposure bool `json:"file_decides_exposure"`
 }
 
