@@ -125,7 +125,7 @@ func checkTools(ctx context.Context, python string) error {
 		}
 	}
 	if exec.CommandContext(ctx, python, "-c", "import tomllib, ensurepip").Run() != nil {
-		missing = append(missing, "Python 3.11 or later with venv (Debian: python3-venv); PYTHON=path selects the interpreter")
+		missing = append(missing, "Python 3.15 with venv (Debian: python3-venv); PYTHON=path selects the interpreter")
 	}
 	if len(missing) > 0 {
 		return fmt.Errorf("install the missing tools:\n  %s", strings.Join(missing, "\n  "))

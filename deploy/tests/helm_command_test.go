@@ -106,6 +106,9 @@ func (s *apiServer) upgrade(chart, values string, flags ...string) []string {
 // The commits of the first two releases that have a chart.
 const release02, release03 = "a36f0d0", "be9331a"
 
+// The commits of the last release whose chart keeps no record that its cluster has formed, and of the first that does.
+const release17, release18 = "84475a6", "67f14c9"
+
 // lastRelease returns the commit of the last release.
 func lastRelease(t *testing.T) string {
 	t.Helper()

@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"reflect"
 	"strings"
 	"testing"
 )
@@ -58,47 +57,6 @@ func TestChartOpensOnlyOnRequest(t *testing.T) {
 			if isOpen != needsInsecure(values) {
 				t.Errorf("%s: the %s has HOLDFAST_INSECURE: %v", name, kind, isOpen)
 			}
-		}
-	}
-}
-
-// The plain admin port of 0.17 accepts no certificate. The check therefore has a flag that 0.17 rejects exactly if the backup job presents one there.
-func TestCheckRefusesImageWithoutBackups(t *testing.T) {
-	t.Parallel()
-	const backup = "backup: {enabled: true}\n"
-	for values, want := range map[string]string{
-		backup + "tls: {secretName: nodes}":                             "--insecure=false",
-		backup + "tls: {secretName: nodes}\nsettings: {insecure: true}": "--insecure=true",
-		backup + "tls: {certManager: {enabled: true, createCA: true}}":  "--insecure=true", // the check lacks the certificates
-		backup:                     "",
-		chartVariants["own files"]: "",
-		"tls: {secretName: nodes}": "",
-	} {
-		out := helmRelease{values: values, live: helmRelease{values: values}.render(t).objects}.render(t)
-		got := strings.Join(out.pods()["check"].Spec.Containers[0].Args[2:], " ")
-		if got != want {
-			t.Errorf("%s\nthe check has the flags %q, want %q", values, got, want)
-		}
-	}
-}
-
-// An upgrade of the last release without the setting changes nothing, and the way back needs no step but to drop it.
-func TestPlainReleaseUpgradesAndReturns(t *testing.T) {
-	t.Parallel()
-	s, released := newAPIServer(t), releasedChart(t, lastRelease(t))
-	s.mustHelm(s.upgrade(released, "")...)
-	before := s.live()
-	s.helmFails("add settings.insecure=true", "upgrade", "locks", chartDir, "--reuse-values")
-	if !reflect.DeepEqual(before, s.live()) {
-		t.Error("the refused upgrade has changed an object")
-	}
-
-	for _, back := range [][]string{{"rollback", "locks", "1"}, s.upgrade(released, "replicas: 3")} {
-		s.mustHelm("upgrade", "locks", chartDir, "--reuse-values", "--set", "settings.insecure=true")
-		checkPodConfig(t, "after the upgrade", podEnv(t, s.live().set(t), "locks-holdfast-0"))
-		s.mustHelm(back...)
-		if pods := s.live().set(t).Spec.Template; !reflect.DeepEqual(pods, before.set(t).Spec.Template) {
-			t.Errorf("helm %s has left the pods as %v", back[0], pods)
 		}
 	}
 }

@@ -96,7 +96,7 @@ func TestUpgradeRecordsFormedCluster(t *testing.T) {
 	t.Parallel()
 	const reminder = "could not record"
 	for name, install := range map[string]func(*apiServer){
-		"the last release": func(s *apiServer) { s.mustHelm(s.upgrade(releasedChart(t, lastRelease(t)), "")...) },
+		"release 0.17":     func(s *apiServer) { s.mustHelm(s.upgrade(releasedChart(t, release17), "")...) },
 		"no hooks":         func(s *apiServer) { s.mustHelm(s.upgrade(chartDir, "", "--no-hooks")...) },
 		"a failed install": func(s *apiServer) { s.helmFails("post-install", s.upgrade(chartDir, "")...) },
 	} {
@@ -114,6 +114,17 @@ func TestUpgradeRecordsFormedCluster(t *testing.T) {
 			t.Errorf("%s: want %q in the first notes only:\n%s%s", name, reminder, before, after)
 		}
 	}
+}
+
+// The record is stored data, which every later chart must obey, also while no pod is ready.
+func TestReleasedRecordIsObeyed(t *testing.T) {
+	t.Parallel()
+	s := newAPIServer(t)
+	s.mustHelm(s.upgrade(releasedChart(t, release18), "")...)
+	s.run = withoutLeader
+	s.store(nodePods(s.live().set(t), 0)...)
+	s.mustHelm(s.upgrade(chartDir, "")...)
+	s.wantJoinOnly(true, "after the upgrade")
 }
 
 func TestReinstallKeepsRecord(t *testing.T) {

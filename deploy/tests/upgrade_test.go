@@ -12,7 +12,7 @@ import (
 )
 
 // TestUpgradeFromRelease upgrades each kind of deployment from the last release, one node at a time, and then goes
-// back. It first forgets the upgrade's step, by giving the new program the old deployment files. Meanwhile no job may
+// back. The new program first gets the old deployment files. Meanwhile no job may
 // stop or start beside another, and no call may fail.
 func TestUpgradeFromRelease(t *testing.T) {
 	t.Parallel()
@@ -34,12 +34,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 			t.Parallel()
 			u := startUpgrade(start(t, released), released.image, programs)
 
-			forgotten := version{image: current.image, dir: released.dir}
-			if u.certs == "" {
-				u.refuse(forgotten)
-			} else {
-				u.roll(forgotten)
-			}
+			u.roll(version{image: current.image, dir: released.dir})
 			u.roll(current)
 			u.roll(version{image: released.image, dir: current.dir}) // the release must accept the new settings
 			u.finish()
@@ -110,19 +105,7 @@ func (u *upgrade) awaitJob(container string) {
 	})
 }
 
-// refuse requires that the first node of a rolling upgrade refuses to start, and that the others go on serving.
-func (u *upgrade) refuse(v version) {
-	u.t.Helper()
-	u.replace(0, v)
-	if u.starts(0) {
-		u.t.Fatal("a node without authentication has started, without --insecure")
-	}
-	u.must(1, u.lockEnv, "acquire", "meanwhile", "--lease", "1s")
-	u.checkJobs()
-}
-
-// roll replaces the nodes one at a time, and then runs the operator's commands on each. Before that they may fail,
-// because a command of 0.17 cannot read the locks of a newer leader through its own node.
+// roll replaces the nodes one at a time, and then runs the operator's commands on each.
 func (u *upgrade) roll(v version) {
 	u.t.Helper()
 	for i := range u.nodes {

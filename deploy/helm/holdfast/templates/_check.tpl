@@ -106,14 +106,9 @@ template:
       - name: holdfast
         {{- include "holdfast.container" $ | nindent 8 }}
         terminationMessagePolicy: FallbackToLogsOnError
-        # Variables and not flags ask for the check of the cluster, so an earlier image checks the settings alone.
         args:
           - serve
           - --check-config
-          {{- if include "holdfast.backupMemberSecret" $ }}
-          # An image that lacks this flag must fail: its plain admin port accepts no certificate, so every backup would.
-          - --insecure={{ (include "holdfast.envMap" $inputs.env | fromJson).HOLDFAST_INSECURE | default "false" }}
-          {{- end }}
         env:
           {{- toYaml $inputs.env | nindent 10 }}
         resources:
@@ -152,7 +147,7 @@ containers:
     terminationMessagePolicy: FallbackToLogsOnError
     args: [status, --wait, {{ index . 2 }}]
     env:
-      - name: HOLDFAST_EXPECT_VOTERS # not a flag, which an earlier image would reject
+      - name: HOLDFAST_EXPECT_VOTERS
         value: "{{ last . }}"
       - name: HOLDFAST_CLUSTER_NAME
         value: {{ include "holdfast.clusterName" $ | quote }}

@@ -44,7 +44,7 @@ spec:
           env:
             {{- include "holdfast.namespaceEnv" . | nindent 12 }}
             {{- if not $tls }}
-            - {name: HOLDFAST_INSECURE, value: "true"} # as on the nodes; not a flag, which an earlier image would reject
+            - {name: HOLDFAST_INSECURE, value: "true"} # as on the nodes
             {{- end }}
           args:
             - redis-gateway
