@@ -8,8 +8,8 @@
 //
 // # Invariants
 //
-//   - On Linux, no process outlives the test process: each is started with Pdeathsig SIGKILL, and killed when
-//     its test ends. The kernel ties that signal to the starting thread, and Go ends a thread when a
+//   - On Linux, no process outlives the test process: each is started with Pdeathsig SIGKILL, and killed with its
+//     descendants when its test ends. The kernel ties that signal to the starting thread, and Go ends a thread when a
 //     goroutine that is locked to it exits, so do not start nodes from such a goroutine.
 //   - Ports lie below the ephemeral range. A restarted node keeps its ports, because its peers know it by
 //     them. No other test that uses this package takes them meanwhile, even in another process.

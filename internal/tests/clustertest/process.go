@@ -60,6 +60,7 @@ func StartProcess(t testing.TB, env []string, path string, args ...string) *Proc
 	}
 	p.cmd.Env = append(p.cmd.Env, "GORACE=halt_on_error=1 exitcode=66 atexit_sleep_ms=0") // by default a race build sleeps 1 s at exit
 	p.cmd.Env = append(p.cmd.Env, "CI=false")                                             // a command that waits prints the same wherever the test runs
+	p.cmd.Env = append(p.cmd.Env, ownerMark(t))
 	p.cmd.Env = append(p.cmd.Env, env...)
 	p.cmd.SysProcAttr = childAttributes()
 	// A grandchild that outlives a killed process may hold its output open.
