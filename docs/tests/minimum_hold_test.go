@@ -63,8 +63,8 @@ func latestStart(manifest string, wait time.Duration) time.Duration {
 func TestRecipesWithAMinimumHoldNeedOnlyThatAndNameTheirInterval(t *testing.T) {
 	setsMore := regexp.MustCompile(`(?i)(wait|waiting|lease)(\(|=|Ms|,? \d)`)
 	linksToRule := regexp.MustCompile(`clients\.md#minimum-hold|"Minimum hold" in `)
-	// The first has only the command's examples, and the second quotes a mistake.
-	exempt := []string{"docs/reference/cli.md", "docs/upgrading.md"}
+	// It has only the command's examples.
+	exempt := []string{"docs/reference/cli.md"}
 
 	found := map[string]bool{}
 	for _, name := range append(files(t, ".md"), cronJob, "client/example_holders_test.go") {
