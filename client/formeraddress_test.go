@@ -150,11 +150,17 @@ func TestFreshAnswerReplacesFormerAddresses(t *testing.T) {
 
 func TestNoFormerAddressesWithoutAClusterID(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := openByName(newNetwork(t))
+		w := newNetwork(t)
+		c := openByName(w)
 		c.lock()
 		c.verifier.cluster = identity{} // as if no leader had been found yet
 		c.unlock()
+
+		dials := w.dialled("10.0.0.1:7420")
 		wantErr(t, c.reconnectWith(nxdomain), ErrUnavailable)
+		if n := w.dialled("10.0.0.1:7420") - dials; n > 0 {
+			t.Errorf("the former address was dialed %d times", n)
+		}
 	})
 }
 
