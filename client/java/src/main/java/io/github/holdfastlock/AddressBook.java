@@ -44,7 +44,7 @@ final class AddressBook {
         }
 
         boolean leadsTo(Finder.Session session) {
-            return session.node() == 0 ? session.target().equals(target) : session.node() == node;
+            return session.node() == node;
         }
 
         /**

@@ -25,7 +25,7 @@ final class Call extends Job<Session.Request> {
 
     /** Encodes the request just before each attempt is written. */
     interface Encoder {
-        Frame encode(Session session, long owner);
+        Frame encode(long owner);
     }
 
     Call(Engine engine, long until, long timeout, Encoder encoder) {
@@ -47,11 +47,10 @@ final class Call extends Job<Session.Request> {
 
     /** Renews a grant, and tries until the given time. */
     static Call keep(Engine engine, Grant grant, long seconds, long until) {
-        return new Call(engine, until, keepTimeout(seconds), grant.generation, (session, owner) -> {
+        return new Call(engine, until, keepTimeout(seconds), grant.generation, owner -> {
             if (seconds <= Wire.MAX_SECONDS_V1) {
                 return Frame.keep(owner, grant.key, grant.token, seconds);
             }
-            session.requireVersion2("a lease over 255 s");
             return Frame.keepExt(owner, grant.key, grant.token, seconds * 1000);
         });
     }
@@ -59,13 +58,12 @@ final class Call extends Job<Session.Request> {
     /** Releases a grant, but keeps its key taken until a time of Clock.monotonic. It tries for five seconds. */
     static Call release(Engine engine, Grant grant, long takenUntil) {
         long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
-        var call = new Call(engine, until, SECOND, grant.generation, (session, owner) -> {
+        var call = new Call(engine, until, SECOND, grant.generation, owner -> {
             // Each attempt sends what is left of the delay (delayed-release).
             long delay = takenUntil - Clock.monotonic();
             if (delay <= 0) {
                 return Frame.release(owner, grant.key, grant.token);
             }
-            session.requireVersion2("a delayed release");
             return Frame.releaseAfter(owner, grant.key, grant.token, Clock.ceil(delay, MILLI));
         });
 
@@ -121,7 +119,7 @@ final class Call extends Job<Session.Request> {
             throw new NotHeldException("the token belongs to a cluster that has been replaced");
         }
 
-        Frame frame = encoder.encode(session, engine.requestOwner());
+        Frame frame = encoder.encode(engine.requestOwner());
         latest = session.send(this, frame, toleratesDelay || (background && inFleet));
         sent.add(latest);
         sleepUntil(retryAt());
@@ -141,7 +139,7 @@ final class Call extends Job<Session.Request> {
 
     /** Reports whether it has ended in a way that another attempt would not change. */
     boolean settled() {
-        return done && (answered || error instanceof NotHeldException || error instanceof UnsupportedException);
+        return done && (answered || error instanceof NotHeldException);
     }
 
     private void answered(Session.Request request) {

@@ -132,7 +132,7 @@ final class Claim extends Job<Grant> {
         if (owner == 0) {
             owner = engine.owners.next();
         }
-        request = session.send(this, encode(session), !prompt);
+        request = session.send(this, encode(), !prompt);
         session.flushBy(call.sendUntil);
 
         generation = engine.generation;
@@ -141,25 +141,17 @@ final class Claim extends Job<Grant> {
         await();
     }
 
-    private Frame encode(Session session) {
+    private Frame encode() {
         long now = Clock.now();
         // Send only the rest of the wait. It stays above 0 unless the caller's wait is 0 (wire-wait, wait-zero).
         long left = Math.min(Math.max(call.sendUntil - now, 1), options.waitNanos());
-
-        if (options.atLeastNanos() > 0 && session.peer.oldest() < 2) {
-            throw new UnsupportedException("atLeast needs protocol version 2 on every node; upgrade the cluster");
-        }
-        boolean extended = options.holderLimit() != 1 || options.valueBytes().length > 0 || longerThanVersion1();
-        if (extended) {
-            session.requireVersion2("a limit, a shared lock, a value, or a wait or lease over 255 s");
-        }
 
         // A plain acquire cannot ask for an earlier place (keep-place). It also rounds its wait up to seconds, so a
         // fractional wait would time out late.
         boolean late = left > 0 && (sentBefore || now - began >= KEEP_PLACE_AFTER);
         boolean fractional = options.waitNanos() % SECOND != 0;
-        boolean prefersExtended = session.peer.version2() && (late || fractional);
-        if (!extended && !prefersExtended) {
+        boolean needsFields = options.holderLimit() != 1 || options.valueBytes().length > 0 || longerThanVersion1();
+        if (!late && !fractional && !needsFields) {
             long waitSeconds = Clock.ceil(left, SECOND);
             waitEnd = now + waitSeconds * SECOND;
             return Frame.acquire(owner, key, waitSeconds, leaseSeconds);

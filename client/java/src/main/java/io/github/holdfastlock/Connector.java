@@ -224,13 +224,12 @@ final class Connector extends Task {
             return; // the leader's address remains a member address, for leaveMembers
         }
 
-        Dialer source = dialers.get(session.target); // first, because the new name may evict it
         finder.leaderNamed(name, Clock.now());
         syncDialers();
 
         Dialer named = dialers.get(new Target(name, 0));
         if (named != null && !name.equals(session.address)) { // a redirect to itself is no referral
-            verifier.refer(named.referral, source, session.peer);
+            named.referral.cluster = session.peer;
         }
     }
 
@@ -250,7 +249,7 @@ final class Connector extends Task {
         syncDialers();
         for (Dialer dialer : dialers.values()) {
             if (dialer.address.member && !dialer.address.target.former()) {
-                verifier.refer(dialer.referral, dialers.get(session.target), session.peer);
+                dialer.referral.cluster = session.peer;
             }
         }
         wake();
@@ -284,15 +283,8 @@ final class Connector extends Task {
         return engine.sessions.open.stream().filter(session -> finder.isMember(session.target)).toList();
     }
 
-    /** Ends the search, because the session takes calls now. */
-    void promoted(Session leader) {
-        boolean upgradeIsOver = leader.peer.oldest() >= 2;
-        if (upgradeIsOver) {
-            for (Dialer dialer : dialers.values()) {
-                dialer.referral.allowVersion1 = false;
-            }
-        }
-
+    /** Ends the search, because a session takes calls now. */
+    void promoted() {
         finder.endSearch(Clock.now());
         wake();
     }

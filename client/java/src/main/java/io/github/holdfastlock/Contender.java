@@ -40,21 +40,15 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
 
     /** Acquires the key without a time limit, by repeating the longest wait through timeouts and outages. */
     HeldLock persist() throws E {
-        long wait = Text.MAX_DURATION;
         var outages = new OutageLog(engine, key);
         var busy = new BusyStreak();
 
         try {
             engine.loop.submit(() -> outages.start(null));
             while (true) {
-                Acquire call = call(wait);
+                Acquire call = call(Text.MAX_DURATION);
                 try {
                     return await(call);
-                } catch (UnsupportedException e) {
-                    if (wait < Text.MAX_DURATION) {
-                        throw e;
-                    }
-                    wait = Wire.MAX_SECONDS_V1 * SECOND; // the long wait may be all that needs version 2
                 } catch (LockTimeoutException | BusyException | IndeterminateException | UnavailableException e) {
                     // Only a campaign outlasts settings that have never worked.
                     boolean failedEarly = e instanceof UnavailableException && Clock.now() < call.sendUntil;

@@ -32,11 +32,9 @@ final class Diagnosis {
             return new WrongClusterException(detail);
         }
         for (Dialer dialer : failed) {
-            if (dialer.error instanceof UnsupportedException) {
-                return new UnsupportedException(detail);
-            }
             if (dialer.error instanceof RefusedException refusal && misconfigured()) {
-                return new RefusedException(detail, refusal.code());
+                boolean tooOld = refusal instanceof UnsupportedException;
+                return tooOld ? new UnsupportedException(detail) : new RefusedException(detail, refusal.code());
             }
         }
         return new UnavailableException("no leader reachable: " + detail);

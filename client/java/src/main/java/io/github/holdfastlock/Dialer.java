@@ -32,7 +32,6 @@ final class Dialer extends Task {
     private boolean skipsLookup;
     private long dialedAt;
     private Session session;
-    private int version = 2;
     private boolean helloSent;
     private boolean pingSent;
     /** When the latest round trip began, or the last reply arrived. */
@@ -82,16 +81,11 @@ final class Dialer extends Task {
     void start(boolean maySkipLookup) {
         skipsLookup = maySkipLookup && route.lookupMayHideMove();
         dialedAt = Clock.now();
-        dial(2);
-    }
-
-    private void dial(int newVersion) {
-        newSession(newVersion);
+        newSession();
         route.begin(session, skipsLookup);
     }
 
-    private void newSession(int newVersion) {
-        version = newVersion;
+    private void newSession() {
         helloSent = false;
         pingSent = false;
         answered = false;
@@ -134,7 +128,7 @@ final class Dialer extends Task {
 
     private void endHandshake() {
         // A leader has a cluster ID, so its welcome is out of date, and only a new connection brings one (zero-id).
-        if (session.leads() && version == 2 && !session.peer.hasId()) {
+        if (session.leads() && !session.peer.hasId()) {
             throw new UnavailableException("the node has just joined a cluster");
         }
 
@@ -145,7 +139,7 @@ final class Dialer extends Task {
             }
             if (route.contradicted()) {
                 session.close(new UnavailableException("the name no longer has this address"));
-                newSession(2);
+                newSession();
                 route.followVerdict(session);
                 return;
             }
@@ -165,12 +159,11 @@ final class Dialer extends Task {
         progressAt = Clock.now();
         if (!helloSent) {
             helloSent = true;
-            long owner = version == 2 ? Wire.STANDBY_OWNER : engine.requestOwner();
-            send(Frame.hello(owner, version, engine.config.label()));
+            send(Frame.hello(engine.config.label()));
 
             boolean checksIdentity = skipsLookup || !address.endpoint || !engine.config.clusterName().isEmpty();
             boolean nodeMayExpectTls = !session.secured();
-            if (session.secret != null && ((version == 2 && checksIdentity) || nodeMayExpectTls)) {
+            if (session.secret != null && (checksIdentity || nodeMayExpectTls)) {
                 return; // the rest follows once the welcome has been checked (withhold-secret)
             }
         }
@@ -178,11 +171,11 @@ final class Dialer extends Task {
         if (session.secret != null) {
             send(Frame.secret(engine.requestOwner(), session.secret));
         }
-        send(Frame.ping(version == 2 ? probeOwner() : engine.requestOwner()));
+        send(Frame.ping(probeOwner()));
         pingSent = true;
     }
 
-    /** Names the epoch of a silent leader. An older follower then holds the probe until it knows another. */
+    /** Names the epoch of a silent leader. A follower that holds the probe then waits for another leader. */
     private long probeOwner() {
         Session leader = engine.sessions.leader();
         if (leader == null || !leader.suspected()) {
@@ -203,9 +196,8 @@ final class Dialer extends Task {
             throw refusal.code() == Wire.SESSION_LIMIT ? new UnavailableException(refusal.getMessage()) : refusal;
         }
 
-        boolean otherVersion = version == 2 ? reply instanceof Reply.HelloOk : reply instanceof Reply.Welcome;
-        if (otherVersion) {
-            throw new UnavailableException("reply " + reply.op() + " does not answer a hello of version " + version);
+        if (reply instanceof Reply.Pong) { // the answer to a probe must identify the leader (old-node)
+            throw UnsupportedException.nodeTooOld();
         }
 
         if (reply instanceof Reply.Welcome welcome) {
@@ -312,18 +304,6 @@ final class Dialer extends Task {
         }
 
         error = cause;
-        boolean badVersion = cause instanceof RefusedException refusal && refusal.code() == Wire.BAD_VERSION;
-        if (version == 2 && badVersion) {
-            // Connect again with version 1, unless so old a node cannot belong to the cluster (fallback).
-            try {
-                engine.connector.verifier.check(this, Identity.NONE);
-                error = null;
-                dial(1);
-                return;
-            } catch (HoldfastException e) {
-                error = e;
-            }
-        }
 
         if (!answered) {
             recordAttempt(Identity.NONE);

@@ -72,7 +72,7 @@ final class Finder {
     /**
      * An open session that the client intends to keep.
      *
-     * @param node 0 if the node is too old to identify itself
+     * @param node the process at the other end
      * @param standby whether the node does not lead, and will announce the next leader
      * @param pinged whether a ping or a probe is unanswered
      * @param silentSince when a reply became overdue, or NEVER
@@ -262,7 +262,7 @@ final class Finder {
         addresses.all.forEach(address -> address.moved = false);
     }
 
-    /** A node at a former address has named the leader. The list of voters may be out of date, or missing. */
+    /** A node at a former address has named the leader. The list of voters may be out of date. */
     void memberNamed(Endpoint name) {
         addresses.addMember(name);
     }

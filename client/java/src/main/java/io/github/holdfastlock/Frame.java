@@ -21,8 +21,9 @@ final class Frame {
         u8(op.letter);
     }
 
-    static Frame hello(long owner, int version, byte[] label) {
-        return new Frame(Op.HELLO, owner, label).u8(version).u64(owner).finish();
+    /** Asks for version 2, and subscribes to the announcements of leaders. */
+    static Frame hello(byte[] label) {
+        return new Frame(Op.HELLO, Wire.STANDBY_OWNER, label).u8(Wire.VERSION).u64(Wire.STANDBY_OWNER).finish();
     }
 
     static Frame secret(long owner, byte[] secret) {
@@ -71,11 +72,6 @@ final class Frame {
 
     static Frame releaseAfter(long owner, Key key, long token, long delayMillis) {
         return new Frame(Op.RELEASE_AFTER, owner, key.bytes()).u32(delayMillis).u64(owner).u64(token).finish();
-    }
-
-    /** Asks for the oldest grant of a key. */
-    static Frame query(long owner, Key key) {
-        return new Frame(Op.QUERY, owner, key.bytes()).u64(owner).finish();
     }
 
     /** Asks for the grant to the acquire whose owner was holder. */

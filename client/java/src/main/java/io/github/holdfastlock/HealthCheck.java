@@ -12,8 +12,6 @@ final class HealthCheck extends Task {
     private static final long PING_AFTER = 250 * MILLI;
     /** Applies while the calls only wait for keys, and a standby session would announce a leader (idle-waiter). */
     private static final long IDLE_PING_AFTER = 6000 * MILLI;
-    /** For a pong, if another address leads and either node is too old to identify itself. */
-    private static final long REPLACED_TIMEOUT = 1250 * MILLI;
     /** How long a ping may stay unanswered in any case. */
     private static final long DEAD_TIMEOUT = Engine.TRANSPORT_TIMEOUT;
     /** How often a suspected session is examined. */
@@ -103,12 +101,6 @@ final class HealthCheck extends Task {
             return deadAt;
         }
 
-        boolean bothIdentified = leader.term.known() && session.term.known();
-        if (bothIdentified) {
-            return leader.term.supersedes(session.term) ? session.overdueAt() : deadAt;
-        }
-
-        boolean replaced = !leader.address.equals(session.address);
-        return replaced ? session.pingAt + REPLACED_TIMEOUT : deadAt;
+        return leader.term.supersedes(session.term) ? session.overdueAt() : deadAt;
     }
 }

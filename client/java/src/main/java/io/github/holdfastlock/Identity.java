@@ -4,14 +4,14 @@ package io.github.holdfastlock;
  * The cluster that a node presents in its welcome.
  *
  * @param id hexadecimal, and empty until the node has joined
- * @param oldest 1 if a member of the cluster is known to lack version 2, and otherwise 2 or more
  */
-record Identity(String name, String id, int oldest) {
-    /** What a node with only version 1 presents. */
-    static final Identity NONE = new Identity("", "", 0);
+record Identity(String name, String id) {
+    /** Stands for a node that has presented nothing. */
+    static final Identity NONE = new Identity("", "");
 
-    boolean version2() {
-        return oldest > 0;
+    /** Reports whether a node has presented it, even if with an empty name and no ID. */
+    boolean presented() {
+        return this != NONE;
     }
 
     boolean hasId() {

@@ -8,11 +8,10 @@ enum Op {
     RELEASE_AFTER('D', Wire.RELEASED, Wire.NOT_HELD, Wire.MOVED, Wire.REFUSED),
     KEEP('K', Wire.KEPT, Wire.NOT_HELD, Wire.MOVED, Wire.REFUSED),
     KEEP_EXT('L', Wire.KEPT, Wire.NOT_HELD, Wire.MOVED, Wire.REFUSED),
-    QUERY('Q', Wire.STATE, Wire.MOVED, Wire.REFUSED),
     FIND('F', Wire.STATE, Wire.MOVED, Wire.REFUSED),
     HOLDERS('W', Wire.PAGE, Wire.TIMEOUT, Wire.BUSY, Wire.MOVED, Wire.REFUSED),
     PING('P', Wire.PONG, Wire.LEADER, Wire.VIEW, Wire.MOVED),
-    HELLO('H', Wire.HELLO_OK, Wire.WELCOME, Wire.REFUSED),
+    HELLO('H', Wire.WELCOME, Wire.REFUSED),
     SECRET('U', Wire.KNOWN, Wire.REFUSED),
     /** It has no reply of its own: the cancelled request gets one. */
     CANCEL('C');

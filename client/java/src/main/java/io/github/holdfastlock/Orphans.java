@@ -125,9 +125,7 @@ final class Orphans extends Job<Void> {
 
         long until = roundAt + Math.max(Engine.TRANSPORT_TIMEOUT, lease);
         for (long holder : owners) {
-            // Version 1 can ask only for the oldest holder.
-            var query = new Call(engine, until, SECOND, (session, owner) ->
-                    session.peer.version2() ? Frame.find(owner, key, holder) : Frame.query(owner, key));
+            var query = new Call(engine, until, SECOND, owner -> Frame.find(owner, key, holder));
             query.cleanup = true;
             query.background = true;
             round.add(query.started(() -> queried(query, holder)));

@@ -35,10 +35,7 @@ interface Reply {
     record Page(char op, long owner, long version, int waiters, long next, List<Holder> holders, List<Long> owners)
             implements Reply { }
 
-    /** The session uses version 1. */
-    record HelloOk(char op, long owner) implements Reply { }
-
-    /** The session uses version 2. */
+    /** The node has accepted the hello. */
     record Welcome(char op, long owner, Identity peer) implements Reply { }
 
     /** The node leads, as far as it knows. */
@@ -48,8 +45,8 @@ interface Reply {
     record Leader(char op, long owner, Term term) implements Reply { }
 
     /** Tells a subscribed session which node leads. With {@link Wire#MEMBERS_OWNER}, the address lists the voters. */
-    record View(char op, long owner, long epoch, long node, long spreadMillis, int oldest, boolean isLeader,
-            String address) implements Reply { }
+    record View(char op, long owner, long epoch, long node, long spreadMillis, boolean isLeader, String address)
+            implements Reply { }
 
     /** The request was not executed here, and never will be. The leader is empty if the node knows none. */
     record Moved(char op, long owner, String leader) implements Reply { }
@@ -57,6 +54,10 @@ interface Reply {
     /** The request is malformed or not allowed, and was not executed. */
     record Refused(char op, long owner, int code, String reason) implements Reply {
         RefusedException toException() {
+            if (code == Wire.BAD_VERSION) { // only a hello is refused with this code (old-node)
+                return UnsupportedException.nodeTooOld();
+            }
+
             String message = "refused with code " + code + ": " + Text.quote(reason);
             return code == Wire.UNSUPPORTED ? new UnsupportedException(message) : new RefusedException(message, code);
         }

@@ -21,8 +21,11 @@ final class Session {
     // A ping is overdue after the minimum plus two round trips, and after the maximum at the latest.
     private static final long MIN_PING_TIMEOUT = 100 * MILLI;
     private static final long MAX_PING_TIMEOUT = SECOND;
-    /** For the pong of a leader that is too old to identify itself, because its followers would have to be polled. */
-    private static final long LEGACY_PING_TIMEOUT = 750 * MILLI;
+    /**
+     * Applies instead to a standby session whose node has not led. No call waits for its replies, and an overdue probe
+     * causes a new handshake, which would slow down a follower that is busy with an election.
+     */
+    private static final long FOLLOWER_PING_TIMEOUT = 750 * MILLI;
     /** Room for an incomplete reply and a TLS record. */
     private static final int READ_BUFFER = 40 << 10;
 
@@ -214,13 +217,6 @@ final class Session {
                 .allMatch(request -> request.toleratesDelay || request.op.waitsForKey());
     }
 
-    void requireVersion2(String feature) {
-        if (!peer.version2()) {
-            throw new UnsupportedException(
-                    feature + " needs protocol version 2, which " + address + " lacks; upgrade the cluster");
-        }
-    }
-
     /** Sends a request, and wakes the task when it is answered or the session is closed. */
     Request send(Task task, Frame frame) {
         return send(task, frame, false);
@@ -273,8 +269,8 @@ final class Session {
     }
 
     private long pingTimeout() {
-        if (!term.known()) {
-            return LEGACY_PING_TIMEOUT;
+        if (!term.hasLed()) {
+            return FOLLOWER_PING_TIMEOUT;
         }
         return Math.min(MIN_PING_TIMEOUT + 2 * roundTrip, MAX_PING_TIMEOUT);
     }
@@ -455,7 +451,6 @@ final class Session {
         subscribed = true;
         term = new Term(ledIn, view.node());
         spread = view.spreadMillis() * MILLI;
-        peer = new Identity(peer.name(), peer.id(), view.oldest());
         moved = view.isLeader() ? null : view.address();
 
         engine.sessions.receiveLeadership(this, view);

@@ -73,7 +73,7 @@ final class Sessions {
 
     /** Passes on the voters that the node has listed, once its handshake has shown the accepted cluster. */
     void reportMembers(Session session) {
-        boolean trusted = open.contains(session) && session.peer.hasId() && accepted(session);
+        boolean trusted = open.contains(session) && accepted(session);
         if (trusted && session.members != null) {
             engine.connector.recordMembers(session);
         }
@@ -168,7 +168,7 @@ final class Sessions {
         session.served = false;
 
         open.forEach(each -> each.watcher.wake());
-        engine.connector.promoted(session);
+        engine.connector.promoted();
     }
 
     private void demote(Session session, HoldfastException why) {

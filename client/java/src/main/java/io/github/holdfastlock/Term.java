@@ -1,10 +1,10 @@
 package io.github.holdfastlock;
 
-/** A node's process, and the latest epoch in which it has led. Both are 0 if it is too old to tell. */
+/** A node's process, and the latest epoch in which it has led during the session, or 0. */
 record Term(long epoch, long node) {
     static final Term NONE = new Term(0, 0);
 
-    boolean known() {
+    boolean hasLed() {
         return epoch != 0;
     }
 
@@ -14,6 +14,6 @@ record Term(long epoch, long node) {
 
     /** The epoch alone would not do: a node can be elected again while a session with it stays open. */
     boolean supersedes(Term old) {
-        return old.known() && old.before(epoch) && node != old.node;
+        return old.before(epoch) && node != old.node;
     }
 }

@@ -17,28 +17,14 @@ final class Verifier {
     private final Engine engine;
     private final Collection<Dialer> dialers;
 
-    /** The cluster of the node that redirected to a name, and whether it may have members with only version 1. */
+    /** The cluster of the node that redirected to a name. */
     static final class Referral {
         Identity cluster = Identity.NONE;
-        boolean allowVersion1;
     }
 
     Verifier(Engine engine, Collection<Dialer> dialers) {
         this.engine = engine;
         this.dialers = dialers;
-    }
-
-    /** Records what to expect of a name that the peer has given. Its source is null if that has been evicted. */
-    void refer(Referral referral, Dialer source, Identity peer) {
-        if (peer.version2()) {
-            referral.cluster = peer;
-            referral.allowVersion1 = peer.oldest() == 1;
-        } else {
-            // A node with only version 1 presents no identity, so it passes on what was expected of itself.
-            boolean sourceWasReferred = source != null && !source.address.endpoint;
-            referral.cluster = sourceWasReferred ? source.referral.cluster : Identity.NONE;
-            referral.allowVersion1 = engine.config.clusterName().isEmpty();
-        }
     }
 
     /** Returns the cluster that a node at the dialer's address must belong to, or NONE if any will do. */
@@ -57,26 +43,6 @@ final class Verifier {
     /** Throws unless a node at the dialer's address may present the identity (redirect-identity, cluster-name). */
     void check(Dialer dialer, Identity peer) {
         Identity expected = expectationFor(dialer);
-        if (peer.version2()) {
-            checkVersion2(expected, peer);
-        } else if (!dialer.referral.allowVersion1) {
-            checkVersion1(expected);
-        }
-    }
-
-    /** Such a node presents no identity, so it passes only where none is expected. */
-    private void checkVersion1(Identity expected) {
-        String name = engine.config.clusterName();
-        if (!name.isEmpty()) {
-            throw new UnsupportedException("the node has only protocol version 1, so it cannot confirm that it "
-                    + "belongs to cluster " + Text.quote(name) + "; upgrade it, or connect without a cluster name");
-        }
-        if (expected.version2()) {
-            throw new WrongClusterException("the node has only protocol version 1, so it is not in " + expected);
-        }
-    }
-
-    private void checkVersion2(Identity expected, Identity peer) {
         boolean sameName = peer.name().equals(expected.name());
         boolean mayBeJoining = expected.hasId() && !peer.hasId() && sameName;
         if (mayBeJoining) {
@@ -85,7 +51,7 @@ final class Verifier {
 
         // The name decides only if the referring node had no ID yet.
         boolean wrongId = expected.hasId() && !peer.id().equals(expected.id());
-        boolean wrongName = !expected.hasId() && expected.version2() && !sameName;
+        boolean wrongName = !expected.hasId() && expected.presented() && !sameName;
         if (wrongId || wrongName) {
             throw new WrongClusterException("the node belongs to " + peer + ", but a node of " + expected
                     + " redirected there; check --advertise-client-addr on each node");
@@ -100,8 +66,7 @@ final class Verifier {
 
     /** Returns until when a leader must wait for the other endpoints to present their identity (mixed-endpoints). */
     long admitAt(Identity peer, long answeredAt) {
-        boolean familiar = !isNew(peer) && !isDowngrade(peer);
-        if (familiar || !hasUntriedEndpoint()) {
+        if (!isNew(peer) || !hasUntriedEndpoint()) {
             return PAST;
         }
 
@@ -123,18 +88,9 @@ final class Verifier {
         return peer.hasId() && !peer.id().equals(cluster.id());
     }
 
-    /** Reports whether the peer has only version 1, although the previous leader reported no such node. */
-    private boolean isDowngrade(Identity peer) {
-        return !peer.version2() && engine.sessions.reached() && engine.sessions.latest.peer.oldest() > 1;
-    }
-
     /** Accepts a leader's identity, or throws if the endpoints disagree with it. */
     void admit(Session session) {
         Identity peer = session.peer;
-        List<Dialer> identified = dialers.stream().filter(dialer -> dialer.seen.hasId()).toList();
-        if (isDowngrade(peer)) {
-            checkDowngrade(identified);
-        }
         if (!isNew(peer)) {
             return;
         }
@@ -144,7 +100,7 @@ final class Verifier {
                 standby.drain();
             }
         }
-        checkAgreement(peer, identified);
+        checkAgreement(peer);
 
         if (cluster.hasId()) {
             String reason = "the endpoints belong to " + peer + ", which has replaced " + cluster;
@@ -154,15 +110,8 @@ final class Verifier {
         cluster = peer;
     }
 
-    private static void checkDowngrade(List<Dialer> identified) {
-        boolean allUpgraded = identified.stream().allMatch(dialer -> dialer.seen.oldest() > 1);
-        if (!identified.isEmpty() && allUpgraded) {
-            throw new WrongClusterException(
-                    "the node has only protocol version 1, but " + identified.get(0).seen + " has no such member");
-        }
-    }
-
-    private void checkAgreement(Identity peer, List<Dialer> identified) {
+    private void checkAgreement(Identity peer) {
+        List<Dialer> identified = dialers.stream().filter(dialer -> dialer.seen.hasId()).toList();
         for (Dialer other : identified) {
             if (!other.seen.id().equals(peer.id())) {
                 throw new WrongClusterException("the node belongs to " + peer + ", but " + other.name

@@ -14,7 +14,8 @@ import java.util.Map;
 
 /** The protocol's constants, and the decoder of replies (PROTOCOL.md, sections 2 to 7). {@link Frame} encodes. */
 final class Wire {
-    /** The longest wait or lease in version 1. */
+    static final int VERSION = 2;
+    /** The longest wait or lease in the frames of version 1, which version 2 has too. */
     static final int MAX_SECONDS_V1 = 255;
     /** The limit of a shared lock. */
     static final int UNLIMITED = -1;
@@ -45,7 +46,6 @@ final class Wire {
     static final char NOT_HELD = 'N';
     static final char STATE = 'S';
     static final char PAGE = 'O';
-    static final char HELLO_OK = 'H';
     static final char WELCOME = 'I';
     static final char KNOWN = 'U';
     static final char PONG = 'P';
@@ -96,7 +96,7 @@ final class Wire {
     private static int headerSize(char op) throws InvalidReply {
         return switch (op) {
             case TIMEOUT, BUSY, RELEASED, KEPT, NOT_HELD, PONG, KNOWN, MOVED -> 8;
-            case HELLO_OK, REFUSED -> 9;
+            case REFUSED -> 9;
             case ACQUIRED -> 20;
             case GRANTED, LEADER -> 24;
             case WELCOME -> 25;
@@ -123,11 +123,6 @@ final class Wire {
     }
 
     private static Reply readWithoutText(ByteBuffer in, char op) throws InvalidReply {
-        if (op == HELLO_OK) {
-            int version = u8(in);
-            requireInRange(version == 1, op);
-        }
-
         long owner = in.getLong();
         return switch (op) {
             case ACQUIRED, GRANTED -> readGranted(in, op, owner);
@@ -137,7 +132,6 @@ final class Wire {
             case BUSY -> new Reply.Busy(op, owner, "");
             case NOT_HELD -> new Reply.NotHeld(op, owner);
             case PONG -> new Reply.Pong(op, owner);
-            case HELLO_OK -> new Reply.HelloOk(op, owner);
             default -> new Reply.Done(op, owner); // RELEASED, KEPT or KNOWN
         };
     }
@@ -191,7 +185,7 @@ final class Wire {
         boolean hasId = idHigh != 0 || idLow != 0;
         String id = hasId ? HexFormat.of().toHexDigits(idHigh) + HexFormat.of().toHexDigits(idLow) : "";
         String name = text(in, WELCOME, MAX_CLUSTER_NAME);
-        return name == null ? null : new Reply.Welcome(WELCOME, owner, new Identity(name, id, oldest));
+        return name == null ? null : new Reply.Welcome(WELCOME, owner, new Identity(name, id));
     }
 
     private static Reply readView(ByteBuffer in) throws InvalidReply {
@@ -207,7 +201,7 @@ final class Wire {
         if (address == null) {
             return null;
         }
-        return new Reply.View(VIEW, owner, epoch, node, spreadMillis, oldest, role == ROLE_LEADER, address);
+        return new Reply.View(VIEW, owner, epoch, node, spreadMillis, role == ROLE_LEADER, address);
     }
 
     private static Reply readPage(ByteBuffer in) throws InvalidReply {

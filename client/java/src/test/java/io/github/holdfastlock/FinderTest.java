@@ -150,7 +150,7 @@ class FinderTest {
     void spareEndsSoonAfterASessionFallsSilent() {
         searching("ab", "", 2 * SECOND);
         sessions.add(new Finder.Session(target('a'), 'a', false, true, 0, 0));
-        sessions.add(new Finder.Session(target('b'), 0, false, true, 100 * MILLI, 0));
+        sessions.add(new Finder.Session(target('b'), 'b', false, true, 100 * MILLI, 0));
         expect("400: dial a", "500: dial b");
     }
 

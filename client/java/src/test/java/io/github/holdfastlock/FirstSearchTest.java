@@ -1,6 +1,7 @@
 package io.github.holdfastlock;
 
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -14,6 +15,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.stream.Stream;
@@ -26,6 +28,7 @@ import org.junit.jupiter.api.Timeout;
 class FirstSearchTest {
     /** Longer than a test, so that neither a handshake nor a search ends by itself. */
     private static final Duration ENDLESS = Duration.ofMinutes(10);
+    private static final byte BAD_VERSION = 6;
     private static final byte BAD_SECRET = 10;
 
     private final List<Closeable> sockets = new ArrayList<>();
@@ -51,7 +54,7 @@ class FirstSearchTest {
         build(first, second, hung);
         callAndGiveUp();
         refuse(accept(second)); // one refusal is no verdict
-        answer(accept(first), 1, 'P');
+        answer(accept(first), 1, 'L');
 
         awaitEndOfSearch();
         assertTrue(inLoop(engine.sessions::reached));
@@ -66,7 +69,7 @@ class FirstSearchTest {
 
         // The next search still looks for the first leader, so it outlasts its call too.
         callAndGiveUp();
-        answer(accept(first), 1, 'P');
+        answer(accept(first), 1, 'L');
         awaitEndOfSearch();
         assertTrue(inLoop(engine.sessions::reached));
     }
@@ -103,12 +106,23 @@ class FirstSearchTest {
     }
 
     @Test
+    void nodesThatAreTooOldFailACallAsUnsupported() throws Exception {
+        build(first, second);
+        Future<HeldLock> call = client.lockAsync("k", LockOptions.waiting(ENDLESS));
+        send(accept(first), frame('E').put(BAD_VERSION).putLong(Wire.NO_OWNER));
+        answer(accept(second), 1, 'P');
+
+        var error = Node.fails(ExecutionException.class, "too old for this client; upgrade it", call::get);
+        assertInstanceOf(UnsupportedException.class, error.getCause());
+    }
+
+    @Test
     void aRefusedIdentityEndsTheSearch() throws Exception {
         build(first, second, hung);
         callAndGiveUp();
         answer(accept(first), 1, 'M');
         accept(first); // so the client has read that answer
-        answer(accept(second), 2, 'P');
+        answer(accept(second), 2, 'L');
 
         awaitEndOfSearch();
         assertFalse(inLoop(engine.sessions::reached));
@@ -119,7 +133,7 @@ class FirstSearchTest {
         build(first);
         callAndGiveUp();
         try (Socket session = accept(first)) {
-            answer(session, 1, 'P');
+            answer(session, 1, 'L');
             Node.eventually(() -> inLoop(engine.sessions::reached));
         }
         Node.eventually(() -> inLoop(() -> engine.sessions.leader() == null));
@@ -171,10 +185,14 @@ class FirstSearchTest {
         return socket;
     }
 
-    /** Completes a handshake, with P as a leader or with M as a follower. */
+    /** Completes a handshake, with L as a leader, M as a follower, or P as a leader that is too old. */
     private static void answer(Socket socket, long clusterId, char op) throws IOException {
         send(socket, frame('I').putLong(Wire.STANDBY_OWNER).putLong(0).putLong(clusterId).put((byte) 2));
-        send(socket, frame(op).putLong(Wire.PROBE_OWNER));
+        ByteBuffer answer = frame(op).putLong(Wire.PROBE_OWNER);
+        if (op == 'L') {
+            answer.putLong(1).putLong(socket.getLocalPort()); // the epoch and the node
+        }
+        send(socket, answer);
     }
 
     private static void refuse(Socket socket) throws IOException {

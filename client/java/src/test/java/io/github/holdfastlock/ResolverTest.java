@@ -100,7 +100,7 @@ class ResolverTest extends NodeTestBase {
         CompletableFuture.runAsync(() -> {
             Connector connector = engine.connector;
             var address = connector.finder.addresses().stream().filter(each -> each.target.equals(former)).findAny();
-            var recovered = new Identity(connector.verifier.cluster.name(), "another", 2);
+            var recovered = new Identity(connector.verifier.cluster.name(), "another");
             var dialer = new Dialer(engine, address.orElseThrow(), new Verifier.Referral());
             assertThrows(WrongClusterException.class, () -> connector.verifier.check(dialer, recovered));
             assertThrows(WrongClusterException.class, () -> connector.verifier.check(dialer, Identity.NONE));

@@ -20,8 +20,8 @@ final class Proxy implements AutoCloseable {
     /** The length of each request's binary header, which may contain a newline. */
     private static final Map<Character, Integer> HEADER_BYTES = Map.ofEntries(
             Map.entry('A', 10), Map.entry('C', 8), Map.entry('D', 20), Map.entry('F', 16), Map.entry('H', 9),
-            Map.entry('K', 17), Map.entry('L', 20), Map.entry('P', 8), Map.entry('Q', 8), Map.entry('R', 16),
-            Map.entry('W', 28), Map.entry('X', 26));
+            Map.entry('K', 17), Map.entry('L', 20), Map.entry('P', 8), Map.entry('R', 16), Map.entry('W', 28),
+            Map.entry('X', 26));
 
     /** The wait of each acquire so far, in milliseconds. */
     final List<Integer> waits = new CopyOnWriteArrayList<>();
