@@ -32,11 +32,10 @@
           <excludes>**/target/**</excludes>
         </configuration>
         <dependencies>
-          <!-- The last series that runs on Java 17. -->
           <dependency>
             <groupId>com.puppycrawl.tools</groupId>
             <artifactId>checkstyle</artifactId>
-            <version>12.3.1</version>
+            <version>14.6.0</version>
           </dependency>
         </dependencies>
       </plugin>

@@ -33,7 +33,9 @@
     <module name="SimplifyBooleanExpression"/>
     <module name="StringLiteralEquality"/>
     <module name="TypeName"/>
+    <module name="UnusedCatchParameterShouldBeUnnamed"/>
     <module name="UnusedImports"/>
+    <module name="UnusedLambdaParameterShouldBeUnnamed"/>
     <module name="WhitespaceAfter"/>
   </module>
 </module>

@@ -160,7 +160,7 @@ final class Adapter {
         if (flag("unwatched") || flag("forget")) {
             return lock;
         }
-        return lock.onLost(loss -> OUT.println("{\"lost\":" + id + "}"));
+        return lock.onLost(_ -> OUT.println("{\"lost\":" + id + "}"));
     }
 
     private LockOptions options() {

@@ -79,15 +79,12 @@ final class Caller {
                 }
             });
         }
-        ExecutorService threads = Executors.newFixedThreadPool(callers);
-        try {
+        try (ExecutorService threads = Executors.newFixedThreadPool(callers)) {
             long pairs = 0;
             for (Future<Long> loop : threads.invokeAll(loops)) {
                 pairs += loop.get();
             }
             System.out.println(pairs / seconds);
-        } finally {
-            threads.shutdown();
         }
     }
 }

@@ -19,17 +19,17 @@ final class Recorder implements Hooks {
 
     @Override
     public void jeopardy(HeldLock lock, HoldfastException why) {
-        events.add("jeopardy " + lock.keys().get(0));
+        events.add("jeopardy " + lock.keys().getFirst());
     }
 
     @Override
     public void safe(HeldLock lock) {
-        events.add("safe " + lock.keys().get(0));
+        events.add("safe " + lock.keys().getFirst());
     }
 
     @Override
     public void lost(HeldLock lock, LockLostException why) {
-        events.add("lost " + lock.keys().get(0));
+        events.add("lost " + lock.keys().getFirst());
     }
 
     @Override

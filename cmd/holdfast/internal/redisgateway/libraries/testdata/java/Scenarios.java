@@ -129,7 +129,7 @@ public final class Scenarios {
         try {
             lock.unlock();
             throw new AssertionError("the unlock was answered");
-        } catch (DataAccessException expected) {
+        } catch (DataAccessException _) {
             step("reconnect");
         }
 

@@ -93,7 +93,7 @@ final class AsyncCall<T, V, R> {
         job.abandoned = true;
         try {
             job.engine.loop.submit(job::cancel);
-        } catch (Error e) {
+        } catch (Error _) {
             job.engine.loop.rescan = true;
         }
     }

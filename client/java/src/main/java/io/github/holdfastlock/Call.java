@@ -64,7 +64,7 @@ final class Call extends Job<Session.Request> {
             if (delay <= 0) {
                 return Frame.release(owner, grant.key, grant.token);
             }
-            return Frame.releaseAfter(owner, grant.key, grant.token, Clock.ceil(delay, MILLI));
+            return Frame.releaseAfter(owner, grant.key, grant.token, Math.ceilDiv(delay, MILLI));
         });
 
         call.cleanup = true;

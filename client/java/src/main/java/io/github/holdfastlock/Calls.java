@@ -53,7 +53,7 @@ final class Calls {
                 job.abandoned = true;
                 try {
                     engine.loop.submit(job::cancel);
-                } catch (Error again) {
+                } catch (Error _) {
                     engine.loop.rescan = true;
                 }
             }
@@ -75,7 +75,7 @@ final class Calls {
             while (done.getCount() > 0) {
                 try {
                     done.await();
-                } catch (InterruptedException e) {
+                } catch (InterruptedException _) {
                     interrupted = true;
                 }
             }

@@ -152,14 +152,14 @@ final class Claim extends Job<Grant> {
         boolean fractional = options.waitNanos() % SECOND != 0;
         boolean needsFields = options.holderLimit() != 1 || options.valueBytes().length > 0 || longerThanVersion1();
         if (!late && !fractional && !needsFields) {
-            long waitSeconds = Clock.ceil(left, SECOND);
+            long waitSeconds = Math.ceilDiv(left, SECOND);
             waitEnd = now + waitSeconds * SECOND;
             return Frame.acquire(owner, key, waitSeconds, leaseSeconds);
         }
 
         waitEnd = now + left;
         long queuedMillis = late ? (now - began) / MILLI : 0;
-        return Frame.acquireExt(owner, key, options, leaseSeconds, Clock.ceil(left, MILLI), queuedMillis);
+        return Frame.acquireExt(owner, key, options, leaseSeconds, Math.ceilDiv(left, MILLI), queuedMillis);
     }
 
     private boolean longerThanVersion1() {

@@ -213,7 +213,7 @@ public final class ClientBuilder {
         String host;
         try (var in = new FileInputStream("/proc/sys/kernel/hostname")) {
             host = new String(in.readAllBytes(), UTF_8).strip();
-        } catch (IOException e) {
+        } catch (IOException _) {
             host = System.getenv().getOrDefault("COMPUTERNAME", System.getenv().getOrDefault("HOSTNAME", "unknown"));
         }
 

@@ -79,11 +79,6 @@ final class Clock {
         return system.elapsed();
     }
 
-    /** Divides and rounds up. */
-    static long ceil(long nanos, long unit) {
-        return (nanos + unit - 1) / unit;
-    }
-
     /** Returns a random time between half of the pause and all of it. */
     static long jitter(long pause) {
         return ThreadLocalRandom.current().nextLong(pause / 2, pause);
@@ -137,7 +132,7 @@ final class Clock {
             String line = new String(in.readNBytes(64), UTF_8);
             double seconds = Double.parseDouble(line.split(" ")[0]);
             return (long) (seconds * SECOND);
-        } catch (IOException | NumberFormatException e) {
+        } catch (IOException | NumberFormatException _) {
             return PAST;
         }
     }

@@ -240,7 +240,7 @@ final class Connector extends Task {
         while (list.hasMoreTokens()) {
             try {
                 names.add(Endpoint.parse(list.nextToken()));
-            } catch (IllegalArgumentException e) {
+            } catch (IllegalArgumentException _) {
                 // The other addresses are still of use, and a member is never the subject of an error.
             }
         }

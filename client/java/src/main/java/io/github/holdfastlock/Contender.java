@@ -27,7 +27,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
         Acquire call = call(wait);
         try {
             return await(call);
-        } catch (LockTimeoutException e) {
+        } catch (LockTimeoutException _) {
             return null;
         } catch (UnavailableException e) {
             boolean leaderMayAnswer = call.missedLeader || wait < SHORT_WAIT;

@@ -35,7 +35,6 @@ import javax.net.ssl.TrustManagerFactory;
 
 /** Reads and parses the files with secrets, certificates and keys. */
 final class Credentials {
-    static final String ADD_CURVES = "if jlink made the runtime, add the module jdk.crypto.ec";
     static final String NEEDS_PATH = "cannot open the file (name omitted, because it may be a secret); "
             + "give the path of a file, not its contents";
 
@@ -74,7 +73,7 @@ final class Credentials {
             String text;
             try {
                 text = UTF_8.newDecoder().decode(ByteBuffer.wrap(data)).toString();
-            } catch (CharacterCodingException e) {
+            } catch (CharacterCodingException _) {
                 throw invalid(ifBinary);
             }
             if (text.contains("\0")) { // UTF-16 without a byte-order mark passes for UTF-8
@@ -113,7 +112,7 @@ final class Credentials {
         }
 
         var secret = new LastValid<byte[]>(() -> List.of(file.read()),
-                texts -> Text.encode(file.setting + ": the secret", texts.get(0).strip(), 1, 255));
+                texts -> Text.encode(file.setting + ": the secret", texts.getFirst().strip(), 1, 255));
         return () -> secret.load().value();
     }
 
@@ -198,8 +197,7 @@ final class Credentials {
             requirePair(key, publicKey);
             return key;
         } catch (NoSuchAlgorithmException e) {
-            throw file.invalid("needs an algorithm that this Java runtime lacks: " + e.getMessage()
-                    + "; " + ADD_CURVES);
+            throw file.invalid("needs an algorithm that this Java runtime lacks: " + e.getMessage());
         } catch (GeneralSecurityException | IllegalArgumentException e) {
             throw file.invalid("is not the key of the certificate in " + Text.quote(certificate.path.toString())
                     + ": " + e.getMessage());
@@ -211,14 +209,11 @@ final class Credentials {
         String algorithm = publicKey.getAlgorithm();
         String scheme = Map.of("RSA", "SHA256withRSA", "EC", "SHA256withECDSA").getOrDefault(algorithm, algorithm);
         var signature = Signature.getInstance(scheme);
-        byte[] message = {1}; // Java 17 verifies no EdDSA signature of an empty message
 
         signature.initSign(key);
-        signature.update(message);
         byte[] proof = signature.sign();
 
         signature.initVerify(publicKey);
-        signature.update(message);
         if (!signature.verify(proof)) {
             throw new GeneralSecurityException("the public keys differ");
         }
@@ -240,7 +235,7 @@ final class Credentials {
         return der(SEQUENCE, fields.toByteArray());
     }
 
-    /** Encodes a value with the shortest form of its length. Java 17 rejects any other. */
+    /** Encodes a value with the shortest form of its length, as DER requires. */
     private static byte[] der(int tag, byte[] value) {
         var out = new ByteArrayOutputStream();
         out.write(tag);

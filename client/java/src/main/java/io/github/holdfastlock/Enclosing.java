@@ -55,7 +55,7 @@ final class Enclosing {
             if (key.text().equals(fields.get("key")) && !detachedFrom(fields.getOrDefault("process", ""))) {
                 owners.put(Long.parseUnsignedLong(fields.get("token")), Long.parseUnsignedLong(fields.get("owner")));
             }
-        } catch (IllegalArgumentException e) {
+        } catch (IllegalArgumentException _) {
             // A malformed entry is skipped.
         }
     }
@@ -84,7 +84,7 @@ final class Enclosing {
 
             Stat wrapper = Stat.read(wrapperPid);
             return adopted.stream().anyMatch(wrapper::wasLeftBy);
-        } catch (IOException | UnsupportedOperationException | IndexOutOfBoundsException e) {
+        } catch (IOException | UnsupportedOperationException | IndexOutOfBoundsException _) {
             return false; // without Linux's /proc, it cannot be known
         }
     }

@@ -71,7 +71,7 @@ record Endpoint(String host, int port) {
     private static boolean isIpv6(String host) {
         try {
             return new URI("tcp://[" + host + "]").getHost() != null;
-        } catch (URISyntaxException e) {
+        } catch (URISyntaxException _) {
             return false;
         }
     }

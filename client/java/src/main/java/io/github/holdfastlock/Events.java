@@ -29,7 +29,7 @@ final class Events {
         try {
             Method lost = hooks.getClass().getMethod("lost", HeldLock.class, LockLostException.class);
             return lost.getDeclaringClass() != Hooks.class;
-        } catch (NoSuchMethodException e) { // as in a native image without reflection data
+        } catch (NoSuchMethodException _) { // as in a native image without reflection data
             return true;
         }
     }

@@ -66,7 +66,7 @@ public final class HeldLock implements AutoCloseable {
         if (hold.grants.size() > 1) {
             throw new IllegalStateException("the lock has several keys; pass one of " + hold);
         }
-        return hold.grants.get(0);
+        return hold.grants.getFirst();
     }
 
     private Grant grant(String key) {
@@ -114,8 +114,8 @@ public final class HeldLock implements AutoCloseable {
 
     /** Waits until {@link #isExpiring} or the timeout, and returns isExpiring. */
     public boolean awaitExpiring(Duration timeout) throws InterruptedException {
-        long nanos = Math.min(TimeUnit.NANOSECONDS.convert(timeout), NEVER); // so that the sum cannot overflow
-        long until = Clock.now() + Math.max(nanos, 0);
+        long nanos = Math.clamp(TimeUnit.NANOSECONDS.convert(timeout), 0, NEVER); // so that the sum cannot overflow
+        long until = Clock.now() + nanos;
 
         while (!isExpiring() && Clock.now() < until) {
             hold.warning.await(Math.min(until - Clock.now(), POLL)); // a loop that is short of memory signals nothing

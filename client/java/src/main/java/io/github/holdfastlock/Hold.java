@@ -90,7 +90,7 @@ final class Hold extends Task {
         engine.holds.add(this);
 
         // The acquire passes its latest grant at every step.
-        boolean known = !grants.isEmpty() && grants.get(grants.size() - 1) == grant;
+        boolean known = !grants.isEmpty() && grants.getLast() == grant;
         if (!known) {
             validAtLeastUntil = Math.min(validAtLeastUntil, grant.validUntil);
             grant.renewer = new Renewer(this, grant);

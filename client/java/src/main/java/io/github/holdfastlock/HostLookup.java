@@ -7,8 +7,8 @@ import static io.github.holdfastlock.Clock.SECOND;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.util.LinkedHashMap;
-import java.util.Map;
 import java.util.Objects;
+import java.util.SequencedMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.LongSupplier;
 
@@ -32,7 +32,7 @@ final class HostLookup {
     private static final long FRESH_FOR = SECOND;
     private static final int MAX_HOSTS = 1024;
     /** All clients share the JVM's cache, so they share what is known about it. The least recently used is first. */
-    private static final Map<String, HostLookup> SHARED = new LinkedHashMap<>(16, 0.75f, true);
+    private static final SequencedMap<String, HostLookup> SHARED = new LinkedHashMap<>(16, 0.75f, true);
 
     private final String host;
     private final NameService service;
@@ -90,7 +90,7 @@ final class HostLookup {
         }
 
         if (SHARED.size() > MAX_HOSTS) {
-            SHARED.remove(SHARED.keySet().iterator().next());
+            SHARED.pollFirstEntry();
         }
         return lookup;
     }
@@ -119,7 +119,7 @@ final class HostLookup {
         InetAddress[] answer = null;
         try {
             answer = service.lookUp(variant.text);
-        } catch (UnknownHostException e) {
+        } catch (UnknownHostException _) {
             // Only a failure of the configured spelling is reported.
         } finally {
             variantEnded(variant, answer, before);

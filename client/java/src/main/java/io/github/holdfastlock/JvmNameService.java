@@ -6,6 +6,7 @@ import java.io.FileInputStream;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
+import java.net.spi.InetAddressResolverProvider;
 import java.security.Security;
 import java.util.Arrays;
 import java.util.Objects;
@@ -13,8 +14,8 @@ import java.util.stream.Stream;
 
 /** The JVM's resolver. */
 final class JvmNameService implements HostLookup.NameService {
-    /** The service by which a program replaces the resolver, since Java 18. */
-    private static final String PROVIDER = "java.net.spi.InetAddressResolverProvider";
+    /** The service by which a program replaces the resolver. */
+    private static final String PROVIDER = InetAddressResolverProvider.class.getName();
 
     @Override
     public InetAddress[] lookUp(String host) throws UnknownHostException {
@@ -27,22 +28,17 @@ final class JvmNameService implements HostLookup.NameService {
      */
     @Override
     public boolean allowsVariants(String host) {
-        try {
-            boolean replaced = System.getProperty("jdk.net.hosts.file") != null || hasCustomResolver();
-            return !replaced && !cachesForever() && !isInHostsFile(host);
-        } catch (SecurityException e) {
-            return false;
-        }
+        boolean replaced = System.getProperty("jdk.net.hosts.file") != null || hasCustomResolver();
+        return !replaced && !cachesForever() && !isInHostsFile(host);
     }
 
     /** Such a cache would use up the variants, and the last one's answer would stand even if it was temporary. */
-    @SuppressWarnings("removal")
     private static boolean cachesForever() {
         String seconds = Security.getProperty("networkaddress.cache.ttl");
         if (seconds == null) {
             seconds = System.getProperty("sun.net.inetaddr.ttl");
         }
-        return seconds == null ? System.getSecurityManager() != null : seconds.startsWith("-");
+        return seconds != null && seconds.startsWith("-");
     }
 
     private static boolean hasCustomResolver() {
@@ -63,7 +59,7 @@ final class JvmNameService implements HostLookup.NameService {
         try (var in = new FileInputStream("/etc/hosts")) {
             String entries = new String(in.readAllBytes(), ISO_8859_1).replaceAll("#.*", "");
             return Arrays.stream(entries.split("\\s+")).anyMatch(host::equalsIgnoreCase);
-        } catch (IOException e) {
+        } catch (IOException _) {
             return false;
         }
     }

@@ -105,7 +105,7 @@ final class LazyResults {
             String method = FUTURES.get(type.getName());
             Object answer = type.getMethod(method).invoke(future);
             return Boolean.TRUE.equals(answer);
-        } catch (ReflectiveOperationException e) {
+        } catch (ReflectiveOperationException _) {
             return false;
         }
     }

@@ -176,7 +176,7 @@ public final class LockOptions {
 
     /** Returns the lease that covers the minimum hold, even if the holder is cut off before its first renewal. */
     long coveringLeaseSeconds() {
-        return Math.max(values.leaseSeconds, Clock.ceil(values.atLeast, SECOND));
+        return Math.max(values.leaseSeconds, Math.ceilDiv(values.atLeast, SECOND));
     }
 
     long leaseSeconds() {

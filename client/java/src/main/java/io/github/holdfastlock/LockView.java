@@ -113,7 +113,7 @@ final class LockView implements Lock {
 
     private void enter(HeldLock lock) {
         try {
-            Map<String, Entry> own = entries.computeIfAbsent(Thread.currentThread(), thread -> new HashMap<>());
+            Map<String, Entry> own = entries.computeIfAbsent(Thread.currentThread(), _ -> new HashMap<>());
             own.put(key.text(), new Entry(lock, options.holderLimit()));
         } catch (Error e) {
             // Without an entry the thread cannot unlock, so the loop releases the lock.

@@ -200,7 +200,7 @@ final class Loop {
     }
 
     private void sleep() throws IOException {
-        long millis = Clock.ceil(Math.min(nextTimer() - Clock.now(), MAX_SLEEP), MILLI);
+        long millis = Math.ceilDiv(Math.min(nextTimer() - Clock.now(), MAX_SLEEP), MILLI);
 
         // Set the flag before looking at the inbox, so that a concurrent submit is either seen or wakes the selector.
         sleeping.set(true);
@@ -223,7 +223,7 @@ final class Loop {
 
             engine.owners.discard();
             while (!unflushed.isEmpty()) {
-                Session session = unflushed.remove(unflushed.size() - 1);
+                Session session = unflushed.removeLast();
                 session.flush();
             }
         } while (firstReady != null);

@@ -19,7 +19,7 @@ final class Owners {
     Owners() {
         try {
             device = new FileInputStream("/dev/urandom");
-        } catch (IOException e) {
+        } catch (IOException _) {
             seeds = new SecureRandom(); // Windows, where generateSeed asks the system
         }
     }
@@ -60,7 +60,7 @@ final class Owners {
             if (device != null) {
                 device.close();
             }
-        } catch (IOException e) {
+        } catch (IOException _) {
             // Nothing was written, so nothing is lost.
         }
     }

@@ -23,7 +23,7 @@ final class PoolWait implements ForkJoinPool.ManagedBlocker {
     private PoolWait(Stage<?> future, long nanos, boolean interruptible) {
         this.future = future;
         this.interruptible = interruptible;
-        until = Clock.monotonic() + Math.max(0, Math.min(nanos, NEVER));
+        until = Clock.monotonic() + Math.clamp(nanos, 0, NEVER);
     }
 
     /** Returns when the future is done or the time has passed. */
@@ -46,9 +46,9 @@ final class PoolWait implements ForkJoinPool.ManagedBlocker {
         // A callback cannot be removed from a future, but anyOf unlinks itself once another of its futures completes.
         var left = new CompletableFuture<Void>();
         try {
-            CompletableFuture.anyOf(future, left).whenComplete((result, error) -> LockSupport.unpark(thread));
+            CompletableFuture.anyOf(future, left).whenComplete((_, _) -> LockSupport.unpark(thread));
             ForkJoinPool.managedBlock(this);
-        } catch (InterruptedException poolIsStopping) {
+        } catch (InterruptedException _) { // the pool is stopping
             interrupted = true;
             block();
         } catch (RejectedExecutionException | OutOfMemoryError noSpareThread) {

@@ -107,7 +107,7 @@ final class Renewer extends Task {
 
     private void start(long now) {
         if (requested) {
-            long restOfMinimum = Clock.ceil(hold.takenUntil - Clock.monotonic(), SECOND);
+            long restOfMinimum = Math.ceilDiv(hold.takenUntil - Clock.monotonic(), SECOND);
             keepSeconds = Math.max(requestedSeconds, restOfMinimum);
         } else {
             keepSeconds = options.leaseSeconds();

@@ -3,10 +3,11 @@ package io.github.holdfastlock;
 import java.util.List;
 
 /**
- * A decoded reply, with the fields that the client uses (PROTOCOL.md, section 5). It is not sealed, because javac 17
- * lists inferred subclasses in a varying order (JDK-8322477), and the jar must be reproducible.
+ * A decoded reply, with the fields that the client uses (PROTOCOL.md, section 5). Tasks tell the types apart with
+ * instanceof. A pattern switch initializes classes of the JDK when it first runs, which a {@link Shortage} could leave
+ * unusable.
  */
-interface Reply {
+sealed interface Reply {
     /** Returns the letter on the wire. Outside the codec it serves only for error messages. */
     char op();
 

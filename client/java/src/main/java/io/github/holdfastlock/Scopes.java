@@ -90,7 +90,7 @@ final class Scopes {
                 released = lock.releaseAsync();
             }
 
-            released.whenComplete((none, error) -> {
+            released.whenComplete((_, error) -> {
                 releaseFailure = error;
                 Shortage.outlast(complete);
             });

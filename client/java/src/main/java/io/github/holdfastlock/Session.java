@@ -9,7 +9,6 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
-import java.security.Security;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
@@ -154,7 +153,7 @@ final class Session {
             Config config = engine.config;
             byte[] currentSecret = config.secret().get();
             tls = config.tls().get();
-            int timeoutMillis = (int) Clock.ceil(config.connectTimeout(), MILLI);
+            int timeoutMillis = (int) Math.ceilDiv(config.connectTimeout(), MILLI);
 
             transport.open(address, ip, tls.context(), timeoutMillis);
             engine.loop.submit(() -> opened(currentSecret));
@@ -463,10 +462,7 @@ final class Session {
 
         if (cause instanceof SSLException) {
             boolean permanent = cause instanceof SSLHandshakeException || !engine.sessions.reached();
-            boolean hasCurves = Security.getProviders("KeyFactory.EC") != null;
-            String remedy = hasCurves
-                    ? "check that the port uses TLS, the CA, the host name and the client certificate"
-                    : "this Java runtime lacks elliptic curves; " + Credentials.ADD_CURVES;
+            String remedy = "check that the port uses TLS, the CA, the host name and the client certificate";
             close(new UnavailableException("TLS failed: " + cause.getMessage() + "; " + remedy + files, permanent));
         } else {
             close(new UnavailableException(Objects.toString(cause.getMessage(), cause.toString()) + files));

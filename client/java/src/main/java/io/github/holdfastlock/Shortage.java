@@ -56,7 +56,7 @@ final class Shortage {
                 trial = new byte[HEADROOM];
                 trial = null;
                 return;
-            } catch (OutOfMemoryError e) {
+            } catch (OutOfMemoryError _) {
                 // The shortage goes on.
             }
         }
@@ -68,7 +68,7 @@ final class Shortage {
             try {
                 action.run();
                 return;
-            } catch (OutOfMemoryError | InternalError e) { // the JVM wraps the former when it links a lambda
+            } catch (OutOfMemoryError | InternalError _) { // the JVM wraps the former when it links a lambda
                 awaitEnd();
             }
         }

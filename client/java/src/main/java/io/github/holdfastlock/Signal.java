@@ -29,9 +29,9 @@ final class Signal {
 
         // A callback leaves the list only once it has started, so that a repeat after a shortage loses none.
         while (raised && !callbacks.isEmpty()) {
-            workers.execute(callbacks.get(0));
+            workers.execute(callbacks.getFirst());
             started++;
-            callbacks.remove(0);
+            callbacks.removeFirst();
         }
     }
 
@@ -77,7 +77,7 @@ final class Signal {
     void await(long nanos) throws InterruptedException {
         try {
             decided.await(nanos, TimeUnit.NANOSECONDS);
-        } catch (OutOfMemoryError e) { // a leader that only waits must not fail for the rest of the program
+        } catch (OutOfMemoryError _) { // a leader that only waits must not fail for the rest of the program
             LockSupport.parkNanos(nanos);
         }
     }

@@ -20,7 +20,7 @@ final class SystemKeyStore {
     static String version() {
         try {
             return Base64.getEncoder().encodeToString(read());
-        } catch (IOException e) {
+        } catch (IOException _) {
             return "";
         }
     }

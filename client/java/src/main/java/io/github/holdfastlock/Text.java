@@ -38,7 +38,7 @@ final class Text {
 
     /** Checks a lease, and rounds it up to whole seconds. */
     static long leaseSeconds(Duration lease) {
-        return Clock.ceil(nanos("lease", lease, SECOND), SECOND);
+        return Math.ceilDiv(nanos("lease", lease, SECOND), SECOND);
     }
 
     static long nanos(String name, Duration duration, long shortest) {

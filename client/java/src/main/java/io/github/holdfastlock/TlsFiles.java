@@ -58,18 +58,18 @@ final class TlsFiles {
 
     private static LastValid<TrustManager[]> loadAuthorities(Source ca) {
         if (ca == null) {
-            return new LastValid<>(List::of, texts -> null);
+            return new LastValid<>(List::of, _ -> null);
         }
 
         var bundle = new PemFile(ca);
         return new LastValid<>(() -> List.of(ca.readPem()),
-                texts -> bundle.parse(texts.get(0), pem -> Credentials.trust(ca, pem)));
+                texts -> bundle.parse(texts.getFirst(), pem -> Credentials.trust(ca, pem)));
     }
 
     private static LastValid<KeyManager[]> loadKeyPair(Source certificate, Source key) {
         if (key == null) {
             var store = new SystemKeyStore();
-            return new LastValid<>(() -> List.of(SystemKeyStore.version()), texts -> store.load());
+            return new LastValid<>(() -> List.of(SystemKeyStore.version()), _ -> store.load());
         }
 
         var chain = new PemFile(certificate);

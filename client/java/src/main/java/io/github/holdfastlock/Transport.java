@@ -188,7 +188,7 @@ final class Transport {
             if (open != null && reset) {
                 open.setOption(StandardSocketOptions.SO_LINGER, 0);
             }
-        } catch (IOException e) {
+        } catch (IOException _) {
             // It was closed already.
         }
     }

@@ -33,7 +33,7 @@ public final class Watch {
     }
 
     private synchronized Listing listing() {
-        Holders delivered = latest == null ? null : latest.exceptionally(error -> null).getNow(null);
+        Holders delivered = latest == null ? null : latest.exceptionally(_ -> null).getNow(null);
         if (delivered != null) {
             markSeen(delivered);
         }

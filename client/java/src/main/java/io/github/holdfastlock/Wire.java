@@ -244,7 +244,7 @@ final class Wire {
                 in.position(end + 1);
                 try {
                     return end == start ? "" : UTF_8.newDecoder().decode(in.slice(start, end - start)).toString();
-                } catch (CharacterCodingException e) {
+                } catch (CharacterCodingException _) {
                     throw new InvalidReply("the text of " + op + " is not UTF-8");
                 }
             }

@@ -35,7 +35,7 @@ final class Workers implements Executor {
         Thread thread = daemon("holdfast-worker", () -> {
             try {
                 task.run();
-            } catch (OutOfMemoryError e) {
+            } catch (OutOfMemoryError _) {
                 // It was idle, and the pool replaces it. The program's handler of uncaught errors might exit.
             }
         });
@@ -56,7 +56,7 @@ final class Workers implements Executor {
         while (thread.isAlive() && Clock.now() < until) {
             try {
                 TimeUnit.NANOSECONDS.timedJoin(thread, until - Clock.now());
-            } catch (InterruptedException e) {
+            } catch (InterruptedException _) {
                 interrupted = true;
             }
         }
@@ -70,7 +70,7 @@ final class Workers implements Executor {
     static void logNow(Level level, String message, Throwable cause) {
         try {
             System.getLogger(Workers.class.getPackageName()).log(level, message, cause);
-        } catch (RuntimeException | Error e) {
+        } catch (RuntimeException | Error _) {
             // There is nowhere to report it.
         }
     }
@@ -96,7 +96,7 @@ final class Workers implements Executor {
         execute(() -> {
             try {
                 lookingUp.add(Thread.currentThread());
-            } catch (OutOfMemoryError e) {
+            } catch (OutOfMemoryError _) {
                 // The lookup must run all the same, because dialers wait for it.
             }
 
@@ -117,12 +117,12 @@ final class Workers implements Executor {
 
         try {
             pool.execute(this::work);
-        } catch (RejectedExecutionException e) { // the client is closed
+        } catch (RejectedExecutionException _) { // the client is closed
             coming.set(false);
             for (Runnable task = queue.poll(); task != null; task = queue.poll()) {
                 run(task);
             }
-        } catch (VirtualMachineError e) {
+        } catch (VirtualMachineError _) {
             coming.set(false);
         }
     }

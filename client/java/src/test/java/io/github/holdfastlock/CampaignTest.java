@@ -55,7 +55,7 @@ class CampaignTest extends NodeTestBase {
             new CountDownLatch(1).await();
         };
         FirstTerm keepsTheFlag = lock -> {
-            depose(lock.onLost(loss -> thread.interrupt()));
+            depose(lock.onLost(_ -> thread.interrupt()));
             while (!thread.isInterrupted()) {
                 LockSupport.park();
             }

@@ -33,11 +33,11 @@ class CloseTest extends NodeTestBase {
         start(closed.asLock("ended thread", UNTIL_RELEASE)::lock).join();
         var started = new CountDownLatch(3);
         var work = new CompletableFuture<Void>();
-        var blocking = new FutureTask<>(() -> closed.withLock("blocking", SHORT, lock -> begin(started, work).join()));
+        var blocking = new FutureTask<>(() -> closed.withLock("blocking", SHORT, _ -> begin(started, work).join()));
         start(blocking);
         List<Future<Void>> scopes = List.of(blocking,
-                closed.withLockAsync("async", SHORT, lock -> begin(started, work)),
-                closed.withLockAsync("manual", LONG.withoutRenewal(), lock -> begin(started, work)));
+                closed.withLockAsync("async", SHORT, _ -> begin(started, work)),
+                closed.withLockAsync("manual", LONG.withoutRenewal(), _ -> begin(started, work)));
         started.await();
 
         List<String> guarded = List.of("opted in", "view", "blocking", "async", "manual");

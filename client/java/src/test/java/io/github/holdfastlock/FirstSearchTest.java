@@ -79,7 +79,7 @@ class FirstSearchTest {
         build(Duration.ofMillis(1), hung);
         inLoop(() -> {
             engine.connector.beginSearch(true, Clock.NEVER);
-            engine.connector.finder.addresses().get(0).dialing = true; // as during a lookup that never ends
+            engine.connector.finder.addresses().getFirst().dialing = true; // as during a lookup that never ends
             return null;
         });
         awaitEndOfSearch();

@@ -20,7 +20,7 @@ class FrameworkCallPatternsTest extends NodeTestBase {
     private static final LockOptions JOB = LockOptions.noWait().withoutRenewal().withLease(Duration.ofMinutes(5));
 
     private Holder holder(String key) throws InterruptedException {
-        return client.holders(key).list().get(0);
+        return client.holders(key).list().getFirst();
     }
 
     @Test

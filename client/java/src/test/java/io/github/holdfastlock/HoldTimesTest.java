@@ -94,7 +94,7 @@ class HoldTimesTest {
             shift = new Shift(HOUR, Duration.ZERO);
             node.start();
 
-            release.exceptionally(timeout -> null).join();
+            release.exceptionally(_ -> null).join();
             Node.eventually(() -> client.holders("delayed").list().stream().allMatch(Holder::released));
             assertTakenForHalfAnHour(client, "delayed");
         }
@@ -103,7 +103,7 @@ class HoldTimesTest {
     private static void assertTakenForHalfAnHour(HoldfastClient client, String key) throws InterruptedException {
         List<Holder> holders = client.holders(key).list();
         assertFalse(holders.isEmpty(), key + " is free");
-        long minutes = holders.get(0).remaining().toMinutes();
+        long minutes = holders.getFirst().remaining().toMinutes();
         assertTrue(minutes >= 27 && minutes <= 30, key + " is taken for " + minutes + " minutes");
     }
 }

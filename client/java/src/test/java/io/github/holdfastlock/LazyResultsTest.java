@@ -42,7 +42,7 @@ class LazyResultsTest extends NodeTestBase {
         assertEquals(0, javac.run(System.out, System.err, "-d", dir.toString(), source.toString()));
         try (var loader = new URLClassLoader(new URL[] {dir.toUri().toURL()})) {
             Class<?>[] types = {loader.loadClass(name + "$Derived")};
-            return Proxy.newProxyInstance(loader, types, (proxy, method, arguments) -> complete);
+            return Proxy.newProxyInstance(loader, types, (_, _, _) -> complete);
         }
     }
 
@@ -78,13 +78,13 @@ class LazyResultsTest extends NodeTestBase {
     @Test
     void aStageOfReactorRunsUnderTheLock() throws Exception {
         var held = client.withLockAsync("reactor",
-                lock -> Mono.delay(Duration.ofMillis(50)).map(tick -> lock.isHeld()).toFuture());
+                lock -> Mono.delay(Duration.ofMillis(50)).map(_ -> lock.isHeld()).toFuture());
         assertTrue(held.get());
     }
 
     @Test
     void aCollectionIsNotLoaded() throws Exception {
-        assertReturned(Proxy.newProxyInstance(null, new Class<?>[] {List.class}, (proxy, method, arguments) -> {
+        assertReturned(Proxy.newProxyInstance(null, new Class<?>[] {List.class}, (_, method, _) -> {
             throw new AssertionError("called " + method);
         }));
     }
@@ -92,10 +92,10 @@ class LazyResultsTest extends NodeTestBase {
     private void assertRefused(Object... results) throws Exception {
         for (Object lazy : results) {
             String name = lazy.getClass().getName();
-            Node.fails(IllegalArgumentException.class, "without the lock", () -> client.withLock(name, lock -> lazy));
+            Node.fails(IllegalArgumentException.class, "without the lock", () -> client.withLock(name, _ -> lazy));
             assertThrows(IllegalArgumentException.class,
-                    () -> client.campaign(name, LockOptions.noWait(), lock -> lazy));
-            var future = client.withLockAsync(name, lock -> CompletableFuture.completedStage(lazy));
+                    () -> client.campaign(name, LockOptions.noWait(), _ -> lazy));
+            var future = client.withLockAsync(name, _ -> CompletableFuture.completedStage(lazy));
             var failure = assertThrows(ExecutionException.class, future::get);
             assertInstanceOf(IllegalArgumentException.class, failure.getCause());
             assertEquals(List.of(), client.holders(name).list());
@@ -108,7 +108,7 @@ class LazyResultsTest extends NodeTestBase {
         instance("rx.subjects.Subject", false);
         try (var loader = new URLClassLoader(new URL[] {dir.toUri().toURL()})) {
             Class<?>[] types = {loader.loadClass("rx.Observable"), loader.loadClass("rx.subjects.Subject")};
-            Object subject = Proxy.newProxyInstance(loader, types, (proxy, method, arguments) -> null);
+            Object subject = Proxy.newProxyInstance(loader, types, (_, _, _) -> null);
             assertReturned(subject);
         }
     }
@@ -121,6 +121,6 @@ class LazyResultsTest extends NodeTestBase {
     }
 
     private void assertReturned(Object result) throws InterruptedException {
-        assertSame(result, client.withLock("finished", lock -> result));
+        assertSame(result, client.withLock("finished", _ -> result));
     }
 }

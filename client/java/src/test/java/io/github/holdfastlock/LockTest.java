@@ -76,7 +76,7 @@ class LockTest extends NodeTestBase {
             unblock.join();
         };
         try (var kept = client.lock("kept", SHORT)) {
-            HeldLock gate = client.lock("gate").onLost(loss -> block.run());
+            HeldLock gate = client.lock("gate").onLost(_ -> block.run());
             for (int i = 0; i < 8; i++) {
                 client.lockAsync("gate", LockOptions.defaults().shared()).thenRun(block);
             }
@@ -149,7 +149,7 @@ class LockTest extends NodeTestBase {
                 HeldLock holder = client.lock("handler");
                 var root = client.lockAsync("handler", LONG);
                 CompletableFuture<?> stage = dependent ? root.thenAccept(HeldLock::close) : root;
-                var successor = stage.handle((result, error) -> {
+                var successor = stage.handle((_, _) -> {
                     holder.close();
                     return client.lockAsync("handler").join();
                 });
@@ -223,7 +223,7 @@ class LockTest extends NodeTestBase {
 
         lock.renew(Duration.ofHours(3));
         for (String key : keys) {
-            Holder holder = client.holders(key).list().get(0);
+            Holder holder = client.holders(key).list().getFirst();
             assertEquals(holder.token(), lock.token(key));
             assertTrue(holder.remaining().toHours() >= 2);
         }
@@ -247,7 +247,7 @@ class LockTest extends NodeTestBase {
         assertEquals(tokens, holders.stream().map(Holder::token).toList());
         assertEquals(value, holders.get(39).value());
         assertEquals(Integer.MAX_VALUE, holders.get(39).limit());
-        assertTrue(holders.get(0).label().endsWith("/" + ProcessHandle.current().pid()));
+        assertTrue(holders.getFirst().label().endsWith("/" + ProcessHandle.current().pid()));
     }
 
     @Test
@@ -255,9 +255,9 @@ class LockTest extends NodeTestBase {
         long token = client.lock("handed", LockOptions.defaults().withoutRenewal()).token();
         try (var other = node.client()) {
             other.renew("handed", token, Duration.ofHours(1));
-            assertTrue(other.holders("handed").list().get(0).remaining().toMinutes() > 50);
+            assertTrue(other.holders("handed").list().getFirst().remaining().toMinutes() > 50);
             other.release("handed", token, Duration.ofHours(1));
-            assertTrue(other.holders("handed").list().get(0).released());
+            assertTrue(other.holders("handed").list().getFirst().released());
             assertThrows(NotHeldException.class, () -> other.renew("handed", token, Duration.ofHours(1)));
         }
     }
@@ -269,11 +269,11 @@ class LockTest extends NodeTestBase {
                 List.of(1).spliterator(), pending, pending.minimalCompletionStage(), new FutureTask<>(() -> 1),
                 new SubmissionPublisher<>())) {
             Node.fails(IllegalArgumentException.class, "without the lock",
-                    () -> client.campaign("lazy", LONG, lock -> lazy));
+                    () -> client.campaign("lazy", LONG, _ -> lazy));
             assertEquals(List.of(), client.holders("lazy").list());
         }
         for (Object done : Arrays.asList(null, List.of(1), CompletableFuture.completedStage(1))) {
-            assertEquals(done, client.campaign("lazy", LONG, lock -> done));
+            assertEquals(done, client.campaign("lazy", LONG, _ -> done));
         }
     }
 
@@ -290,7 +290,7 @@ class LockTest extends NodeTestBase {
             return terms.get();
         });
         assertEquals(3, last);
-        assertThrows(IOException.class, () -> client.campaign("primary", LONG, lock -> {
+        assertThrows(IOException.class, () -> client.campaign("primary", LONG, _ -> {
             throw new IOException();
         }));
         assertEquals(List.of(), client.holders("primary").list());

@@ -71,11 +71,8 @@ class LockViewTest extends NodeTestBase {
         assertTrue(patient.get());
     }
 
-    /** The threads are virtual on Java 21 and later. */
     @Test
-    void threadsExcludeEachOther() throws Exception {
-        ExecutorService threads = Runtime.version().feature() < 21 ? Executors.newCachedThreadPool()
-                : (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+    void virtualThreadsExcludeEachOther() throws Exception {
         Lock view = client.asLock("counter");
         int[] counter = {0};
         Callable<Integer> increment = () -> {
@@ -89,8 +86,9 @@ class LockViewTest extends NodeTestBase {
                 view.unlock();
             }
         };
-        threads.invokeAll(Collections.nCopies(100, increment));
-        threads.shutdown();
+        try (ExecutorService threads = Executors.newVirtualThreadPerTaskExecutor()) {
+            threads.invokeAll(Collections.nCopies(100, increment));
+        }
         assertEquals(100, counter[0]);
     }
 }

@@ -43,7 +43,7 @@ abstract class NodeTestBase {
     /** Ends the key's grant behind its holder's back. */
     void breakLock(String key) throws InterruptedException {
         try (var other = node.client()) {
-            other.release(key, other.holders(key).list().get(0).token(), Duration.ZERO);
+            other.release(key, other.holders(key).list().getFirst().token(), Duration.ZERO);
         }
     }
 

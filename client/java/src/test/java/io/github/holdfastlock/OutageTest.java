@@ -50,7 +50,7 @@ class OutageTest {
 
     @Test
     void aLostLockIsRenewedOnlyWhileItsWorkRuns() throws Exception {
-        HeldLock plain = client.lock("plain", SHORT).onLost(loss -> { });
+        HeldLock plain = client.lock("plain", SHORT).onLost(_ -> { });
         HeldLock optedIn = client.lock("opted in", SHORT.withRenewalUntilRelease());
         HeldLock pair = client.lockAll(List.of("broken", "intact"), SHORT.withRenewalUntilRelease());
         try (var other = node.client()) {
@@ -60,10 +60,10 @@ class OutageTest {
         view.lock();
         NodeTestBase.start(client.asLock("ended thread", SHORT)::lock).join();
         var work = new CompletableFuture<Void>();
-        var blocking = new FutureTask<>(() -> client.withLock("blocking", SHORT, lock -> work.join()));
+        var blocking = new FutureTask<>(() -> client.withLock("blocking", SHORT, _ -> work.join()));
         NodeTestBase.start(blocking);
-        List<Future<Void>> scopes = List.of(blocking, client.withLockAsync("async", SHORT, lock -> work),
-                client.withLockAsync("manual", SHORT.withoutRenewal(), lock -> work));
+        List<Future<Void>> scopes = List.of(blocking, client.withLockAsync("async", SHORT, _ -> work),
+                client.withLockAsync("manual", SHORT.withoutRenewal(), _ -> work));
         Node.eventually(() -> taken("blocking") && taken("async") && taken("manual"));
         client.renew("plain", plain.token(), Duration.ofSeconds(5)); // so that it is the last to expire
 
@@ -78,7 +78,7 @@ class OutageTest {
         for (String key : guarded) {
             assertTrue(taken(key), key);
             // Now only a release frees it.
-            client.renew(key, client.holders(key).list().get(0).token(), Duration.ofHours(1));
+            client.renew(key, client.holders(key).list().getFirst().token(), Duration.ofHours(1));
         }
         assertFalse(optedIn.isHeld() || plain.isHeld());
 
@@ -88,7 +88,7 @@ class OutageTest {
         }
         assertThrows(LockLostException.class, view::unlock);
         assertThrows(LockLostException.class, optedIn::close);
-        assertTrue(optedIn.hold.grants.get(0).release.done, "the process could exit before the release");
+        assertTrue(optedIn.hold.grants.getFirst().release.done, "the process could exit before the release");
         assertThrows(LockLostException.class, pair::close);
         client.lockAll(guarded, LONG).close();
     }
@@ -151,8 +151,8 @@ class OutageTest {
         }
         client.lock(last.keys().get(keys.size() - 1));
         keys.stream().map(key -> client.lockAsync(key, LONG)).toList().forEach(CompletableFuture::join);
-        Node.eventually(() -> client.holders("delayed").list().get(0).released());
-        assertTrue(client.holders("delayed").list().get(0).remaining().toSeconds() < 596);
+        Node.eventually(() -> client.holders("delayed").list().getFirst().released());
+        assertTrue(client.holders("delayed").list().getFirst().remaining().toSeconds() < 596);
     }
 
     @Test

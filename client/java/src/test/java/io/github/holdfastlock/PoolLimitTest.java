@@ -34,7 +34,7 @@ class PoolLimitTest extends NodeTestBase {
 
     /** Returns a pool that runs beforeRejection whenever a wait would need more than maxThreads. */
     private static ForkJoinPool limitedPool(int maxThreads, Runnable beforeRejection) {
-        Predicate<ForkJoinPool> saturate = pool -> {
+        Predicate<ForkJoinPool> saturate = _ -> {
             beforeRejection.run();
             return false;
         };
@@ -127,7 +127,7 @@ class PoolLimitTest extends NodeTestBase {
         for (Wait wait : WAITS) {
             var work = new CompletableFuture<Void>();
             var acquired = client.lockAsync("stage", PATIENT);
-            var released = acquired.thenAcceptBoth(work, (lock, result) -> lock.close());
+            var released = acquired.thenAcceptBoth(work, (lock, _) -> lock.close());
             acquired.get();
 
             assertRejected(wait, released);
@@ -145,7 +145,7 @@ class PoolLimitTest extends NodeTestBase {
         List<CompletableFuture<?>> futures = List.of(
                 watch.nextAsync(),
                 client.lockAsync("other", PATIENT).thenAccept(HeldLock::close),
-                client.withLockAsync("other", PATIENT, lock -> CompletableFuture.completedFuture("done")));
+                client.withLockAsync("other", PATIENT, _ -> CompletableFuture.completedFuture("done")));
         for (var future : futures) {
             for (Wait wait : WAITS) {
                 assertRejected(wait, future);
@@ -173,7 +173,7 @@ class PoolLimitTest extends NodeTestBase {
         ForkJoinPool pool = limitedPool(20, rejections::incrementAndGet);
         for (String key : keys) {
             CompletableFuture.runAsync(() -> client.lockAsync(key, PATIENT).join().close(), pool)
-                    .whenComplete((result, error) -> finished.countDown());
+                    .whenComplete((_, _) -> finished.countDown());
         }
 
         // The remaining rejections race with the grants.

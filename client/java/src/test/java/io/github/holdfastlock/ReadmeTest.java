@@ -19,7 +19,7 @@ class ReadmeTest extends NodeTestBase {
         String readme = Files.readString(Node.PROJECT.resolve("README.md"));
         List<String> blocks = matches("(?s)```java\n(.*?)```", readme).stream()
                 .sorted(Comparator.comparing(block -> block.contains("addShutdownHook"))).toList();
-        String[] program = blocks.get(0).split("public class", 2);
+        String[] program = blocks.getFirst().split("public class", 2);
         Path source = Files.writeString(dir.resolve("Examples.java"), program[0]
                 + "import java.time.*; import java.util.*; import java.util.concurrent.*;\n"
                 + "import java.util.concurrent.locks.Lock;\n"

@@ -41,7 +41,7 @@ class ReproducibleClassesTest {
     }
 
     private static void compile(List<Path> sources, Path output) {
-        var args = new ArrayList<>(List.of("-g", "-encoding", "UTF-8", "-XDstringConcat=inline",
+        var args = new ArrayList<>(List.of("-g", "-XDstringConcat=inline",
                 "-sourcepath", SOURCES.toString(), "-implicit:none", "-Xprefer:source", "-d", output.toString()));
         sources.forEach(source -> args.add(source.toString()));
         ToolProvider javac = ToolProvider.findFirst("javac").orElseThrow();

@@ -82,7 +82,7 @@ class ResolverTest extends NodeTestBase {
         dns.silence = new CompletableFuture<>();
         assertTrue(reconnectAfter(31).former());
         // Let the attempt at the name's own address end. If it connects, its session replaces the current one.
-        var own = engine.connector.finder.addresses().get(0);
+        var own = engine.connector.finder.addresses().getFirst();
         refillNow();
         Node.eventually(() -> CompletableFuture.supplyAsync(() -> !own.dialing, engine.loop::submit).join());
         assertTrue(engine.sessions.latest.target.former());

@@ -32,13 +32,13 @@ class ScopeTest extends NodeTestBase {
 
     @Test
     void withLockReleasesHoweverTheWorkEnds() throws Exception {
-        assertEquals(false, client.withLock("with", lock -> free("with")));
-        assertThrows(StackOverflowError.class, () -> client.withLock("with", lock -> {
+        assertEquals(false, client.withLock("with", _ -> free("with")));
+        assertThrows(StackOverflowError.class, () -> client.withLock("with", _ -> {
             throw new StackOverflowError();
         }));
-        assertThrows(IllegalArgumentException.class, () -> client.withLock("with", lock -> new CompletableFuture<>()));
+        assertThrows(IllegalArgumentException.class, () -> client.withLock("with", _ -> new CompletableFuture<>()));
         assertTrue(free("with"));
-        var failure = assertThrows(IOException.class, () -> client.withLock("with", lock -> {
+        var failure = assertThrows(IOException.class, () -> client.withLock("with", _ -> {
             breakLock("with");
             throw new IOException();
         }));
@@ -47,12 +47,12 @@ class ScopeTest extends NodeTestBase {
 
     @Test
     void withLockAsyncReleasesBeforeItCompletes() throws Exception {
-        assertEquals(7, client.withLockAsync("async", lock -> CompletableFuture.completedStage(7)).get());
+        assertEquals(7, client.withLockAsync("async", _ -> CompletableFuture.completedStage(7)).get());
         Map<Class<?>, Function<HeldLock, CompletionStage<Void>>> failures = Map.of(
-                NullPointerException.class, lock -> null,
-                IOException.class, lock -> CompletableFuture.failedStage(new IOException()),
+                NullPointerException.class, _ -> null,
+                IOException.class, _ -> CompletableFuture.failedStage(new IOException()),
                 LockLostException.class, lock -> client.releaseAsync("async", lock.token(), Duration.ZERO),
-                RejectedExecutionException.class, lock -> CompletableFuture.runAsync(lock::check, task -> {
+                RejectedExecutionException.class, lock -> CompletableFuture.runAsync(lock::check, _ -> {
                     throw new RejectedExecutionException();
                 }));
         for (var failure : failures.entrySet()) {
@@ -71,7 +71,7 @@ class ScopeTest extends NodeTestBase {
             return work;
         });
         started.get();
-        var waiting = client.withLockAsync("cancel", lock -> work);
+        var waiting = client.withLockAsync("cancel", _ -> work);
         awaitWaiters("cancel", 1);
         running.cancel(true);
         waiting.cancel(true);
@@ -97,9 +97,9 @@ class ScopeTest extends NodeTestBase {
             HeldLock gate = client.lockAll(List.of("get", "stage"), LockOptions.defaults());
             assertThrows(TimeoutException.class, () -> client.lockAsync("get").get(1, TimeUnit.MILLISECONDS));
             CompletableFuture.completedFuture("stage").thenCompose(client::lockAsync).thenAccept(HeldLock::close)
-                    .orTimeout(1, TimeUnit.MILLISECONDS).exceptionally(error -> null).join();
+                    .orTimeout(1, TimeUnit.MILLISECONDS).exceptionally(_ -> null).join();
             gate.close();
-            client.lockAsync("rejected").thenAcceptAsync(HeldLock::close, task -> {
+            client.lockAsync("rejected").thenAcceptAsync(HeldLock::close, _ -> {
                 throw new RejectedExecutionException();
             });
             start(client.asLock("thread")::lock);

@@ -71,7 +71,7 @@ class SecurityTest {
     void aCertificateIsAnIdentity() throws Exception {
         try (var client = with().connect()) {
             var options = LockOptions.defaults().shared().withValue("v".repeat(1024));
-            IntStream.range(0, 200).mapToObj(i -> client.lockAsync("dev/a", options)).toList()
+            IntStream.range(0, 200).mapToObj(_ -> client.lockAsync("dev/a", options)).toList()
                     .forEach(CompletableFuture::join);
             assertEquals(200, client.holders("dev/a").list().size()); // many TLS records in both directions
             assertEquals(9, assertThrows(RefusedException.class, () -> client.lock("billing/a")).code());
@@ -110,24 +110,6 @@ class SecurityTest {
             Node.fails(IllegalArgumentException.class, "openssl x509 -inform DER",
                     with(setting.getKey(), der.toString())::build);
         }
-    }
-
-    /** Java 17 has the provider SunEC in the module jdk.crypto.ec, which jlink adds only on request. */
-    @Test
-    void aRuntimeWithoutEllipticCurvesIsNamedAsTheCause() throws Exception {
-        Path source = Files.writeString(dir.resolve("NoCurves.java"), """
-                import io.github.holdfastlock.*; import java.nio.file.Path;
-                class NoCurves { public static void main(String[] args) {
-                    java.security.Security.removeProvider("SunEC");
-                    var builder = HoldfastClient.builder().fromEnvironment().tls(Path.of("ca.pem"));
-                    for (int i = 0; i < 2; i++) {
-                        try { builder.connect(); } catch (RuntimeException e) { System.out.println(e); }
-                        builder.certificate(Path.of("dev.pem"), Path.of("dev-key.pem"));
-                    }
-                }}""");
-        String output = Node.run(node.java("-cp", Node.PROJECT.resolve("target/classes").toString(), source.toString())
-                .directory(dir.toFile()));
-        assertTrue(output.matches("(?s).*TLS failed.*jdk.crypto.ec.*dev-key.pem.*lacks.*jdk.crypto.ec.*"), output);
     }
 
     @Test

@@ -28,7 +28,7 @@ final class Starved {
         Lock view = CLIENT.asLock(key, LONG);
         List<Callable<?>> uses = List.of(
                 () -> CLIENT.withLock(key, LONG, HeldLock::token),
-                () -> CLIENT.withLockAsync(key, LONG, lock -> CompletableFuture.completedFuture(1)).get(),
+                () -> CLIENT.withLockAsync(key, LONG, _ -> CompletableFuture.completedFuture(1)).get(),
                 () -> {
                     view.lock();
                     view.unlock();
@@ -77,7 +77,7 @@ final class Starved {
                     more[0] = ballast;
                     ballast = more;
                 }
-            } catch (OutOfMemoryError e) {
+            } catch (OutOfMemoryError _) {
                 // Smaller pieces may still fit.
             }
         }
@@ -107,7 +107,7 @@ final class Starved {
         while (!over) {
             try {
                 use.call();
-            } catch (Throwable e) {
+            } catch (Throwable _) {
                 // A call may fail during the shortage.
             }
         }
@@ -117,7 +117,7 @@ final class Starved {
     private static void overflow(Callable<?> use) {
         try {
             overflow(use);
-        } catch (StackOverflowError full) {
+        } catch (StackOverflowError _) {
             try {
                 use.call();
             } catch (Exception e) {
@@ -133,7 +133,7 @@ final class Starved {
                 while (true) {
                     files.add(new FileInputStream("/dev/null"));
                 }
-            } catch (IOException e) {
+            } catch (IOException _) {
                 // The first reply of its type. Loading a class from a directory now would need a descriptor.
                 if (CLIENT.tryLock(key + "/gate").isPresent()) {
                     throw new AssertionError("a held key was granted");

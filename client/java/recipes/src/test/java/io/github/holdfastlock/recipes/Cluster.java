@@ -53,7 +53,7 @@ final class Cluster implements AutoCloseable {
                     new ServerSocket(next, 1, InetAddress.getLoopbackAddress()).close();
                 }
                 return first;
-            } catch (IOException taken) {
+            } catch (IOException _) {
                 // Try the next range.
             }
         }

@@ -17,7 +17,6 @@ import org.junit.jupiter.api.io.TempDir;
 
 /** Follows the client's README in a copy of its sources, with an empty Maven repository. */
 @Tag("nightly")
-@Tag("installation")
 class InstallationTest {
     private static final String POM = """
             <project>
@@ -27,14 +26,12 @@ class InstallationTest {
             </project>""";
     private static final String HOLDER = """
             import io.github.holdfastlock.*;
-            class Holder {
-                public static void main(String[] args) throws Exception {
-                    try (var client = HoldfastClient.fromEnvironment()) {
-                        client.withLock("job", lock -> {
-                            System.out.println("holding");
-                            return System.in.read();
-                        });
-                    }
+            void main() throws Exception {
+                try (var client = HoldfastClient.fromEnvironment()) {
+                    client.withLock("job", _ -> {
+                        IO.println("holding");
+                        return System.in.read();
+                    });
                 }
             }""";
 
@@ -51,7 +48,7 @@ class InstallationTest {
 
         Path application = Files.createDirectory(dir.resolve("application"));
         Files.writeString(application.resolve("pom.xml"), POM.formatted(Manual.CLIENT.block("<dependency>")));
-        shell(application, "mvn org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies");
+        shell(application, "mvn org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies");
         Files.writeString(application.resolve("Holder.java"), HOLDER);
 
         try (var cluster = new Cluster(dir); var rival = cluster.client();

@@ -20,7 +20,7 @@ record Manual(Path page) {
         List<String> blocks = Pattern.compile("(?s)```\\w+\n(.*?)```").matcher(Files.readString(page)).results()
                 .map(match -> match.group(1)).filter(block -> block.contains(text)).toList();
         assertEquals(1, blocks.size(), "blocks of " + page + " with " + text);
-        return blocks.get(0);
+        return blocks.getFirst();
     }
 
     /** Returns a recipe as someone would have it who has skipped a step. */

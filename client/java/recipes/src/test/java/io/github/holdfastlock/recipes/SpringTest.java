@@ -122,7 +122,7 @@ class SpringTest {
     @Test
     void jobsOutlastAFrozenLeader() throws Exception {
         try (var cluster = new Cluster(dir); var application = start(cluster, "Application")) {
-            assertEquals(NONE, harm(cluster, application, (nodes, program) -> nodes.signalLeader("STOP")));
+            assertEquals(NONE, harm(cluster, application, (nodes, _) -> nodes.signalLeader("STOP")));
             assertEquals(1, application.count(ELECTED), application.output());
         }
     }
@@ -142,7 +142,7 @@ class SpringTest {
             assertFalse(application.output().contains("working: "), application.output());
             assertFalse(application.output().contains(ELECTED), application.output());
             cluster.restart();
-            assertEquals(NONE, harm(cluster, application, (nodes, program) -> program.terminate()));
+            assertEquals(NONE, harm(cluster, application, (_, program) -> program.terminate()));
         }
     }
 
@@ -221,7 +221,6 @@ class SpringTest {
     }
 
     private void useVirtualThreads() {
-        assertTrue(Runtime.version().feature() >= 21, "virtual threads need JDK 21 or later");
         scheduler = "";
         properties = VIRTUAL_THREADS;
     }
@@ -246,7 +245,7 @@ class SpringTest {
 
     private Harm sigterm() throws Exception {
         try (var cluster = new Cluster(dir); var application = start(cluster, "Application")) {
-            return harm(cluster, application, (nodes, program) -> program.terminate());
+            return harm(cluster, application, (_, program) -> program.terminate());
         }
     }
 
@@ -262,7 +261,7 @@ class SpringTest {
             var granted = new HashMap<String, CompletableFuture<Boolean>>();
             for (String job : JOBS) {
                 granted.put(job, rival.withLockAsync(KEYS.get(job), RIVAL,
-                        lock -> CompletableFuture.completedFuture(application.process.isAlive())));
+                        _ -> CompletableFuture.completedFuture(application.process.isAlive())));
             }
             var overlapped = new HashSet<>(JOBS);
             overlapped.removeIf(job -> !granted.get(job).exceptionally(SpringTest::stayedTaken).join());

@@ -157,7 +157,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
             var extended = new LockConfiguration(ClockProvider.now(), job.getName(), lockAtMostFor, lockAtLeastFor);
             try {
                 held.renew(lease(extended));
-            } catch (LockLostException e) {
+            } catch (LockLostException _) {
                 return Optional.empty();
             } catch (HoldfastException | IllegalArgumentException | InterruptedException e) {
                 throw failure(job, e);

@@ -83,7 +83,7 @@ class HoldfastLockProviderTest {
     }
 
     private long minutesLeft() throws InterruptedException {
-        return client.holders("jobs/" + name).list().get(0).remaining().plusSeconds(30).toMinutes();
+        return client.holders("jobs/" + name).list().getFirst().remaining().plusSeconds(30).toMinutes();
     }
 
     @Test
@@ -111,7 +111,7 @@ class HoldfastLockProviderTest {
 
     @Test
     void aTickRunsAfterAFailover() throws IOException, InterruptedException {
-        SimpleLock lock = interruptedWorker(attempt -> { }).lock(job(WEEK, Duration.ofMinutes(10))).orElseThrow();
+        SimpleLock lock = interruptedWorker(_ -> { }).lock(job(WEEK, Duration.ofMinutes(10))).orElseThrow();
         assertEquals(List.of(0, 0), proxy.waits);
         lock.unlock();
         assertEquals(10, minutesLeft());
@@ -134,7 +134,7 @@ class HoldfastLockProviderTest {
 
     @Test
     void anOrdinarySkipIsOneImmediateAttempt() throws IOException {
-        LockProvider worker = interruptedWorker(attempt -> { });
+        LockProvider worker = interruptedWorker(_ -> { });
         LockConfiguration job = job(WEEK, Duration.ofMinutes(10));
         worker.lock(job).orElseThrow().unlock();
         assertEquals(Optional.empty(), worker.lock(job));
@@ -146,7 +146,7 @@ class HoldfastLockProviderTest {
         LockConfiguration job = job(WEEK, Duration.ofMinutes(2));
         HoldfastLockProvider.expiring(client, "jobs/").lock(job(Duration.ofMinutes(2), Duration.ofMinutes(2)))
                 .orElseThrow(); // it is neither renewed nor released
-        assertEquals(Optional.empty(), interruptedWorker(attempt -> { }).lock(job));
+        assertEquals(Optional.empty(), interruptedWorker(_ -> { }).lock(job));
         assertEquals(2, minutesLeft());
     }
 
@@ -154,14 +154,14 @@ class HoldfastLockProviderTest {
     void withoutAMinimumThereIsNoRetry() throws IOException {
         LockConfiguration job = job(WEEK, Duration.ZERO);
         win(job).unlock();
-        assertSkippedAsIndeterminate(interruptedWorker(attempt -> { }), job);
+        assertSkippedAsIndeterminate(interruptedWorker(_ -> { }), job);
         assertEquals(List.of(0), proxy.waits);
     }
 
     @Test
     void aHoldThatEndsDuringTheOutageIsNotRepeated() throws IOException {
         LockConfiguration job = job(WEEK, SHORT_HOLD);
-        LockProvider worker = interruptedWorker(attempt -> Thread.sleep(SHORT_HOLD.toMillis()));
+        LockProvider worker = interruptedWorker(_ -> Thread.sleep(SHORT_HOLD));
         win(job).unlock();
         assertSkippedAsIndeterminate(worker, job);
         assertEquals(List.of(0), proxy.waits);
@@ -173,7 +173,7 @@ class HoldfastLockProviderTest {
         SimpleLock running = win(job);
         LockProvider worker = interruptedWorker(attempt -> {
             if (attempt == 2) {
-                Thread.sleep(SHORT_HOLD.toMillis());
+                Thread.sleep(SHORT_HOLD);
                 running.unlock();
             }
         });
