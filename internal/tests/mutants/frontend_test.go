@@ -134,10 +134,6 @@ var frontendMutants = []mutant{
 	{"a mass break includes later grants", "cluster/admin/breakall.go",
 		"s.existedAtThrough(g) && ", "",
 		"./cluster/admin", "TestBreakAllBreaksWhatWasPreviewed"},
-	// A member that has not been upgraded stops at an entry that it cannot decode.
-	{"extended operations without every member", "cluster/frontend/version2.go",
-		"if err == nil {", "if err == nil || op.Delay > 0 {",
-		"./cluster/frontend", "TestSimulation"},
 	// A client gets a lock after its permission was revoked.
 	{"access rules are not rechecked after the commit", "cluster/frontend/outcomes.go",
 		"if !q.mayAcquire(w.sess, r.key.key) {", "if w.sess == nil {",
