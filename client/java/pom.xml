@@ -13,6 +13,7 @@
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <groups>!nightly</groups>
   </properties>
 
   <dependencies>
@@ -84,6 +85,8 @@
           <!-- PoolTest needs a common pool with several threads. -->
           <argLine>-XX:ActiveProcessorCount=4 -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <useModulePath>false</useModulePath>
+          <!-- The tests mostly wait. They replace the clock and read the log, so each JVM runs one class at a time. -->
+          <forkCount>3</forkCount>
         </configuration>
       </plugin>
       <plugin>
@@ -111,6 +114,11 @@
           <detectJavaApiLink>false</detectJavaApiLink>
           <excludePackageNames>*.internal</excludePackageNames>
           <quiet>true</quiet>
+          <!-- In so short a run, the optimizing compiler would take most of the CPU time. -->
+          <additionalJOptions>
+            <option>-J-XX:TieredStopAtLevel=1</option>
+            <option>-J-XX:+UseSerialGC</option>
+          </additionalJOptions>
         </configuration>
         <executions>
           <execution>

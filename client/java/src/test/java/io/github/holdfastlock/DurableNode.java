@@ -7,8 +7,7 @@ import java.nio.file.Path;
 
 /** A cluster of one node that keeps its grants when it is killed and started again, as a cluster does in an outage. */
 final class DurableNode implements AutoCloseable {
-    /** Outgoing connections use 127.0.0.1, so none of them takes a port while the node is down. */
-    private static final String HOST = System.getProperty("os.name").startsWith("Linux") ? "127.74.0.1" : "127.0.0.1";
+    private static final String HOST = ownHost();
 
     final String endpoint;
     private final ProcessBuilder command;
@@ -26,6 +25,18 @@ final class DurableNode implements AutoCloseable {
         }
         command.environment().keySet().removeIf(name -> name.startsWith("HOLDFAST_"));
         start();
+    }
+
+    /**
+     * Returns a loopback address on which nothing takes a port while the node is down. Outgoing connections use
+     * 127.0.0.1, and the other JVMs that run tests have other process IDs. Only Linux has such addresses by default.
+     */
+    private static String ownHost() {
+        if (!System.getProperty("os.name").startsWith("Linux")) {
+            return "127.0.0.1";
+        }
+        long pid = ProcessHandle.current().pid();
+        return "127.74." + pid / 256 % 256 + "." + pid % 256;
     }
 
     HoldfastClient client() {

@@ -10,6 +10,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.spi.ToolProvider;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -17,6 +18,7 @@ import org.junit.jupiter.api.io.TempDir;
  * Maven passes the sources to javac in an order that depends on the path of the build. If a class depends on that
  * order, the jar is not reproducible, and a comparison of two builds shows it only by chance.
  */
+@Tag("nightly")
 class ReproducibleClassesTest {
     private static final Path SOURCES = Node.PROJECT.resolve("src/main/java");
 
