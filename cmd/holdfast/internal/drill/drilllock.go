@@ -39,7 +39,7 @@ func (d *drillLock) acquire(ctx context.Context) error {
 		return err
 	}
 	d.client = cl
-	d.lock, err = cl.Acquire(ctx, rotation.DrillKey, client.WithWait(time.Second))
+	d.lock, err = cl.Acquire(ctx, rotation.DrillKey, client.WithWait(time.Second), client.WithRetry())
 	switch {
 	case errors.Is(err, client.ErrTimeout):
 		return cmp.Or(d.checkFree(ctx), errors.New("a drill is already running: see holdfast locks --prefix "+rotation.DrillKey))

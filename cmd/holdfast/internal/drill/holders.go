@@ -31,7 +31,7 @@ func (h *holders) refill(ctx context.Context) error {
 		}
 		h.clients = append(h.clients, cl)
 
-		lock, err := cl.Acquire(ctx, h.prefix+name)
+		lock, err := cl.Acquire(ctx, h.prefix+name, client.WithRetry())
 		if err != nil {
 			return err
 		}

@@ -75,7 +75,7 @@ func (l load) start(ctx context.Context, o *observer, rec *verify.Recorder) (sto
 
 	// Hold one lock through every outage. Otherwise nodes that restarted without their locks could pass
 	// as healthy.
-	sentinel, err := cl.Acquire(ctx, cfg.Prefix+"kept", client.WithLease(sentinelLease))
+	sentinel, err := cl.Acquire(ctx, cfg.Prefix+"kept", client.WithLease(sentinelLease), client.WithRetry())
 	if err != nil {
 		cl.Close()
 		return nil, err
