@@ -43,8 +43,13 @@ func TestTutorial(t *testing.T) {
 	const separator = "END OF BLOCK"
 	page, base := read(t, tutorial), testport.Reserve(t, 24)
 	script := `cd "$0"` + "\n"
+	// The page shows the tables of a cluster with a leader. Like those of clustertest, its nodes must therefore not take
+	// a stall of a busy machine for a failure.
+	adapt := strings.NewReplacer(
+		"--data-dir data > dev.log", fmt.Sprintf("--base-port %d --data-dir data -- %s > dev.log", base, strings.Join(clustertest.SteadyTimeouts, " ")),
+		"--data-dir", fmt.Sprintf("--base-port %d --data-dir", base))
 	for _, b := range codeBlocks(page, "sh") {
-		script += strings.ReplaceAll(b.code, "--data-dir", fmt.Sprintf("--base-port %d --data-dir", base)) + "echo " + separator + "\n"
+		script += adapt.Replace(b.code) + "echo " + separator + "\n"
 	}
 	addrs := func(port int) string {
 		return testport.Addr(port) + "," + testport.Addr(port+10) + "," + testport.Addr(port+20)

@@ -54,7 +54,7 @@ func queueReaders(t testing.TB, leader *Node, key string) (wake func()) {
 // BenchmarkWakeReaders measures the time from a writer's release to the last of 1,000 readers' grants.
 // Its count of commits includes the clock ticks that fall into that time.
 func BenchmarkWakeReaders(b *testing.B) {
-	leader := Start(b, 3, steadyTimeouts...).WaitReady()
+	leader := Start(b, 3, SteadyTimeouts...).WaitReady()
 	var commits uint64
 	for i := 0; b.Loop(); i++ {
 		b.StopTimer()
@@ -73,7 +73,7 @@ func BenchmarkWakeReaders(b *testing.B) {
 // moment of a commit, so two figures bracket the delay of the notification: "request" counts from before
 // the change was requested and so includes the commit, and "reply" from when the change was acknowledged.
 func BenchmarkWatchLatency(b *testing.B) {
-	c := Start(b, 3, steadyTimeouts...)
+	c := Start(b, 3, SteadyTimeouts...)
 	conn := c.WaitReady().Dial()
 	cl, err := client.Open(b.Context(), strings.Split(c.Endpoints(), ","))
 	if err != nil {
@@ -127,7 +127,7 @@ func BenchmarkWatcherMemory(b *testing.B) {
 		b.Run(fmt.Sprint("keys=", keys), func(b *testing.B) {
 			grown := 0
 			for b.Loop() {
-				c := Start(b, 3, append([]string{"--admin-pprof"}, steadyTimeouts...)...)
+				c := Start(b, 3, append([]string{"--admin-pprof"}, SteadyTimeouts...)...)
 				grown += addWatchers(b, c.WaitReady(), keys)
 				for _, n := range c.Nodes {
 					n.Kill()

@@ -21,7 +21,7 @@ func TestDrill(t *testing.T) {
 	dir := t.TempDir()
 	base := "--base-port=" + strconv.Itoa(testport.Reserve(t, 30))
 	data := "--data-dir=" + filepath.Join(dir, "data")
-	dev := StartProcess(t, nil, Binary(t), append([]string{"dev", base, data, "--"}, steadyTimeouts...)...)
+	dev := StartProcess(t, nil, Binary(t), append([]string{"dev", base, data, "--"}, SteadyTimeouts...)...)
 	Eventually(t, func() error {
 		if dev.Ended() || dev.Out.Has("leads") {
 			return nil

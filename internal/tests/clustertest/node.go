@@ -41,7 +41,7 @@ type Node struct {
 // Raft timeouts for tests. Several clusters share a busy machine, and a spurious election would break
 // any test that acts on the leader it has just found.
 var (
-	steadyTimeouts     = timeouts("1500ms") // six times the defaults
+	SteadyTimeouts     = timeouts("1500ms") // six times the defaults
 	briskTimeouts      = timeouts("500ms")  // for tests that force many elections
 	singleNodeTimeouts = timeouts("100ms")  // a single node cannot lose an election, and bootstraps sooner
 )
@@ -65,7 +65,7 @@ func (n *Node) args() []string {
 	if len(n.c.Nodes) == 1 {
 		args = append(args, singleNodeTimeouts...)
 	} else {
-		args = append(args, steadyTimeouts...)
+		args = append(args, SteadyTimeouts...)
 	}
 	if store := os.Getenv("HOLDFAST_TEST_LOG_STORE"); store != "" {
 		args = append(args, "--log-store", store)

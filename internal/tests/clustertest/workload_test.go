@@ -14,7 +14,7 @@ import (
 // because it has been down since the others started. The leader refuses their limits, and they must get exclusive locks.
 func TestWorkloadFallsBack(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3, steadyTimeouts...)
+	c := Start(t, 3, SteadyTimeouts...)
 	c.WaitReady()
 	for _, n := range c.Nodes {
 		n.Kill()
