@@ -18,6 +18,9 @@ type Machine struct {
 	// and stopping the node waits for it. fsync reports whether the operation waits for durability; it is
 	// then called once per fsync.
 	Disk func(fsync bool)
+	// NoPreallocation lets the log's files grow as they are written. In a directory in memory, preallocating them is
+	// much of the cost of a short test.
+	NoPreallocation bool
 	// CPU, if not nil, reports the node's CPU time so far and the cores that it could use.
 	CPU health.CPU
 }

@@ -154,6 +154,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		Storage: storage.Options{
 			Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore,
 			Retention: cfg.retention(), Timeout: cfg.StoreTimeout, Hook: n.storageHook(),
+			NoPreallocation: cfg.Machine.NoPreallocation,
 		},
 		Table: n.table, Logger: n.log, Warnings: &n.warnings,
 		ProposeTimeout: cfg.ProposeTimeout, HistoryBytes: cfg.HistoryBytes,

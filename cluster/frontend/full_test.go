@@ -52,7 +52,7 @@ func stillOpen(conns []net.Conn) (open []net.Conn) {
 	return open
 }
 
-// Older clients take every refusal for permanent, so they must see only a closed connection.
+// Clients of version 1 take every refusal for permanent, so they must see only a closed connection.
 func TestFullNodeRefusesOnlySubscribers(t *testing.T) {
 	inBubbles(t, allTransports, oneSession, func(t *testing.T, b *harness) {
 		b.dial2()

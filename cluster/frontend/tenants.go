@@ -196,7 +196,7 @@ func (s *session) applyIdentityLimits(req *wire.Request) error {
 		return nil
 	}
 
-	// A full node just closes the session of a client that does not subscribe, because older clients take every refusal
+	// A full node just closes the session of a client that does not subscribe, because clients of version 1 take every refusal
 	// for permanent.
 	subscribes := s.subscribed.Load() || req.Owner == wire.StandbyOwner
 	if errors.Is(err, errFull) && !subscribes {

@@ -32,7 +32,7 @@ func Nested(dir string) (dirs []string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		inner := filepath.Join(dir, e.Name())
-		if strings.HasPrefix(e.Name(), "aside.") {
+		if e.Type().IsRegular() || strings.HasPrefix(e.Name(), "aside.") {
 			continue
 		}
 

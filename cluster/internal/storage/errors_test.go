@@ -118,7 +118,7 @@ func TestFullDiskIsNotCorruption(t *testing.T) {
 	if err := errors.Join(os.Remove(name), os.Symlink(name, name)); err != nil {
 		t.Fatal(err)
 	}
-	_, err := openWAL(dir, true, nil, func(err error) { t.Error(err) }, hclog.NewNullLogger())
+	_, err := openWAL(dir, true, walFS{fail: func(err error) { t.Error(err) }}, hclog.NewNullLogger())
 	if !errors.Is(err, unix.ELOOP) || !strings.Contains(err.Error(), "delete nothing") || strings.Contains(err.Error(), "corrupt") {
 		t.Error(err)
 	}

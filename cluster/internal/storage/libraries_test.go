@@ -64,7 +64,7 @@ func TestSegmentNamesSortByIndex(t *testing.T) {
 func appendAcrossSegments(t *testing.T, dir string, room int) map[int]bool {
 	t.Helper()
 	deferral := &syncDeferral{requested: true}
-	w, err := openWAL(dir, false, deferral, func(err error) { t.Error(err) }, hclog.NewNullLogger())
+	w, err := openWAL(dir, false, walFS{deferral: deferral, fail: func(err error) { t.Error(err) }}, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestOpeningTheLogDeletesNoSegment(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	w, err := openWAL(dir, true, nil, func(err error) { t.Error(err) }, hclog.NewNullLogger())
+	w, err := openWAL(dir, true, walFS{fail: func(err error) { t.Error(err) }}, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}

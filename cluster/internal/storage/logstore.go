@@ -65,7 +65,8 @@ func (s *Store) openLog(hasIdentity bool, lg hclog.Logger) (ahead bool, err erro
 	}
 	if recorded == LogStoreWAL {
 		s.async.deferral = &syncDeferral{}
-		s.wal, err = openWAL(s.dir, hasIdentity, s.async.deferral, s.guard.trip, lg)
+		files := walFS{deferral: s.async.deferral, fail: s.guard.trip, sparse: s.sparse}
+		s.wal, err = openWAL(s.dir, hasIdentity, files, lg)
 		if err != nil {
 			return false, err
 		}
@@ -121,8 +122,9 @@ func removeSegments(dir string) error {
 }
 
 // openWAL opens the segment files under dir, or creates the first one unless mustExist is set. Errors that
-// raft-wal does not return to raft are passed to fail. If deferral is not nil, it can take over fsyncs.
-func openWAL(dir string, mustExist bool, deferral *syncDeferral, fail func(error), lg hclog.Logger) (*walLog, error) {
+// raft-wal does not return to raft are passed to files.fail. If files.deferral is not nil, it can take over fsyncs.
+// openWAL sets the state of files itself.
+func openWAL(dir string, mustExist bool, files walFS, lg hclog.Logger) (*walLog, error) {
 	sub := filepath.Join(dir, walName)
 	meta := filepath.Join(sub, metadb.FileName)
 	_, err := os.Stat(meta)
@@ -156,12 +158,11 @@ func openWAL(dir string, mustExist bool, deferral *syncDeferral, fail func(error
 		return nil, err
 	}
 
-	opened := &atomic.Bool{}
-	files := walFS{
-		FS: walfs.New(), deferral: deferral, fail: fail, opened: opened,
-		tail: new(*segmentFile), segments: new(fileSet),
-	}
-	segmentList := &walMeta{fail: fail}
+	files.FS = walfs.New()
+	files.opened = new(atomic.Bool)
+	files.tail = new(*segmentFile)
+	files.segments = new(fileSet)
+	segmentList := &walMeta{fail: files.fail}
 	w := &walLog{}
 	err = repairTail(segmentList, sub, segment.NewFiler(sub, files))
 	if err == nil {
@@ -175,7 +176,7 @@ func openWAL(dir string, mustExist bool, deferral *syncDeferral, fail func(error
 		return nil, openError(sub, err)
 	}
 
-	opened.Store(true)
+	files.opened.Store(true)
 	return w, nil
 }
 

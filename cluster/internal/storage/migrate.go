@@ -101,7 +101,7 @@ func (s *Store) boltToWAL(ctx context.Context) (n uint64, err error) {
 	if err := makeDataDir(tmp); err != nil {
 		return 0, err
 	}
-	w, err := openWAL(tmp, false, nil, func(error) {}, hclog.NewNullLogger())
+	w, err := openWAL(tmp, false, walFS{fail: func(error) {}}, hclog.NewNullLogger())
 	if err != nil {
 		return 0, err
 	}

@@ -65,8 +65,9 @@ type Options struct {
 	// nil means never.
 	IsCandidate func() bool
 
-	Hook   Hook         // nil outside tests
-	Logger *slog.Logger // nil discards
+	NoPreallocation bool         // false outside tests
+	Hook            Hook         // nil outside tests
+	Logger          *slog.Logger // nil discards
 }
 
 // Store is an open data directory. It holds the directory's lock until it is closed.
@@ -80,6 +81,7 @@ type Store struct {
 	dir       string
 	log       *slog.Logger
 	retention Retention
+	sparse    bool // see Options.NoPreallocation
 	lock      *dirLock
 	guard     *failStop
 	watermark *watermark
@@ -117,7 +119,7 @@ func Open(o Options) (*Store, error) {
 	}
 
 	guard := &failStop{timeout: o.Timeout, onFail: o.OnFail, hook: o.Hook}
-	s := &Store{dir: o.Dir, log: o.Logger, retention: o.Retention, lock: lock, guard: guard}
+	s := &Store{dir: o.Dir, log: o.Logger, retention: o.Retention, sparse: o.NoPreallocation, lock: lock, guard: guard}
 	if s.Identity, err = s.open(&o); err != nil {
 		_ = s.Close()
 		return nil, err

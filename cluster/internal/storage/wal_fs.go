@@ -24,6 +24,7 @@ type walFS struct {
 	opened   *atomic.Bool  // recovery is over: only entries are read from now on
 	tail     **segmentFile // the segment last opened for writing; guarded by raft-wal's write lock
 	unlisted *[]string     // if not nil, it collects the files that raft-wal would delete before opened is set
+	sparse   bool          // see Options.NoPreallocation
 	segments *fileSet      // those in use; see Store.CheckFiles
 }
 
@@ -33,6 +34,9 @@ func (f walFS) Create(dir, name string, size uint64) (types.WritableFile, error)
 		last.finish()
 	}
 
+	if f.sparse {
+		size = 0
+	}
 	made, err := f.FS.Create(dir, name, size)
 	if err == nil {
 		err = made.Close() // raft-wal was only needed to preallocate the file

@@ -39,7 +39,7 @@ func TestRotationErrorIsAStorageFault(t *testing.T) {
 // openTestLog opens the segments of a data directory. A storage fault fails the test.
 func openTestLog(t *testing.T, dir string, exists bool) *wal.WAL {
 	t.Helper()
-	w, err := openWAL(dir, exists, nil, func(err error) { t.Error(err) }, hclog.NewNullLogger())
+	w, err := openWAL(dir, exists, walFS{fail: func(err error) { t.Error(err) }}, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}

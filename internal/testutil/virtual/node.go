@@ -88,7 +88,7 @@ func (n *Node) Start() {
 	}
 	cfg := n.Config
 	cfg.Cluster.PeerListener = listen(n.Peer)
-	cfg.Cluster.Machine = cluster.Machine{Dial: p.host.Dial, CPU: &n.cpu, Disk: func(fsync bool) {
+	cfg.Cluster.Machine = cluster.Machine{Dial: p.host.Dial, CPU: &n.cpu, NoPreallocation: true, Disk: func(fsync bool) {
 		if fsync {
 			paused := max(time.Until(time.Unix(0, n.diskResumes.Load())), 0)
 			select {
