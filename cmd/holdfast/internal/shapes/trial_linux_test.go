@@ -32,6 +32,8 @@ const (
 	reactionTime = 700 * time.Millisecond
 	// patience bounds each wait.
 	patience = 30 * time.Second
+	// sameStopWindow is how close together the manual says that two signals count as one.
+	sameStopWindow = 500 * time.Millisecond
 )
 
 // A trial is one run of a shape. testdata/roles.py describes its directory.
@@ -45,6 +47,11 @@ type trial struct {
 	holdfast *exec.Cmd
 	exited   chan struct{}
 	window   *os.File // the terminal, if the ending needs one
+
+	// sparedUntil is the earliest time at which the manual allows holdfast to signal more processes, or the same ones
+	// again. A busy machine can keep the job running for that long. It is zero if the ending has no such time.
+	sparedUntil time.Time
+	freedAt     time.Time // when the rival got the key
 }
 
 // run returns the faults that a user would notice.
@@ -125,6 +132,7 @@ func (t *trial) onTerminal() {
 
 func (t *trial) end() {
 	process := t.holdfast.Process
+	began := time.Now()
 	switch t.ending {
 	case success:
 		t.write("end", "0")
@@ -136,10 +144,14 @@ func (t *trial) end() {
 		t.check(process.Signal(syscall.SIGTERM))
 		time.Sleep(30 * time.Millisecond) // so that the kernel does not merge them
 		_ = process.Signal(syscall.SIGTERM)
+		if time.Since(began) > sameStopWindow/2 {
+			t.sparedUntil = began.Add(sameStopWindow)
+		}
 	case ctrlC, ctrlCOnce:
 		_, err := t.window.WriteString("\x03")
 		t.check(err)
 	case lockLost:
+		t.sparedUntil = began.Add(killAfter / 2)
 		t.check(t.command("break", "--graceful", t.key).Run())
 		t.await("the termination", func() bool { return strings.Contains(t.read("output"), "terminating the command") })
 	case masterKilled:
@@ -147,6 +159,7 @@ func (t *trial) end() {
 		t.check(err)
 		t.check(syscall.Kill(pid, syscall.SIGKILL))
 	case holdfastKilled:
+		t.sparedUntil = began.Add(lease / 6 / 2)
 		t.check(process.Kill())
 	}
 }
@@ -158,6 +171,7 @@ func (t *trial) runRival() fault {
 		return keyStays
 	}
 	defer lock.Release(context.Background())
+	t.freedAt = time.Now()
 
 	work, err := os.Open(filepath.Join(t.dir, "work"))
 	if err != nil {
@@ -190,10 +204,14 @@ func (t *trial) judge() (faults []fault) {
 	unfinished := func(name string) bool { return len(t.events("began-"+name)) > len(t.events("finished-"+name)) }
 	wasStopped := slices.Contains(stops, t.ending)
 
+	wasSpared := func(at time.Time) bool { return t.sparedUntil.IsZero() || at.Before(t.sparedUntil) }
+	secondSignalAt, err := strconv.ParseInt(t.read("second-signal"), 10, 64)
+	hadSecondSignal := err == nil
+
 	// A killed holdfast leaves the job only a sixth of the lease.
-	tasksMayFinish := t.ending == success || (wasStopped && t.ending != holdfastKilled)
+	tasksMayFinish := t.ending == success || (wasStopped && t.ending != holdfastKilled && wasSpared(t.freedAt))
 	add(lostTask, (tasksMayFinish && unfinished("task")) || (t.ending == success && unfinished("step")))
-	add(secondSignal, len(t.events("second-signal")) > 0)
+	add(secondSignal, hadSecondSignal && wasSpared(time.Unix(0, secondSignalAt)))
 	add(nextStep, wasStopped && len(t.events("next-step")) > 0)
 	add(killedService, slices.ContainsFunc(t.events("began-service"), func(pid int) bool { return !isAlive(pid) }))
 
@@ -221,12 +239,18 @@ func isAlive(pid int) bool {
 	return err == nil && !strings.Contains(string(stat), ") Z ")
 }
 
-// cleanUp kills what is left of the job, which is whatever runs in the trial's directory or has it in its environment.
+// cleanUp kills what is left of the job. A process can start another until it is killed.
 func (t *trial) cleanUp() {
 	if t.Failed() {
 		t.Logf("log:\n%s\noutput:\n%s", t.read("log"), t.read("output"))
 	}
 
+	t.await("the end of the job's processes", func() bool { return t.killAll() == 0 })
+	<-t.exited
+}
+
+// killAll kills whatever runs in the trial's directory or has it in its environment, and returns the number of processes.
+func (t *trial) killAll() (count int) {
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, process := range processes {
 		directory, _ := os.Readlink(process + "/cwd")
@@ -234,9 +258,10 @@ func (t *trial) cleanUp() {
 		if strings.HasPrefix(directory+"/", t.dir+"/") || strings.Contains(string(environ), "TRIAL="+t.dir+"\x00") {
 			pid, _ := strconv.Atoi(filepath.Base(process))
 			_ = syscall.Kill(pid, syscall.SIGKILL)
+			count++
 		}
 	}
-	<-t.exited
+	return count
 }
 
 func (t *trial) command(args ...string) *exec.Cmd {

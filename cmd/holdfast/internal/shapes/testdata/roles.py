@@ -7,6 +7,8 @@ They share the directory $TRIAL with the test:
     master  the PID of the process that a crash kills
     end     the test writes the exit code with which the master ends by itself
     finish  the test creates it to let the running tasks finish
+
+A role that gets a second stop signal writes the time to the file second-signal.
 """
 
 import fcntl
@@ -62,7 +64,7 @@ def catch_stops():
 
     def handle(number, _):
         if stops:
-            log("second-signal")
+            (TRIAL / "second-signal").write_text(str(time.time_ns()))
             os._exit(1)
         stops.append(number)
 
