@@ -64,7 +64,7 @@ var superviseMutants = []mutant{
 		"./cmd/holdfast/internal/supervise", "TestCtrlCBindsAProcessThatItOrphansDuringAListing"},
 	// Under timeout(1), a program aborts at its second SIGTERM.
 	{"repeated signal is a new stop", "cmd/holdfast/internal/supervise/stop.go",
-		"j.now-j.LastStopAt < sameStopWindow", "false",
+		"receivedAt-j.LastStopAt < sameStopWindow", "false",
 		"./cmd/holdfast/internal/supervise", "TestSignalsOfOneStop"},
 	// A job that a shutdown has cut short counts as complete.
 	{"exit overtakes the stop signal", "cmd/holdfast/internal/supervise/supervise.go",

@@ -71,7 +71,7 @@ func (j *job) obey(o order) {
 	j.LeaseEnd = o.LeaseEnd
 	switch o.Kind {
 	case orderStop:
-		j.stop(o.Signal, o.MayBeTyped)
+		j.stop(o.Signal, o.ReceivedAt, o.MayBeTyped)
 	case orderSignal:
 		j.forward(o.Signal)
 	case orderSuspend:
@@ -102,6 +102,9 @@ func (j *job) act() {
 		j.keepDeadlines(members)
 	}
 
+	if j.LastStopAt == j.now { // a busy machine can stretch this step beyond sameStopWindow
+		j.LastStopAt = j.clock()
+	}
 	if j.complete {
 		j.calmAt = j.now
 	}

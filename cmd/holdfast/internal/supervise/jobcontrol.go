@@ -129,7 +129,7 @@ func (r *run) forward(sig syscall.Signal) {
 	case sig == unix.SIGCONT && r.suspended(): // handled by resume
 	case Stops(sig):
 		r.stopRequested = true
-		r.order(order{Kind: orderStop, Signal: sig, MayBeTyped: r.mayBeTyped(sig)})
+		r.order(order{Kind: orderStop, Signal: sig, ReceivedAt: r.link.now(), MayBeTyped: r.mayBeTyped(sig)})
 	default:
 		r.signalCommand(sig)
 	}

@@ -10,9 +10,11 @@ import (
 
 // On a starved host, one step can outlast waitAfterKill, and the job can start processes during it.
 func TestEachProcessGetsSIGKILLBeforeTheRunGivesUp(t *testing.T) {
-	j := newJob(plan{}, state{KilledAt: time.Second}, true, func() time.Duration { return time.Second })
-	step := func(after time.Duration) {
-		j.now += after
+	now := time.Second
+	j := newJob(plan{}, state{KilledAt: now}, true, func() time.Duration { return now })
+	step := func(after, duration time.Duration) {
+		j.now = now + after
+		now = j.now + duration
 		j.tree.refresh()
 		j.act()
 	}
@@ -26,7 +28,7 @@ func TestEachProcessGetsSIGKILLBeforeTheRunGivesUp(t *testing.T) {
 		p, _ := readProcess(child.Process.Pid)
 		j.children = append(j.children, p) // its zombie stays listed, like a process that is blocked in the kernel
 
-		step(2 * waitAfterKill)
+		step(2*waitAfterKill, 2*waitAfterKill)
 		if j.Over {
 			t.Fatalf("the run gave up at once: %q", j.Notes)
 		}
@@ -37,11 +39,11 @@ func TestEachProcessGetsSIGKILLBeforeTheRunGivesUp(t *testing.T) {
 		}
 	}
 
-	step(waitAfterKill)
+	step(waitAfterKill, 0)
 	if j.Over {
 		t.Fatalf("the run gave up early: %q", j.Notes)
 	}
-	step(time.Millisecond)
+	step(time.Millisecond, 0)
 	if !j.Over || !j.Remains {
 		t.Errorf("the run still waits for processes that have survived SIGKILL")
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"strings"
 	"testing"
 	"time"
 
@@ -100,13 +99,6 @@ func TestDaemonIsNamedAndLeftAlone(t *testing.T) {
 	}
 	onEachKernel(t, daemons, func(t *testing.T, s setup, script string) {
 		tr := start(t, s, script+" read line; exit 3")
-		t.Cleanup(func() { // the log names all of them
-			for name := range strings.SplitSeq(tr.read("log"), "]") {
-				if _, pid, ok := strings.Cut(name, "sleep["); ok {
-					kill(t, pidIn(t, pid), unix.SIGKILL)
-				}
-			}
-		})
 		daemon := tr.pid()
 		tr.proceed()
 		tr.expectResult(Result{Code: 3})

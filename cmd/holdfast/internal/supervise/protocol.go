@@ -58,7 +58,8 @@ type order struct {
 	LeaseEnd time.Duration // the client-side lease deadline, in every order
 
 	Signal     syscall.Signal
-	MayBeTyped bool // Signal may come from the terminal, so programs expect it to reach the whole group
+	ReceivedAt time.Duration // when the supervisor got Signal
+	MayBeTyped bool          // Signal may come from the terminal, so programs expect it to reach the whole group
 	Group      int
 	Reason     string
 }
@@ -80,11 +81,12 @@ type state struct {
 	Suspensions int // how often job control has stopped the command
 	SuspendedBy syscall.Signal
 
-	StoppedAt, LastStopAt time.Duration // the first and the latest request to stop
-	StopSignal            syscall.Signal
-	MayBeTyped            bool // as in order, for the latest request
-	StoppedAfterExit      bool // the first request found only processes that the first one had left behind
-	CtrlC                 bool // the terminal has sent SIGINT to the command's group
+	StoppedAt        time.Duration // the first request to stop
+	LastStopAt       time.Duration // when the latest one had been passed on
+	StopSignal       syscall.Signal
+	MayBeTyped       bool // as in order, for the latest request
+	StoppedAfterExit bool // the first request found only processes that the first one had left behind
+	CtrlC            bool // the terminal has sent SIGINT to the command's group
 
 	EndedAt  time.Duration // when the job was terminated because of its lease or its maximum hold
 	Overran  bool          // it was the maximum hold

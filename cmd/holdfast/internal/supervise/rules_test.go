@@ -37,8 +37,31 @@ func TestSignalsOfOneStop(t *testing.T) {
 		{1501, syscall.SIGINT, true},
 	} {
 		j.now = c.at * time.Millisecond
-		if got := j.beginStop(c.signal, false, nil); got != c.isNew {
+		if got := j.beginStop(c.signal, j.now, false, nil); got != c.isNew {
 			t.Errorf("%v at %v is a new stop: %v", c.signal, j.now, got)
+		}
+	}
+}
+
+// Both signals of timeout(1) have arrived, and a busy machine delays the watchdog or the supervisor between them.
+func TestDelayMakesNoSecondStop(t *testing.T) {
+	const delay = 2 * sameStopWindow
+	for name, c := range map[string]struct {
+		duringStep, afterStep, receivedAfter time.Duration
+		isNew                                bool
+	}{
+		"late watchdog":             {afterStep: delay},
+		"slow step, late reception": {duringStep: delay, receivedAfter: delay},
+		"second request":            {afterStep: delay, receivedAfter: delay, isNew: true},
+	} {
+		now := time.Second
+		j := newJob(plan{}, state{LeaseEnd: time.Hour}, false, func() time.Duration { return now })
+		j.stop(syscall.SIGTERM, now, false)
+		now += c.duringStep
+		j.act()
+		j.now = now + c.afterStep
+		if got := j.beginStop(syscall.SIGTERM, time.Second+c.receivedAfter, false, nil); got != c.isNew {
+			t.Errorf("%s: the second signal is a new stop: %v", name, got)
 		}
 	}
 }

@@ -16,9 +16,9 @@ const sameStopWindow = 500 * time.Millisecond
 
 // stop handles a request to stop. It lists the processes before any gets the signal, so the commands of a trap are not
 // among them. passOn sends the signal.
-func (j *job) stop(sig syscall.Signal, mayBeTyped bool) {
+func (j *job) stop(sig syscall.Signal, receivedAt time.Duration, mayBeTyped bool) {
 	members := j.members()
-	if !j.beginStop(sig, mayBeTyped, members) {
+	if !j.beginStop(sig, receivedAt, mayBeTyped, members) {
 		return
 	}
 	for _, p := range j.tree.own(members...) {
@@ -37,7 +37,7 @@ func (j *job) stopTyped(sig syscall.Signal) {
 	}
 
 	members := j.members()
-	if !j.beginStop(sig, true, members) { // timeout(1) repeats our own signal to its group
+	if !j.beginStop(sig, j.now, true, members) { // timeout(1) repeats our own signal to its group
 		return
 	}
 	j.CtrlC = j.CtrlC || sig == unix.SIGINT
@@ -95,8 +95,8 @@ func (j *job) bindLateOrphans() {
 }
 
 // beginStop records a stop. It returns false for a repeated signal of the previous one.
-func (j *job) beginStop(sig syscall.Signal, mayBeTyped bool, members []process) bool {
-	if sig == j.StopSignal && j.now-j.LastStopAt < sameStopWindow {
+func (j *job) beginStop(sig syscall.Signal, receivedAt time.Duration, mayBeTyped bool, members []process) bool {
+	if sig == j.StopSignal && receivedAt-j.LastStopAt < sameStopWindow {
 		return false
 	}
 	if !j.stopped() {
@@ -235,7 +235,7 @@ func (j *job) kill() {
 	}
 	for _, p := range j.tree.all(members...) {
 		if j.send(p, unix.SIGKILL) && !j.factsOf(p).HadKILL {
-			j.KilledAt = j.now
+			j.KilledAt = j.clock() // on a busy machine, this step may have begun long ago
 			j.remember(p, func(f *facts) { f.HadKILL = true })
 		}
 	}

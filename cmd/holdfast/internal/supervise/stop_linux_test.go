@@ -191,9 +191,10 @@ func TestTaskThatBeginsAfterAStopKeepsTheKey(t *testing.T) {
 	})
 }
 
-// The workers start tasks without a pause, so some start between a listing and its SIGKILL.
+// The workers start tasks without a pause, so some start between a listing and its SIGKILL. Each task replaces the
+// previous one. A job that grew would cost the more CPU time, the longer a busy machine delays the watchdog.
 func TestKillOutrunsBusyWorkers(t *testing.T) {
-	const busy = `(for i in $(seq 200); do setsid sleep 600 & [ $i = 20 ] && echo ready; done; wait)`
+	const busy = `(sleep 600 & echo ready; while :; do old=$!; setsid sleep 600 & kill -9 $old; wait $old; done 2>/dev/null)`
 	onEachKernel(t, map[string]string{"busy": fmt.Sprintf(`trap "" TERM; %s & %[1]s & wait`, busy)}, func(t *testing.T, s setup, script string) {
 		s.KillAfter = time.Millisecond
 		tr := start(t, s, script)

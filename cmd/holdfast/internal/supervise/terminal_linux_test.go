@@ -50,6 +50,7 @@ func startSession(t *testing.T, s setup, role, script string) *session {
 	dir := newDirectory(t, s)
 	cmd := exec.Command(os.Args[0], role, dir, script)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	cmd.Dir = dir
 	cmd.Stdin = tty
 	cmd.Stdout = tty
 	cmd.Stderr = tty

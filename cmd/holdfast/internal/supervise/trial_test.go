@@ -57,7 +57,20 @@ func newDirectory(t *testing.T, s setup) string {
 	text, _ := json.Marshal(s)
 	must(os.WriteFile(filepath.Join(dir, "setup"), text, 0o600))
 	setDeadline(dir, time.Now().Add(cmp.Or(s.Remaining, time.Hour)))
+	t.Cleanup(func() { eventually(t, "the test's processes have exited", func() bool { return killAllIn(dir) == 0 }) })
 	return dir
+}
+
+// killAllIn kills the processes whose working directory is dir, and returns their number.
+func killAllIn(dir string) (count int) {
+	for _, pid := range listIDs("/proc") {
+		directory, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+		if directory == dir {
+			_ = unix.Kill(pid, unix.SIGKILL)
+			count++
+		}
+	}
+	return count
 }
 
 func setDeadline(dir string, deadline time.Time) {
@@ -89,6 +102,7 @@ func start(t *testing.T, s setup, script string, prepare ...func(*exec.Cmd)) *tr
 
 	tr.supervisor = exec.Command(os.Args[0], "supervisor", tr.dir, script)
 	tr.supervisor.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // away from the terminal of "go test"
+	tr.supervisor.Dir = tr.dir
 	tr.supervisor.Stdout = w
 	tr.supervisor.Stderr, err = os.Create(filepath.Join(tr.dir, "stderr"))
 	must(err)

@@ -192,7 +192,7 @@ func (w *watchdog) handleSignal(received os.Signal) {
 	case sig == unix.SIGHUP || !Stops(sig): // a reload
 		w.signalFirst(sig)
 	case !w.onTerminal:
-		w.stop(sig, false)
+		w.stop(sig, w.now, false)
 	case sig != unix.SIGTERM: // that is no stop, because successful scripts end their helpers with "kill 0"
 		w.stopTyped(sig)
 	}
