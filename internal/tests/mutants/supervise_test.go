@@ -11,8 +11,8 @@ var superviseMutants = []mutant{
 		"j.complete = len(reaped) == 0 && len(j.children) > 0", "j.complete = true",
 		"./cmd/holdfast/internal/supervise", "TestRelayOfOrphansKeepsTheKey"},
 	// The same, on a kernel without the children file.
-	{"no child is found by its parent", "cmd/holdfast/internal/supervise/tree.go",
-		"pids := t.byParent[parent]", "var pids []int",
+	{"no child is found by its parent", "cmd/holdfast/internal/supervise/host.go",
+		"pids := h.byParent[parent]", "var pids []int",
 		"./cmd/holdfast/internal/supervise", "TestLeftoversOfAFailureAreKilled"},
 	// The same, under "nohup holdfast lock".
 	{"inherited nohup makes a daemon", "cmd/holdfast/internal/supervise/process.go",
@@ -28,7 +28,7 @@ var superviseMutants = []mutant{
 		"./cmd/holdfast/internal/supervise", "TestKilledCommandLeavesNoDaemon"},
 	// So do the backends of a PostgreSQL that a script has started.
 	{"worker of a failed master is a daemon", "cmd/holdfast/internal/supervise/members.go",
-		"!(f.Worker && failed)", "(failed || true)",
+		"!j.isWorker(p):", "true:",
 		"./cmd/holdfast/internal/supervise", "TestWorkerOfAFailedMasterIsNoDaemon"},
 	// A server that forks slowly is killed although it was started with "setsid -f".
 	{"daemon's fork is a worker", "cmd/holdfast/internal/supervise/members.go",
@@ -57,11 +57,11 @@ var superviseMutants = []mutant{
 	// On a starved host, a process that was started during the first SIGKILL runs on beside the next holder.
 	{"wait after SIGKILL counts from the first", "cmd/holdfast/internal/supervise/job.go",
 		"\t\tj.kill()\n\t\tj.giveUpIfStuck(members)\n", "\t\tj.giveUpIfStuck(members)\n\t\tj.kill()\n",
-		"./cmd/holdfast/internal/supervise", "TestEachProcessGetsSIGKILLBeforeTheRunGivesUp"},
+		"./cmd/holdfast/internal/supervise", "TestRules/giveUpIfStuck"},
 	// After Ctrl-C, a step in its own session goes on beside the next holder.
 	{"an orphan that a listing has missed is a daemon", "cmd/holdfast/internal/supervise/members.go",
 		"\tj.bindLateOrphans()\n", "",
-		"./cmd/holdfast/internal/supervise", "TestCtrlCBindsAProcessThatItOrphansDuringAListing"},
+		"./cmd/holdfast/internal/supervise", "TestRules/bindLateOrphans"},
 	// Under timeout(1), a program aborts at its second SIGTERM.
 	{"repeated signal is a new stop", "cmd/holdfast/internal/supervise/stop.go",
 		"receivedAt-j.LastStopAt < sameStopWindow", "false",
@@ -71,12 +71,12 @@ var superviseMutants = []mutant{
 		"\t\tflushSignals()\n", "",
 		"./cmd/holdfast/internal/supervise", "TestStopOnStalledThreadIsNoSuccess"},
 	// The same, after Ctrl-C.
-	{"exit overtakes Ctrl-C", "cmd/holdfast/internal/supervise/watchdog.go",
-		"w.ExitedAt > w.calmAt || ", "",
+	{"exit overtakes Ctrl-C", "cmd/holdfast/internal/supervise/members.go",
+		"j.ExitedAt > j.calmAt || ", "",
 		"./cmd/holdfast/internal/supervise", "TestCtrlCOnStalledThreadIsNoSuccess"},
 	// After Ctrl-C, the step of an inner shell goes on beside the next holder.
-	{"adoption overtakes Ctrl-C", "cmd/holdfast/internal/supervise/watchdog.go",
-		"slices.ContainsFunc(w.children, w.isNewOrphan)", "slices.ContainsFunc(w.children[:0], w.isNewOrphan)",
+	{"adoption overtakes Ctrl-C", "cmd/holdfast/internal/supervise/members.go",
+		"slices.ContainsFunc(j.children, j.isNewOrphan)", "false",
 		"./cmd/holdfast/internal/supervise", "TestCtrlCOnStalledThreadBindsAnOrphan"},
 	// The same, if holdfast was suspended and continued.
 	{"watchdog's SIGTERM goes unnoticed", "cmd/holdfast/internal/supervise/supervise.go",

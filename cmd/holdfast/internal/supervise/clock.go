@@ -41,10 +41,3 @@ func clockError() error {
 	defer clock.Unlock()
 	return clock.err
 }
-
-// cpuTime returns the CPU time that this process has used, or 0 if the system does not say.
-func cpuTime() time.Duration {
-	var usage unix.Rusage
-	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage)
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-}

@@ -16,30 +16,40 @@
 // The command starts in a new process group that it does not lead. The watchdog joins that group only while the group
 // has the terminal, in order to learn of Ctrl-C.
 //
-// # Daemons
+// A job decides by the rules below, and reaches the operating system only through the interface kernel. Each rule has
+// the name of its function, here and in TestRules. That test and TestRandomJobs run on a simulated kernel, where
+// processes fork and exit between any two calls. They check three invariants: the run does not end while a member
+// lives, no process gets the signal of one stop twice, and no daemon gets a signal.
 //
-// The run lasts until the job's processes have exited, except daemons, which get no signal either. A daemon is an
-// orphan that has left the session, ignores SIGHUP although the first process does not, descends from a daemon, or
-// reads from a daemon's pipe. These are not daemons:
+// # Members and daemons
 //
-//   - a process that was part of the job at a stop, or that the SIGKILL of the first process has orphaned;
-//   - after a failure, a fork that had stayed with its parent for workerAge, as the backends of PostgreSQL do.
+// The run lasts until the job's members have exited. A daemon is no member, and gets no signal either. A fork is a
+// child that still runs its parent's program. No rule goes by a program's name, apart from a list of shells.
 //
-// A fork is a child that still runs its parent's program. No rule goes by a program's name, apart from a list of shells.
+//   - isGone: the run ends when the first process has exited, and a complete listing shows no member.
+//   - isDetached: an orphan is a daemon if it has left the session, or ignores SIGHUP although the first process does not.
+//   - descendsFromDaemon: a daemon's descendant is a daemon.
+//   - helpers: so is an orphan that reads from a daemon's pipe.
+//   - isBound: a process stays a member if it was one at a stop, or the SIGKILL of the first process has orphaned it.
+//   - bindLateOrphans: so does a process that Ctrl-C orphans while the job is listed.
+//   - isWorker: after a failure, a fork that had stayed with its parent for workerAge is a member, as the backends of
+//     PostgreSQL must be.
 //
 // # Stops
 //
-// A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT for the supervisor. Each process of the job is owed that signal
-// once. [KillMode] selects those that get it at once, and any other gets it when it becomes an orphan. In [KillAuto],
-// SIGTERM goes to:
+// A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT for the supervisor. Each process of the job is owed that signal once.
+// [KillMode] selects those that get it at once.
 //
-//   - the first process and the orphans, so that a master can let its workers finish;
-//   - each shell that catches or ignores it, and that shell's children, because a shell passes nothing on;
-//   - the shell directly above any of those, which would otherwise go on to its next step.
-//
-// It never goes below the fork of a program other than a shell. The other three signals go to all processes that a
-// terminal would reach, and to a shell's steps in other groups. An inner "holdfast lock" signals its own job, so only
-// SIGKILL and a suspension go past it.
+//   - termTargets: in [KillAuto], SIGTERM goes to the first process and the orphans, so that a master can let its
+//     workers finish. It also goes to each shell that catches or ignores it, and to that shell's children, because a
+//     shell passes nothing on. The shell directly above any of those gets it too, or it would go on to its next step.
+//   - isLeftToParent: SIGTERM never goes to or below the fork of a program other than a shell.
+//   - targets: the other three signals go to all processes that a terminal would reach, and to a shell's steps in
+//     other groups.
+//   - passOn: a process that was spared gets the signal when it becomes an orphan.
+//   - crossesLock: an inner "holdfast lock" signals its own job, so only SIGKILL and a suspension go past it.
+//   - isRepeat: the same signal within sameStopWindow is no new stop.
+//   - giveUpIfStuck: the run ends without a release if a process outlasts its SIGKILL by waitAfterKill.
 //
 // # Deadlines
 //

@@ -33,9 +33,9 @@ const (
 // the supervisor if the watchdog is killed. Each step consists of look, any orders and signals, and act.
 type job struct {
 	state
-	plan  plan
-	clock func() time.Duration
-	tree  *tree // nil if this process is no subreaper: the job then consists of its process groups
+	plan   plan
+	kernel kernel
+	tree   *tree // nil if this process is no subreaper: the job then consists of its process groups
 
 	now      time.Duration // when the current step began
 	calmAt   time.Duration // when the last step with a complete listing began
@@ -53,15 +53,15 @@ type job struct {
 }
 
 // newJob returns a job that continues from s.
-func newJob(p plan, s state, isSubreaper bool, clock func() time.Duration) *job {
-	j := &job{state: s, plan: p, clock: clock, now: clock()}
+func newJob(p plan, s state, isSubreaper bool, k kernel) *job {
+	j := &job{state: s, plan: p, kernel: k, now: k.now()}
 	j.calmAt = j.now - 1 // all that the first step finds is new
 	j.activeAt = j.now
 	if j.Known == nil {
 		j.Known = make(map[int]facts)
 	}
 	if isSubreaper {
-		j.tree = newTree()
+		j.tree = &tree{k}
 	}
 	return j
 }
@@ -103,12 +103,12 @@ func (j *job) act() {
 	}
 
 	if j.LastStopAt == j.now { // a busy machine can stretch this step beyond sameStopWindow
-		j.LastStopAt = j.clock()
+		j.LastStopAt = j.kernel.now()
 	}
 	if j.complete {
 		j.calmAt = j.now
 	}
-	j.stepCosts = [2]time.Duration{cpuTime() - j.cpuAtStep, j.stepCosts[0]}
+	j.stepCosts = [2]time.Duration{j.kernel.cpuTime() - j.cpuAtStep, j.stepCosts[0]}
 }
 
 func (j *job) keepDeadlines(members []process) {
@@ -217,7 +217,7 @@ func (j *job) nextStep() time.Duration {
 
 	for _, due := range []time.Duration{j.leaseLimit(), j.maxHoldLimit(), j.killTime(), j.halfwayTime(), j.orphanLimit()} {
 		if due > j.now {
-			wait = min(wait, due-j.clock())
+			wait = min(wait, due-j.kernel.now())
 		}
 	}
 	return wait
@@ -277,11 +277,7 @@ func names(processes []process) string {
 // send signals one process, and returns whether that succeeded. It reports a first process that it may not signal.
 func (j *job) send(p process, sig syscall.Signal) bool {
 	j.activeAt = j.now
-	if p.pid < 0 {
-		return signalGroup(-p.pid, sig) == nil
-	}
-
-	err := unix.Kill(p.pid, sig)
+	err := j.kernel.signal(p.pid, sig)
 	if err == unix.EPERM && p.pid == j.First {
 		j.notef("cannot signal the command: it runs as another user; put sudo before holdfast, not after it")
 	}

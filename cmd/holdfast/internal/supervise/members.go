@@ -3,7 +3,6 @@
 package supervise
 
 import (
-	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -20,7 +19,7 @@ type facts struct {
 	AdoptedAt time.Duration // when it was first seen as an orphan, or 0
 
 	Detached bool // as an orphan, it has been seen outside the session or ignoring SIGHUP
-	Worker   bool // it is a fork that had stayed with its parent for workerAge
+	OldFork  bool // it is a fork that had stayed with its parent for workerAge
 	Bound    bool // it was part of the job at a stop, or a SIGKILL has orphaned it, so it is no daemon
 
 	Owed        syscall.Signal // the stop signal that it has been spared so far, or 0
@@ -44,14 +43,14 @@ func (j *job) remember(p process, change func(*facts)) {
 
 // look begins a step. It reaps the children that have exited, and lists the others.
 func (j *job) look() {
-	j.now = j.clock()
-	j.cpuAtStep = cpuTime()
+	j.now = j.kernel.now()
+	j.cpuAtStep = j.kernel.cpuTime()
 	j.children = nil
 	_, hasChildren := j.reap()
 	j.complete = true
 	if j.tree != nil && hasChildren {
-		j.tree.refresh()
-		j.children = j.tree.children(os.Getpid())
+		j.kernel.refresh()
+		j.children = j.tree.children(self)
 
 		// A child that has exited since the first reap may have left orphans that the list lacks. An empty list
 		// means that /proc hides a child.
@@ -76,7 +75,7 @@ func (j *job) trackDaemons() {
 	current := make(map[int]time.Duration)
 	for _, p := range j.children {
 		f := j.factsOf(p)
-		if f.Detached && !f.Worker && !f.Bound {
+		if f.Detached && !f.OldFork && !f.Bound {
 			for _, descendant := range j.tree.all(p) {
 				current[descendant.pid] = descendant.born
 			}
@@ -94,11 +93,11 @@ func (j *job) descendsFromDaemon(p process) bool {
 
 // reap collects the state changes of all children. It returns the PIDs of those that have exited, and whether any remain.
 func (j *job) reap() (reaped []int, hasChildren bool) {
-	if first, ok := readProcess(j.First); ok && !j.exited() { // /proc still describes a zombie
+	if first, ok := j.kernel.process(j.First); ok && !j.exited() { // /proc still describes a zombie
 		j.IgnoresHUP = first.ignored.has(unix.SIGHUP)
 	}
 
-	hasChildren = waitAll(func(pid int, status unix.WaitStatus) {
+	hasChildren = j.kernel.reap(func(pid int, status unix.WaitStatus) {
 		j.noteStatus(pid, status)
 		if !status.Stopped() {
 			reaped = append(reaped, pid)
@@ -107,26 +106,11 @@ func (j *job) reap() (reaped []int, hasChildren bool) {
 	return reaped, hasChildren
 }
 
-// waitAll reports each child that has exited or stopped, without blocking. It returns whether any child remains.
-func waitAll(report func(pid int, status unix.WaitStatus)) (hasChildren bool) {
-	for {
-		var status unix.WaitStatus
-		pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WUNTRACED, nil)
-		switch {
-		case err == unix.EINTR:
-		case pid <= 0:
-			return err == nil
-		default:
-			report(pid, status)
-		}
-	}
-}
-
 // noteStatus records the exit or suspension of a child.
 func (j *job) noteStatus(pid int, status unix.WaitStatus) {
 	isFirst := pid == j.First && !j.exited()
 	if status.Stopped() {
-		group, _ := unix.Getpgid(pid)
+		group := j.kernel.groupOf(pid)
 		standsForTheJob := isFirst || (j.exited() && group == j.group())
 		if standsForTheJob {
 			j.Suspensions++
@@ -148,8 +132,8 @@ func (j *job) noteStatus(pid int, status unix.WaitStatus) {
 // trackGroups adds a group that the first process has created, as timeout(1) and interactive shells do. It drops the
 // groups that have ended, because their IDs may be reused.
 func (j *job) trackGroups() {
-	j.Groups = slices.DeleteFunc(j.Groups, func(group int) bool { return !groupExists(group) })
-	createdGroup := !j.exited() && groupExists(j.First)
+	j.Groups = slices.DeleteFunc(j.Groups, func(group int) bool { return !j.kernel.groupExists(group) })
+	createdGroup := !j.exited() && j.kernel.groupExists(j.First)
 	if createdGroup && !slices.Contains(j.Groups, j.First) {
 		j.Groups = append(j.Groups, j.First)
 	}
@@ -159,6 +143,11 @@ func (j *job) isFirst(p process) bool { return p.pid == j.First && !j.exited() }
 
 // isNewOrphan reports whether p was adopted after the last step with a complete listing.
 func (j *job) isNewOrphan(p process) bool { return j.factsOf(p).AdoptedAt > j.calmAt }
+
+// hasLostAParent reports whether this step has found the first process's exit, or a new orphan.
+func (j *job) hasLostAParent() bool {
+	return j.ExitedAt > j.calmAt || slices.ContainsFunc(j.children, j.isNewOrphan)
+}
 
 // isOlder reports whether a child was started before the job. A supervisor that has taken over can have such children,
 // from the shell that it has replaced, or as PID 1.
@@ -177,7 +166,7 @@ func (j *job) observeOrphan(p process) {
 		default:
 			firstWasJustKilled := j.ExitedAt > j.calmAt && j.diedOf(unix.SIGKILL)
 			f.AdoptedAt = j.now
-			f.Worker = p.forked && j.now-j.bornAt(p) > workerAge
+			f.OldFork = p.forked && j.now-j.bornAt(p) > workerAge
 			f.Bound = f.Bound || firstWasJustKilled || j.killed()
 		}
 
@@ -196,32 +185,45 @@ func (j *job) classify() (members, daemons []process) {
 		return j.groupsAsMembers(), nil
 	}
 
-	failed := j.exited() && j.code() != 0
 	var mayBeHelpers []process
 	for _, p := range j.children {
-		f := j.factsOf(p)
 		switch {
-		case j.isFirst(p) || f.Bound:
+		case j.isBound(p):
 			members = append(members, p)
-		case f.Detached && !(f.Worker && failed):
+		case j.factsOf(p).Detached && !j.isWorker(p):
 			daemons = append(daemons, p)
 		default:
 			mayBeHelpers = append(mayBeHelpers, p)
 		}
 	}
 
-	// A helper reads from the pipe of a daemon or of another helper.
-	for i := 0; i < len(daemons) && len(mayBeHelpers) > 0; i++ { // daemons grows meanwhile
-		pipes := daemons[i].outputPipes()
-		mayBeHelpers = slices.DeleteFunc(mayBeHelpers, func(p process) bool {
-			isHelper := slices.Contains(pipes, p.inputPipe())
+	helpers, others := j.helpers(daemons, mayBeHelpers)
+	return append(members, others...), append(daemons, helpers...)
+}
+
+// helpers divides the candidates into those that read from the pipe of a daemon or of another helper, and the others.
+func (j *job) helpers(daemons, candidates []process) (helpers, others []process) {
+	writers := slices.Clone(daemons)
+	for i := 0; i < len(writers) && len(candidates) > 0; i++ { // writers grows meanwhile
+		pipes := j.kernel.outputPipes(writers[i].pid)
+		candidates = slices.DeleteFunc(candidates, func(p process) bool {
+			isHelper := slices.Contains(pipes, j.kernel.inputPipe(p.pid))
 			if isHelper {
-				daemons = append(daemons, p)
+				writers = append(writers, p)
 			}
 			return isHelper
 		})
 	}
-	return append(members, mayBeHelpers...), daemons
+	return writers[len(daemons):], candidates
+}
+
+// isBound reports whether p is a member whatever it does to detach itself.
+func (j *job) isBound(p process) bool { return j.isFirst(p) || j.factsOf(p).Bound }
+
+// isWorker reports whether a detached orphan is what a failed master has left of its work.
+func (j *job) isWorker(p process) bool {
+	failed := j.exited() && j.code() != 0
+	return failed && j.factsOf(p).OldFork
 }
 
 // groupsAsMembers returns the members of a job without a tree.
@@ -230,7 +232,7 @@ func (j *job) groupsAsMembers() (members []process) {
 		members = append(members, process{pid: j.First})
 	}
 	for _, group := range j.Groups {
-		if signalGroup(group, 0) != unix.ESRCH {
+		if j.kernel.signal(-group, 0) != unix.ESRCH {
 			members = append(members, process{pid: -group, group: group, suspended: true}) // it may be
 		}
 	}

@@ -233,10 +233,10 @@ func TestRefreshReadsOtherProcessesOnce(t *testing.T) {
 // Each file that a refresh reads needs several allocations, and each name in /proc only one.
 func init() {
 	roles["refresher"] = func(_, _ string) {
-		settled := new(tree)
+		settled := new(host)
 		for range 50 { // a child with a lower PID than its parent's is known one refresh later
 			settled.refresh()
 		}
-		fmt.Println(testing.AllocsPerRun(1, func() { new(tree).refresh() }), testing.AllocsPerRun(1, settled.refresh))
+		fmt.Println(testing.AllocsPerRun(1, func() { new(host).refresh() }), testing.AllocsPerRun(1, settled.refresh))
 	}
 }

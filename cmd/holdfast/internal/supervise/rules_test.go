@@ -3,119 +3,21 @@
 package supervise
 
 import (
-	"os"
-	"os/signal"
-	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-func TestLeadLeavesTimeForAnElection(t *testing.T) {
-	for lease := time.Second; lease <= 255*time.Second; lease += time.Second {
-		lead, margin := Lead(lease, 10*time.Second)
-		if room := lease - lease/3 - lead; room < lease/3 {
-			t.Errorf("lease %v: a renewal may be late by only %v", lease, room)
-		}
-		if margin >= lead || margin <= 0 {
-			t.Errorf("lease %v: lead %v, margin %v", lease, lead, margin)
-		}
-	}
-}
-
-func TestSignalsOfOneStop(t *testing.T) {
-	j := new(job)
-	for _, c := range []struct {
-		at     time.Duration
-		signal syscall.Signal
-		isNew  bool
-	}{
-		{1000, syscall.SIGTERM, true},
-		{1000, syscall.SIGTERM, false},
-		{1499, syscall.SIGTERM, false},
-		{1500, syscall.SIGTERM, true}, // the repeats have not moved the window
-		{1501, syscall.SIGINT, true},
-	} {
-		j.now = c.at * time.Millisecond
-		if got := j.beginStop(c.signal, j.now, false, nil); got != c.isNew {
-			t.Errorf("%v at %v is a new stop: %v", c.signal, j.now, got)
-		}
-	}
-}
-
-// Both signals of timeout(1) have arrived, and a busy machine delays the watchdog or the supervisor between them.
-func TestDelayMakesNoSecondStop(t *testing.T) {
-	const delay = 2 * sameStopWindow
-	for name, c := range map[string]struct {
-		duringStep, afterStep, receivedAfter time.Duration
-		isNew                                bool
-	}{
-		"late watchdog":             {afterStep: delay},
-		"slow step, late reception": {duringStep: delay, receivedAfter: delay},
-		"second request":            {afterStep: delay, receivedAfter: delay, isNew: true},
-	} {
-		now := time.Second
-		j := newJob(plan{}, state{LeaseEnd: time.Hour}, false, func() time.Duration { return now })
-		j.stop(syscall.SIGTERM, now, false)
-		now += c.duringStep
-		j.act()
-		j.now = now + c.afterStep
-		if got := j.beginStop(syscall.SIGTERM, time.Second+c.receivedAfter, false, nil); got != c.isNew {
-			t.Errorf("%s: the second signal is a new stop: %v", name, got)
-		}
-	}
-}
-
-func TestDeadlines(t *testing.T) {
-	const (
-		s           = time.Second
-		failure     = 3 << 8 // a wait status
-		endOfLease  = 1000 * s
-		killAtLease = endOfLease - s
-	)
-	for name, c := range map[string]struct {
-		state                  state
-		mode                   KillMode
-		halfway, orphans, kill time.Duration
-	}{
-		"running":              {state{}, KillAuto, never, never, killAtLease},
-		"success":              {state{ExitedAt: 100 * s}, KillAuto, never, never, killAtLease},
-		"failure":              {state{ExitedAt: 100 * s, Status: failure}, KillAuto, 110 * s, never, 120 * s},
-		"stop":                 {state{StoppedAt: 100 * s}, KillAuto, never, never, killAtLease},
-		"exit after a stop":    {state{StoppedAt: 100 * s, ExitedAt: 105 * s, Status: failure}, KillAuto, never, 115 * s, killAtLease},
-		"stop after a success": {state{ExitedAt: 100 * s, StoppedAt: 105 * s, StoppedAfterExit: true}, KillAuto, never, 115 * s, killAtLease},
-		"stop after a failure": {state{ExitedAt: 100 * s, Status: failure, StoppedAt: 105 * s, StoppedAfterExit: true}, KillAuto, 110 * s, never, 120 * s},
-		"loss":                 {state{EndedAt: 100 * s}, KillAuto, 105 * s, never, 110 * s},
-		"loss in mixed mode":   {state{EndedAt: 100 * s}, KillMixed, never, never, 110 * s},
-		"loss during a stop":   {state{StoppedAt: 90 * s, ExitedAt: 95 * s, EndedAt: 100 * s}, KillAuto, 105 * s, never, 110 * s},
-		"loss near the expiry": {state{EndedAt: 995 * s}, KillAuto, 997 * s, never, killAtLease},
-	} {
-		j := &job{state: c.state, plan: plan{Mode: c.mode, KillAfter: 10 * s, Margin: s}, tree: new(tree)}
-		j.LeaseEnd = endOfLease
-		if j.halfwayTime() != c.halfway || j.orphanLimit() != c.orphans || j.killTime() != c.kill {
-			t.Errorf("%s: SIGTERM for the rest at %v, limit for orphans at %v, SIGKILL at %v", name, j.halfwayTime(), j.orphanLimit(), j.killTime())
-		}
-	}
-}
-
-func TestFind(t *testing.T) {
-	plain := filepath.Join(t.TempDir(), "plain")
-	if err := os.WriteFile(plain, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for name, want := range map[string]error{"sh": nil, "/bin/sh": nil, "no-such-command": ErrNotFound, "/no/such": ErrNotFound, plain: ErrNotExecutable} {
-		if _, err := Find(name); err != want {
-			t.Errorf("Find(%q): %v, want %v", name, err, want)
-		}
-	}
-}
-
-func TestIgnoredSignalsStayIgnored(t *testing.T) {
-	signal.Ignore(syscall.SIGUSR2)
-	defer signal.Reset(syscall.SIGUSR2)
-	for _, sig := range Caught() {
-		if sig == syscall.SIGUSR2 {
-			t.Error("an ignored signal is caught")
+// TestRules runs each rule of the package documentation with the cases in which it applies, and their mirrors.
+func TestRules(t *testing.T) {
+	for _, rules := range []map[string]scenario{memberRules, stopRules} {
+		for name, c := range rules {
+			t.Run(name, func(t *testing.T) {
+				for seed := range uint64(40) {
+					simulate(t, c, seed)
+				}
+			})
 		}
 	}
 }
@@ -123,32 +25,41 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 // Polls must be closer together than workerAge, unless the job itself is too large for that.
 func TestOnlyALargeJobIsPolledRarely(t *testing.T) {
 	const cost = time.Second / pollCostFactor
-	compute := func(*time.Duration) {
-		for start := cpuTime(); cpuTime()-start < cost; {
-		}
-	}
-	starve := func(now *time.Duration) { *now += 10 * cost }
-	rest := func(*time.Duration) {}
-
 	for name, c := range map[string]struct {
-		steps  []func(now *time.Duration)
+		costs  []time.Duration
+		delay  time.Duration // of each step
 		isRare bool
 	}{
-		"a costly first step":   {[]func(*time.Duration){compute}, false},
-		"a busy machine":        {[]func(*time.Duration){starve, starve, starve}, false},
-		"a large job":           {[]func(*time.Duration){compute, compute}, true},
-		"a job that has shrunk": {[]func(*time.Duration){compute, compute, rest}, false},
+		"a costly first step":   {costs: []time.Duration{cost}},
+		"a busy machine":        {costs: []time.Duration{0, 0, 0}, delay: 10 * cost},
+		"a large job":           {costs: []time.Duration{cost, cost}, isRare: true},
+		"a job that has shrunk": {costs: []time.Duration{cost, cost, 0}},
 	} {
-		now := time.Second
-		j := newJob(plan{}, state{LeaseEnd: time.Hour}, false, func() time.Duration { return now })
-		now += time.Minute
-		for _, step := range c.steps {
-			j.look()
-			step(&now)
-			j.act()
+		s := newSimulation(scenario{job: lasts(forever)}, 0)
+		s.k.clock += time.Minute
+		for _, cost := range c.costs {
+			s.k.cpuCost = cost
+			s.look()
+			s.k.clock += c.delay
+			s.act()
 		}
-		if got := j.nextStep(); (got >= workerAge) != c.isRare {
+		if got := s.nextStep(); (got >= workerAge) != c.isRare {
 			t.Errorf("%s: the next poll is in %v", name, got)
 		}
+		s.close()
+	}
+}
+
+// A second request to stop is the one exception to the invariant of one signal.
+func TestLaterSignalIsPassedOnAgain(t *testing.T) {
+	s := newSimulation(scenario{job: drains}, 0)
+	defer s.close()
+	for _, at := range []time.Duration{endingAt, endingAt + sameStopWindow + 100*time.Millisecond} {
+		s.run(at)
+		sigterm(s)
+	}
+	s.run(time.Minute)
+	if got := s.k.everyone[0].signals; len(got) != 2 || got[1] != unix.SIGTERM {
+		t.Error(s)
 	}
 }

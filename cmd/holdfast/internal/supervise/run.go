@@ -201,7 +201,7 @@ func (r *run) takeOver() {
 	r.takenOverAt = time.Now()
 	r.link.awaitExit() // its socket closes before its children move
 
-	r.job = newJob(r.plan, r.state.clone(), r.isSubreaper, r.link.now)
+	r.job = newJob(r.plan, r.state.clone(), r.isSubreaper, newHost(r.link.skew))
 	if !r.job.exited() {
 		r.recoverFirst()
 	}

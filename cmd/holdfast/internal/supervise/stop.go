@@ -47,7 +47,7 @@ func (j *job) stopTyped(sig syscall.Signal) {
 
 	// passOn looks only below the members that are owed a signal.
 	for _, member := range members {
-		if member.group == unix.Getpgrp() {
+		if member.group == j.kernel.groupOf(self) {
 			j.deliver(j.targets(member, sig))
 		}
 	}
@@ -61,7 +61,7 @@ type typedStop struct {
 
 // oweTyped notes which of the roots and their descendants were part of the job at the typed stop, and have not had its signal.
 func (j *job) oweTyped(roots ...process) {
-	foreground := unix.Getpgrp()
+	foreground := j.kernel.groupOf(self)
 	for _, p := range j.tree.own(roots...) {
 		owed := j.effectiveSignal(p, j.typed.signal)
 		if p.group == foreground && owed == j.typed.signal {
@@ -96,7 +96,7 @@ func (j *job) bindLateOrphans() {
 
 // beginStop records a stop. It returns false for a repeated signal of the previous one.
 func (j *job) beginStop(sig syscall.Signal, receivedAt time.Duration, mayBeTyped bool, members []process) bool {
-	if sig == j.StopSignal && receivedAt-j.LastStopAt < sameStopWindow {
+	if j.isRepeat(sig, receivedAt) {
 		return false
 	}
 	if !j.stopped() {
@@ -107,6 +107,11 @@ func (j *job) beginStop(sig syscall.Signal, receivedAt time.Duration, mayBeTyped
 	j.LastStopAt = j.now
 	j.MayBeTyped = mayBeTyped
 	return true
+}
+
+// isRepeat reports whether a signal is a part of the previous stop.
+func (j *job) isRepeat(sig syscall.Signal, receivedAt time.Duration) bool {
+	return sig == j.StopSignal && receivedAt-j.LastStopAt < sameStopWindow
 }
 
 // effectiveSignal replaces a signal that p ignores with SIGTERM, if no first process is left to stop p. The background
@@ -235,7 +240,7 @@ func (j *job) kill() {
 	}
 	for _, p := range j.tree.all(members...) {
 		if j.send(p, unix.SIGKILL) && !j.factsOf(p).HadKILL {
-			j.KilledAt = j.clock() // on a busy machine, this step may have begun long ago
+			j.KilledAt = j.kernel.now() // on a busy machine, this step may have begun long ago
 			j.remember(p, func(f *facts) { f.HadKILL = true })
 		}
 	}
@@ -249,7 +254,7 @@ func (j *job) forward(sig syscall.Signal) {
 		return
 	}
 	for _, group := range j.Groups {
-		_ = signalGroup(group, sig)
+		_ = j.kernel.signal(-group, sig)
 	}
 }
 

@@ -35,7 +35,7 @@ func (j *job) targets(member process, sig syscall.Signal) []process {
 	// A program that moves a child to another group shields it from the terminal's signals, which can have another
 	// meaning there, as for PostgreSQL's backends. A shell's step moves by itself, as timeout(1) does.
 	return j.tree.below([]process{member}, func(parent, child process) bool {
-		isShielded := child.group != parent.group && !parent.isShell()
+		isShielded := child.group != parent.group && !j.kernel.isShell(parent.pid)
 		return !isShielded && !crossesLock(parent, child)
 	})
 }
@@ -43,14 +43,13 @@ func (j *job) targets(member process, sig syscall.Signal) []process {
 // termTargets returns the processes from p downward that get SIGTERM in KillAuto. chosen means that p is one of them.
 func (j *job) termTargets(p process, chosen bool) []process {
 	// A shell runs its trap only after the current step, and does not pass the signal on to that step.
-	isShell := p.isShell()
+	isShell := j.kernel.isShell(p.pid)
 	traps := isShell && (p.caught | p.ignored).has(unix.SIGTERM)
 
 	var below []process
 	stepIsChosen := false
 	for _, child := range j.tree.children(p.pid) {
-		isWorker := child.forked && !isShell
-		if isWorker || crossesLock(p, child) {
+		if isLeftToParent(child, isShell) || crossesLock(p, child) {
 			continue
 		}
 		found := j.termTargets(child, traps)
@@ -64,3 +63,6 @@ func (j *job) termTargets(p process, chosen bool) []process {
 	}
 	return below
 }
+
+// isLeftToParent reports whether a child and its descendants are their parent's to stop.
+func isLeftToParent(child process, parentIsShell bool) bool { return !parentIsShell && child.forked }

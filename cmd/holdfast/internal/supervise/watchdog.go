@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/signal"
 	"reflect"
-	"slices"
 	"syscall"
 	"time"
 
@@ -58,7 +57,7 @@ func RunWatchdog(fd int) error {
 		return fmt.Errorf("talk to the supervisor: %w", err)
 	}
 
-	w.job = newJob(p, state{LeaseEnd: p.LeaseEnd}, isSubreaper, sinceBoot)
+	w.job = newJob(p, state{LeaseEnd: p.LeaseEnd}, isSubreaper, newHost(0))
 	w.start()
 	_ = out.Encode(w.state)
 	if w.Over {
@@ -151,7 +150,7 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 			w.look()
 		}
 
-		if w.onTerminal && (w.ExitedAt > w.calmAt || slices.ContainsFunc(w.children, w.isNewOrphan)) {
+		if w.onTerminal && w.hasLostAParent() {
 			flushSignals() // an exit can overtake the Ctrl-C that has caused it
 		}
 		for len(w.signals) > 0 {
@@ -172,7 +171,7 @@ func (w *watchdog) handleOrder(o order) {
 	w.obey(o)
 
 	// To an interactive shell, which has a group of its own, Ctrl-C is no request to stop.
-	isShellsGroup := func() bool { return o.Group == w.First && process{pid: w.First}.isShell() }
+	isShellsGroup := func() bool { return o.Group == w.First && w.kernel.isShell(w.First) }
 	if o.Kind == orderFollow && !isShellsGroup() {
 		w.join(o.Group)
 	}

@@ -15,9 +15,9 @@ func TestChildrenOfEveryThreadAreFound(t *testing.T) {
 	childrenFile = filepath.Join(t.TempDir(), "%d-%d")
 	t.Cleanup(func() { childrenFile = original })
 
-	self := os.Getpid()
+	pid := os.Getpid()
 	var want []int
-	for _, thread := range threads(self) {
+	for _, thread := range threads(pid) {
 		child := exec.CommandContext(t.Context(), "sleep", "3600")
 		if err := child.Start(); err != nil {
 			t.Fatal(err)
@@ -26,13 +26,13 @@ func TestChildrenOfEveryThreadAreFound(t *testing.T) {
 		want = append(want, child.Process.Pid)
 
 		list := fmt.Appendf(nil, "%d ", child.Process.Pid) // the kernel ends each PID with a space
-		if err := os.WriteFile(fmt.Sprintf(childrenFile, self, thread), list, 0o600); err != nil {
+		if err := os.WriteFile(fmt.Sprintf(childrenFile, pid, thread), list, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	var got []int
-	for _, child := range newTree().children(self) { // without a refresh, only the files name any
+	for _, child := range newHost(0).children(self) { // without a refresh, only the files name any
 		got = append(got, child.pid)
 	}
 	slices.Sort(got)

@@ -1,0 +1,122 @@
+//go:build unix
+
+package supervise
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// childrenFile lists the children of a thread. A kernel without CONFIG_PROC_CHILDREN lacks it.
+var childrenFile = "/proc/%d/task/%d/children"
+
+// host is the real kernel. It reads no file of the machine's other processes, or without childrenFile each one's only once.
+type host struct {
+	skew            time.Duration // what now adds to sinceBoot
+	hasChildrenFile bool
+
+	// Only without childrenFile:
+	byParent  map[int][]int // as of the last refresh
+	strangers map[int]bool  // processes that are not descendants, and therefore can never become one
+}
+
+func newHost(skew time.Duration) *host {
+	return &host{skew: skew, hasChildrenFile: exists(fmt.Sprintf(childrenFile, os.Getpid(), os.Getpid()))}
+}
+
+func (h *host) now() time.Duration { return sinceBoot() + h.skew }
+
+// cpuTime returns 0 if the system does not say.
+func (*host) cpuTime() time.Duration {
+	var usage unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage)
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+func (h *host) refresh() {
+	if h.hasChildrenFile {
+		return
+	}
+
+	ownPID := os.Getpid()
+	strangers := make(map[int]bool, len(h.strangers)) // a new map drops the PIDs that may be reused
+	h.byParent = make(map[int][]int)
+	for _, pid := range listIDs("/proc") {
+		if h.strangers[pid] {
+			strangers[pid] = true
+			continue
+		}
+
+		p, ok := readProcess(pid)
+		switch {
+		case !ok || pid == ownPID:
+		case p.parent == 0 || h.strangers[p.parent] || strangers[p.parent]:
+			strangers[pid] = true
+		default:
+			h.byParent[p.parent] = append(h.byParent[p.parent], pid)
+		}
+	}
+	h.strangers = strangers
+}
+
+func (h *host) children(parent int) (found []process) {
+	if parent == self {
+		parent = os.Getpid()
+	}
+
+	pids := h.byParent[parent]
+	if h.hasChildrenFile {
+		for _, thread := range threads(parent) {
+			text, _ := os.ReadFile(fmt.Sprintf(childrenFile, parent, thread))
+			pids = append(pids, parseIDs(strings.Fields(string(text)))...)
+		}
+	}
+
+	for _, pid := range pids {
+		p, _ := readProcess(pid)
+		found = append(found, p)
+	}
+	return found
+}
+
+func (*host) process(pid int) (process, bool) { return readProcess(pid) }
+
+func (*host) groupOf(pid int) int {
+	group, _ := unix.Getpgid(pid)
+	return group
+}
+
+func (*host) groupExists(group int) bool { return groupExists(group) }
+
+func groupExists(group int) bool { return unix.Kill(-group, 0) != unix.ESRCH }
+
+func (*host) reap(report func(pid int, status unix.WaitStatus)) bool { return waitAll(report) }
+
+// waitAll reports each child that has exited or stopped, without blocking. It returns whether any child remains.
+func waitAll(report func(pid int, status unix.WaitStatus)) (hasChildren bool) {
+	for {
+		var status unix.WaitStatus
+		pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WUNTRACED, nil)
+		switch {
+		case err == unix.EINTR:
+		case pid <= 0:
+			return err == nil
+		default:
+			report(pid, status)
+		}
+	}
+}
+
+// signal takes a watchdog out of the group that it signals, so that it neither gets the signal nor counts as a member.
+func (*host) signal(pid int, sig syscall.Signal) error {
+	if pid < 0 && -pid == unix.Getpgrp() {
+		_ = unix.Setpgid(0, 0)
+		defer unix.Setpgid(0, -pid)
+	}
+	return unix.Kill(pid, sig)
+}

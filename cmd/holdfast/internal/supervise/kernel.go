@@ -1,0 +1,40 @@
+//go:build unix
+
+package supervise
+
+import (
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// self stands for the calling process where a kernel takes a PID.
+const self = 0
+
+// A kernel is all that a job uses of the operating system. The processes fork and exit between any two calls.
+// [host] is the real one, and the tests simulate another.
+type kernel interface {
+	now() time.Duration
+	cpuTime() time.Duration // of this process
+
+	// refresh must precede a series of calls of children.
+	refresh()
+	// children returns the children of self or of a descendant, including zombies.
+	children(parent int) []process
+	// process returns false if the process no longer exists, or is hidden.
+	process(pid int) (process, bool)
+	isShell(pid int) bool
+	groupOf(pid int) int
+	// groupExists reports whether a group contains a process, which may be self or a zombie.
+	groupExists(group int) bool
+	// inputPipe returns the name of the pipe that is the process's standard input, or "".
+	inputPipe(pid int) string
+	// outputPipes returns the names of the pipes that the process has open for writing.
+	outputPipes(pid int) []string
+
+	// reap reports each child that has exited or stopped, without blocking. It returns whether any child remains.
+	reap(report func(pid int, status unix.WaitStatus)) (hasChildren bool)
+	// signal is kill(2), but a signal for a group leaves out self.
+	signal(pid int, sig syscall.Signal) error
+}

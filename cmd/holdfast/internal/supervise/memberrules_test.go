@@ -1,0 +1,88 @@
+//go:build unix
+
+package supervise
+
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// relay starts the next process and exits, so a listing can miss all of them.
+func relay(left int) program {
+	return func(p *proc) {
+		if left > 0 {
+			p.fork(relay(left - 1))
+		}
+	}
+}
+
+// master runs a fork for a second, and then ends the job with the exit code.
+func master(fork program, code int) program {
+	return func(p *proc) {
+		p.exec("master")
+		p.fork(fork)
+		p.sleep(time.Second)
+		p.exit(code)
+	}
+}
+
+// stepInSession is a script whose background step has left the session. It dies at Ctrl-C, and the step does not.
+func stepInSession(p *proc) { p.wait(p.start("step", inSession(lasts(5*time.Second)))) }
+
+var memberRules = map[string]scenario{
+	"isGone/step left behind": {job: func(p *proc) { p.start("step", lasts(time.Minute)) }},
+	"isGone/relay of orphans": {job: relay(30)},
+
+	"isDetached/own session": {job: func(p *proc) { p.detach("daemon", serves) }},
+	"isDetached/nohup": {job: func(p *proc) {
+		p.start("daemon", func(p *proc) {
+			p.isDaemon = true
+			p.ignore(unix.SIGHUP)
+			p.sleep(forever)
+		})
+	}},
+	"isDetached/inherited nohup": {job: func(p *proc) {
+		p.ignore(unix.SIGHUP)
+		p.start("step", lasts(time.Second))
+		p.sleep(time.Second / 2)
+	}},
+	"isDetached/session of the first process": {job: inSession(func(p *proc) { p.start("step", lasts(time.Second)) })},
+
+	"descendsFromDaemon/slow server": {job: func(p *proc) {
+		p.detach("server", func(p *proc) {
+			p.isDaemon = true
+			inSession(master(lasts(forever), 0))(p)
+		})
+		p.sleep(3 * time.Second)
+		p.exit(137)
+	}},
+
+	"helpers/logger": {job: func(p *proc) {
+		p.detach("daemon", func(p *proc) {
+			p.writes = []string{"log"}
+			serves(p)
+		})
+		p.detach("tee", func(p *proc) {
+			p.isDaemon = true
+			p.reads = "log"
+			p.sleep(forever)
+		})
+	}},
+
+	"isBound/stop":                        {job: stepInSession, ending: sigterm},
+	"isBound/killed first process":        {job: stepInSession, ending: killFirst},
+	"bindLateOrphans/step in own session": {job: stepInSession, ending: typeCtrlC},
+	"bindLateOrphans/service that a trap starts": {ending: typeCtrlC, job: func(p *proc) {
+		drains(p)
+		p.detach("daemon", serves)
+	}},
+
+	"isWorker/failure": {job: master(inSession(lasts(forever)), 137)},
+	"isWorker/success": {job: master(serves, 0)},
+	"isWorker/young fork": {job: func(p *proc) {
+		p.wait(p.start("server", func(p *proc) { p.fork(serves) }))
+		p.sleep(time.Second)
+		p.exit(137)
+	}},
+}

@@ -1,0 +1,106 @@
+//go:build unix
+
+package supervise
+
+import (
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// task is a script with a trap, whose step ends a second after a scenario's ending.
+var task = trapping(lasts(endingAt + time.Second))
+
+// parentOf is a program that survives a stop, and waits for the child that start returns.
+func parentOf(start func(*proc) *proc) program {
+	return func(p *proc) {
+		p.exec("program")
+		p.catchStops()
+		p.wait(start(p))
+	}
+}
+
+func stepGot(signals ...syscall.Signal) func(*simulation) bool {
+	return func(s *simulation) bool { return s.got("step", signals...) }
+}
+
+// busy makes each signal take as long as it can on a starved machine.
+func busy(ending func(*simulation)) func(*simulation) {
+	return func(s *simulation) {
+		s.k.delay = waitAfterKill
+		ending(s)
+	}
+}
+
+// slowToDie needs the given time to exit after its SIGKILL.
+func slowToDie(exitTime time.Duration) program {
+	return func(p *proc) {
+		p.ignore(unix.SIGTERM)
+		p.exitTime = exitTime
+		p.sleep(forever)
+	}
+}
+
+var stopRules = map[string]scenario{
+	"termTargets/step of a trapping shell": {job: task, ending: sigterm, want: stepGot(unix.SIGTERM)},
+	"termTargets/child of a program": {
+		job: parentOf(func(p *proc) *proc { return p.start("step", lasts(3*time.Second)) }), ending: sigterm, want: stepGot(),
+	},
+
+	"isLeftToParent/task of a fork": {
+		job:    parentOf(func(p *proc) *proc { return p.fork(func(p *proc) { p.wait(p.start("sh", task)) }) }),
+		ending: sigterm, want: stepGot(),
+	},
+	"isLeftToParent/script behind a launcher": {
+		job: parentOf(func(p *proc) *proc { return p.start("sh", task) }), ending: sigterm, want: stepGot(unix.SIGTERM),
+	},
+
+	"targets/step in another group": {job: trapping(inSession(drains)), ending: typeCtrlC, want: stepGot(unix.SIGINT)},
+	"targets/worker in another group": {
+		job: parentOf(func(p *proc) *proc { return p.start("step", inSession(lasts(3*time.Second))) }), ending: typeCtrlC, want: stepGot(),
+	},
+
+	"passOn/orphan": {job: func(p *proc) { p.wait(p.start("step", drains)) }, ending: sigterm, want: stepGot(unix.SIGTERM)},
+	"passOn/cleanup of a trap": {ending: sigterm, want: stepGot(), job: func(p *proc) {
+		drains(p)
+		p.start("step", lasts(time.Second))
+	}},
+
+	"crossesLock/inner job": {
+		job: parentOf(func(p *proc) *proc {
+			return p.start(WatchdogName, func(p *proc) { p.wait(p.start("sh", task)) })
+		}),
+		plan: plan{Mode: KillGroup}, ending: sigterm, want: stepGot(),
+	},
+
+	"isRepeat/late watchdog": {job: drains, ending: func(s *simulation) {
+		sigterm(s)
+		second := s.orders[0]
+		s.run(endingAt + sameStopWindow + 200*time.Millisecond)
+		s.orders = append(s.orders, second)
+	}},
+	"isRepeat/slow step": {
+		job: func(p *proc) {
+			p.catchStops()
+			p.sleep(time.Minute)
+		},
+		ending: busy(func(s *simulation) {
+			sigterm(s)
+			s.run(endingAt + sameStopWindow)
+			sigterm(s)
+		}),
+	},
+
+	"giveUpIfStuck/blocked in the kernel": {job: slowToDie(forever), ending: loseLock, remains: true},
+	"giveUpIfStuck/slow step":             {job: slowToDie(waitAfterKill / 2), ending: busy(loseLock)},
+	"giveUpIfStuck/workers that fork": {plan: plan{KillAfter: time.Millisecond}, ending: busy(loseLock), job: func(p *proc) {
+		p.ignore(unix.SIGTERM)
+		p.sleep(endingAt)
+		for range 20 {
+			p.start("task", inSession(lasts(forever)))
+			p.sleep(time.Millisecond)
+		}
+		p.sleep(forever)
+	}},
+}
