@@ -62,6 +62,10 @@ var superviseMutants = []mutant{
 	{"an orphan that a listing has missed is a daemon", "cmd/holdfast/internal/supervise/members.go",
 		"\tj.bindLateOrphans()\n", "",
 		"./cmd/holdfast/internal/supervise", "TestRules/bindLateOrphans"},
+	// Ctrl-C ends the service of an inner lock, or that service keeps the key.
+	{"Ctrl-C binds a daemon", "cmd/holdfast/internal/supervise/stop.go",
+		"existed(p) && !j.belongsToDaemon(p)", "existed(p)",
+		"./cmd/holdfast/internal/supervise", "TestRules/belongsToDaemon"},
 	// Under timeout(1), a program aborts at its second SIGTERM.
 	{"repeated signal is a new stop", "cmd/holdfast/internal/supervise/stop.go",
 		"receivedAt-j.LastStopAt < sameStopWindow", "false",

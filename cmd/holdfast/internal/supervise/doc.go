@@ -32,6 +32,7 @@
 //   - helpers: so is an orphan that reads from a daemon's pipe.
 //   - isBound: a process stays a member if it was one at a stop, or the SIGKILL of the first process has orphaned it.
 //   - bindLateOrphans: so does a process that Ctrl-C orphans while the job is listed.
+//   - belongsToDaemon: Ctrl-C binds neither a daemon's descendant nor the watchdog of an inner lock.
 //   - isWorker: after a failure, a fork that had stayed with its parent for workerAge is a member, as the backends of
 //     PostgreSQL must be.
 //

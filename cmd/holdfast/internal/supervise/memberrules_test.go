@@ -78,6 +78,28 @@ var memberRules = map[string]scenario{
 		p.detach("daemon", serves)
 	}},
 
+	"belongsToDaemon/watchdog of an inner lock": {ending: typeCtrlC, job: func(p *proc) {
+		p.exec("holdfast")
+		p.start(WatchdogName, func(p *proc) {
+			p.isDaemon = true
+			p.setpgid()
+			p.start("daemon", serves)
+			p.await(forever, func() bool { return p.parent == p.kernel.watchdog.pid })
+			serves(p)
+		})
+		p.sleep(forever)
+	}},
+	"belongsToDaemon/fork of a daemon": {ending: typeCtrlC, job: func(p *proc) {
+		first := p
+		p.detach("daemon", func(p *proc) {
+			p.isDaemon = true
+			p.setsid()
+			p.fork(lasts(forever))
+			p.await(forever, func() bool { return len(first.signals) > 0 })
+		})
+		p.sleep(forever)
+	}},
+
 	"isWorker/failure": {job: master(inSession(lasts(forever)), 137)},
 	"isWorker/success": {job: master(serves, 0)},
 	"isWorker/young fork": {job: func(p *proc) {

@@ -19,6 +19,7 @@ type facts struct {
 	AdoptedAt time.Duration // when it was first seen as an orphan, or 0
 
 	Detached bool // as an orphan, it has been seen outside the session or ignoring SIGHUP
+	OfDaemon bool // it descends from a daemon
 	OldFork  bool // it is a fork that had stayed with its parent for workerAge
 	Bound    bool // it was part of the job at a stop, or a SIGKILL has orphaned it, so it is no daemon
 
@@ -163,6 +164,7 @@ func (j *job) observeOrphan(p process) {
 		case j.descendsFromDaemon(p):
 			f.AdoptedAt = j.now
 			f.Detached = true
+			f.OfDaemon = true
 		default:
 			firstWasJustKilled := j.ExitedAt > j.calmAt && j.diedOf(unix.SIGKILL)
 			f.AdoptedAt = j.now

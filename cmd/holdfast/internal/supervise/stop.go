@@ -31,7 +31,7 @@ func (j *job) stop(sig syscall.Signal, receivedAt time.Duration, mayBeTyped bool
 func (j *job) stopTyped(sig syscall.Signal) {
 	existed := func(p process) bool { return j.bornAt(p) <= j.calmAt }
 	for _, p := range j.children {
-		if j.isNewOrphan(p) && existed(p) { // the signal has orphaned it
+		if j.isNewOrphan(p) && existed(p) && !j.belongsToDaemon(p) { // the signal has orphaned it
 			j.remember(p, func(f *facts) { f.Bound = true })
 		}
 	}
@@ -53,6 +53,10 @@ func (j *job) stopTyped(sig syscall.Signal) {
 	}
 }
 
+// belongsToDaemon reports whether a new orphan is no part of the job, although it has appeared together with a typed
+// stop. The watchdog of an inner lock becomes an orphan in order to shelter that lock's daemons.
+func (j *job) belongsToDaemon(p process) bool { return p.isWatchdog() || j.factsOf(p).OfDaemon }
+
 // typedStop is a signal from the terminal, until a complete listing has shown all processes that it has orphaned.
 type typedStop struct {
 	signal syscall.Signal
@@ -67,7 +71,7 @@ func (j *job) oweTyped(roots ...process) {
 		if p.group == foreground && owed == j.typed.signal {
 			owed = 0
 		}
-		if j.bornAt(p) <= j.typed.calmAt {
+		if j.bornAt(p) <= j.typed.calmAt && !p.isWatchdog() {
 			j.owe(p, owed)
 		}
 	}
@@ -84,7 +88,7 @@ func (j *job) bindLateOrphans() {
 	for _, p := range j.children {
 		f := j.factsOf(p)
 		wasMissed := f.AdoptedAt == j.now && !f.Bound
-		if wasMissed && !p.isWatchdog() && !j.descendsFromDaemon(p) {
+		if wasMissed && !j.belongsToDaemon(p) {
 			j.oweTyped(p)
 			mayLackMore = true // the same can happen to its children
 		}
