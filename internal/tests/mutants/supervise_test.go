@@ -66,13 +66,21 @@ var superviseMutants = []mutant{
 	{"Ctrl-C binds a daemon", "cmd/holdfast/internal/supervise/stop.go",
 		"existed(p) && !j.belongsToDaemon(p)", "existed(p)",
 		"./cmd/holdfast/internal/supervise", "TestRules/belongsToDaemon"},
+	// With --leave-running, a rival starts beside the steps of a job that was stopped.
+	{"a stop leaves members running", "cmd/holdfast/internal/supervise/members.go",
+		"!j.Status.Signaled() && !j.stopped()", "!j.Status.Signaled()",
+		"./cmd/holdfast/internal/supervise", "TestRules/leavesRunning"},
+	// A job that --at-most has cut short counts as complete.
+	{"exit at the maximum hold is a success", "cmd/holdfast/internal/supervise/protocol.go",
+		"s.Overran && s.ExitedAt <= s.EndedAt", "s.Overran",
+		"./cmd/holdfast/internal/supervise", "TestRules/isComplete"},
 	// Under timeout(1), a program aborts at its second SIGTERM.
 	{"repeated signal is a new stop", "cmd/holdfast/internal/supervise/stop.go",
 		"receivedAt-j.LastStopAt < sameStopWindow", "false",
 		"./cmd/holdfast/internal/supervise", "TestSignalsOfOneStop"},
 	// A job that a shutdown has cut short counts as complete.
 	{"exit overtakes the stop signal", "cmd/holdfast/internal/supervise/supervise.go",
-		"\t\tflushSignals()\n", "",
+		"\tflushSignals()\n", "",
 		"./cmd/holdfast/internal/supervise", "TestStopOnStalledThreadIsNoSuccess"},
 	// The same, after Ctrl-C.
 	{"exit overtakes Ctrl-C", "cmd/holdfast/internal/supervise/members.go",

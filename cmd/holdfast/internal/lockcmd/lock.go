@@ -36,6 +36,8 @@ type lockConfig struct {
 	killAfter time.Duration
 	killMode  string
 
+	leaveRunning bool
+
 	// Tests replace these.
 	open     func(context.Context, *cli.Env, *lockConfig) (locker, error)
 	watchdog []string // its command line
@@ -90,6 +92,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	flags.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
 	flags.Choice(&cfg.killMode, "kill-mode", "Which processes get a signal to stop at once; see holdfast help lock-signals",
 		string(supervise.KillAuto), string(supervise.KillMixed), string(supervise.KillGroup))
+	flags.Bool(&cfg.leaveRunning, "leave-running", "If the command exits by itself, release the lock at once, and let its other processes run on without it")
 	// --key needs no variable, because RunE takes its values from the command line.
 	flags.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag, part of a flag's value or a program; may be repeated")
 
@@ -173,6 +176,7 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		Path: path, Args: cfg.argv, Env: childEnviron(env, cfg, lock.Grants()),
 		Stdin: env.In, Out: fileOr(env.Out, os.Stdout), Err: fileOr(env.RawErr, os.Stderr),
 		Lease: cfg.lease, KillAfter: cfg.killAfter, AtMost: cfg.atMost, KillMode: supervise.KillMode(cfg.killMode),
+		LeaveRunning: cfg.leaveRunning, Quiet: !noticesAreHarmless(env),
 		Signals: signals, Watchdog: cfg.watchdog, Log: warn,
 	}, lock)
 	if !result.Started {
@@ -181,7 +185,7 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	}
 
 	once, isOnce := locks.(*onceLocker)
-	succeeded := !result.Lost && result.Code == 0
+	succeeded := result.Completed || (!result.Lost && result.Code == 0)
 	if isOnce && succeeded {
 		if result.Stopped { // a clean shutdown is no proof that the job is complete
 			return r.finishStopped(lock, result)

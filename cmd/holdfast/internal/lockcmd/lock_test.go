@@ -126,6 +126,32 @@ func TestCtrlCIsPassedOnAfterALostLock(t *testing.T) {
 	}
 }
 
+func TestLeaveRunningReleasesBesideALeftover(t *testing.T) {
+	out := filepath.Join(t.TempDir(), "pid")
+	g := newFakeGrant()
+	code, stderr := runLock(t, granted(g), "sleep 30 >/dev/null 2>&1 & echo $! >"+out+"; exit 3", "--leave-running")
+
+	var pid int
+	text, _ := os.ReadFile(out)
+	if _, err := fmt.Sscan(string(text), &pid); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil || code != 3 || g.released != 1 || stderr != "" {
+		t.Errorf("code %d, released %d times, stderr %q; kill the leftover: %v", code, g.released, stderr, err)
+	}
+}
+
+func TestRecordedSuccessOfAJobThatOverran(t *testing.T) {
+	r := releaser{cfg: &lockConfig{lockRequest: &lockRequest{}}, warn: t.Logf}
+	for remains, releases := range map[bool]int{false: 1, true: 0} {
+		g := newFakeGrant()
+		got := exit.Of(r.finishOnce(g, supervise.Result{Lost: true, Overran: true, Completed: true, Remains: remains}, nil))
+		if got.Code != exit.Lost || !strings.Contains(got.Text, "success is recorded") || g.released != releases {
+			t.Errorf("remains %v: %+v, released %d times", remains, got, g.released)
+		}
+	}
+}
+
 func TestAtLeastCountsFromTheGrant(t *testing.T) {
 	g := newFakeGrant()
 	var grantedAt time.Time

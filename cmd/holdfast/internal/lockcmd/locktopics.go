@@ -68,8 +68,8 @@ the interrupted attempt does not hold the lock.
 
 const signalsTopic = `The job of "holdfast lock" is its command with all descendants, except daemons.
 The key is held until the whole job has exited. If processes outlast the
-command by a second, holdfast names them. What happens to them depends on how
-the command has ended:
+command by a second, or under cron by a minute, holdfast names them. What
+happens to them depends on how the command has ended:
   - After exit code 0, they may run for as long as they like.
   - After a failure, they get SIGTERM after --kill-after, and SIGKILL after
     twice that time.
@@ -77,36 +77,47 @@ the command has ended:
     if they have had none. One that ignores SIGTERM is killed then, and one that
     handles it may take as long as it needs.
   - A lost lock and --at-most lead to SIGKILL for the whole job, and to exit
-    code 74, even if the command itself has succeeded.
+    code 74, even if the command itself has succeeded. --once records a success
+    that came before --at-most.
+  - With --leave-running, they get no signal if the command exits by itself,
+    with any code, and the key is released at once. They still keep the key of
+    an enclosing lock.
 
 Daemons:
   - A daemon is a process that has outlived its parent, and has left the session
     or ignores SIGHUP. So is a helper that reads from a daemon's pipe, such as
-    tee. holdfast names the daemons, and neither signals nor waits for them.
+    tee. holdfast neither signals nor waits for daemons. It names them on a
+    terminal, in CI, in the journal and in a pod, and elsewhere only those that
+    are still in the session, as under nohup.
   - Start a service with "setsid -f PROGRAM", which makes it a daemon at once.
     With a plain &, it keeps the key. A service under "nohup PROGRAM &" or
     "setsid PROGRAM &" is a step until the script exits, so it dies if the script
     is stopped or killed.
+  - For a tool that detaches itself when it is ready, such as sshfs, use
+    "setsid -w", which waits for that.
+  - "su -c", "runuser -c" and dumb-init start a session, so background work
+    behind them counts as a daemon. Put them before "holdfast lock".
   - nohup has no such effect on a program that handles SIGHUP, as Node.js does.
     Nor does it if the command itself ignores SIGHUP.
   - A program's own fork counts as its worker if the program stays for over half
     a second. It is then terminated after a failure, even if it has detached
-    itself. Start such a slow server with "setsid -f" too.
+    itself. Start such a slow server with "setsid -w".
 
 A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT to holdfast. Before the command
 has started, it prevents the start. --kill-mode selects the processes that get
 the signal at once. The other processes get it when their parents have exited.
   auto   SIGTERM goes to the command's first process, which can then stop its
          own workers. It also goes to each shell that traps it, and to that
-         shell's steps. SIGINT, SIGHUP and SIGQUIT go to all processes, except
-         those that a program has moved to another process group.
+         shell's steps. SIGINT, SIGHUP and SIGQUIT go to all processes. Each
+         skips those that a program has moved to another process group.
   mixed  Only the first process gets the signal, as with Kubernetes. Use this
          for a script whose trap sets a flag and lets the running step finish,
          or passes SIGTERM on to a program that aborts at a second one. Also use
          it for a worker that must finish tasks which are scripts with a trap.
          With nested locks, give the flag to the innermost.
   group  All processes get the signal. Use this for a program that handles or
-         blocks SIGTERM, and then waits for its children without passing it on.
+         blocks SIGTERM, and then waits for its children without passing it on,
+         as Node.js does in execSync.
 After a lost lock or --at-most, auto also sends SIGTERM to the other processes
 halfway to the SIGKILL. A program that got one from its launcher then has two.
 Ctrl-C reaches the whole foreground group in each mode.

@@ -166,12 +166,16 @@ func (l *onceLocker) skipNotice(done *client.Holder, waited time.Duration) strin
 		return fmt.Sprintf("warning: %s; that run was due %s earlier, %s", notice, settings.FormatDuration(gap), advice)
 	}
 
-	// cron mails any output, and nothing identifies it, so the notice goes only where it is known to be harmless.
-	inPod := l.env.Getenv("KUBERNETES_SERVICE_HOST") != ""
-	if cli.IsTerminal(l.env.RawErr) || inCI(l.env) || l.env.InJournal() || inPod {
+	if noticesAreHarmless(l.env) {
 		return notice
 	}
 	return ""
+}
+
+// noticesAreHarmless reports whether stderr is known to be a terminal or a log. cron mails any output, and nothing identifies it.
+func noticesAreHarmless(env *cli.Env) bool {
+	inPod := env.Getenv("KUBERNETES_SERVICE_HOST") != ""
+	return cli.IsTerminal(env.RawErr) || inCI(env) || env.InJournal() || inPod
 }
 
 // calledAt returns when the wait began. Unlike the time of the grant, it is the schedule's tick on a waiter too.

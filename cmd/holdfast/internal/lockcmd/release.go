@@ -67,11 +67,7 @@ func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Dura
 
 // finishStopped is finish for a command that was told to stop under --once, and has exited with 0.
 func (r releaser) finishStopped(lock heldLock, result supervise.Result) error {
-	if result.Remains {
-		r.warnOfSurvivor()
-	} else {
-		r.bestEffort(lock, 0)
-	}
+	r.releaseUnlessInUse(lock, result)
 	return &exit.Error{Code: exit.Indeterminate, Typed: result.Typed, Text: fmt.Sprintf(
 		"%q: the command was told to stop, so no success is recorded and the next caller runs it", r.cfg.name())}
 }
@@ -79,7 +75,7 @@ func (r releaser) finishStopped(lock heldLock, result supervise.Result) error {
 // finishOnce is finish for a command that has succeeded under --once. recordErr is the result of recording that.
 func (r releaser) finishOnce(lock heldLock, result supervise.Result, recordErr error) error {
 	if recordErr != nil {
-		r.bestEffort(lock, 0)
+		r.releaseUnlessInUse(lock, result)
 		// The sender of the signal may have signalled the command first, so its exit code 0 proves nothing.
 		signalled := exit.Of(recordErr).Code > exit.Signal
 		if signalled {
@@ -90,11 +86,25 @@ func (r releaser) finishOnce(lock heldLock, result supervise.Result, recordErr e
 			r.cfg.name(), exit.OneLine(recordErr))
 	}
 
+	if result.Completed {
+		r.releaseUnlessInUse(lock, result)
+		return exit.Errorf(exit.Lost, "%s: the command's success is recorded, but its other processes were terminated at the maximum hold (--at-most %s)",
+			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
+	}
 	if lock.Remaining() <= 0 { // the lease covered the command, and ran out while the record waited for a leader
 		r.bestEffort(lock, 0)
 		return nil
 	}
 	return r.finish(lock, result, 0)
+}
+
+// releaseUnlessInUse is bestEffort, but leaves the key to its lease if a process has survived SIGKILL.
+func (r releaser) releaseUnlessInUse(lock heldLock, result supervise.Result) {
+	if result.Remains {
+		r.warnOfSurvivor()
+		return
+	}
+	r.bestEffort(lock, 0)
 }
 
 func (r releaser) warnOfSurvivor() {

@@ -59,6 +59,7 @@ func TestShapes(t *testing.T) {
 		{name: "pool behind a launcher that exits", script: `exec launch exits pool`, parts: 2},
 		{name: "trap behind a launcher", script: `exec launch forwards sh -c "trap 'trap : TERM; cleanup; exit 1' TERM INT; main"`, parts: 1},
 		{name: "scripts behind a launcher", script: `exec launch forwards sh -c "sh -c 'trap \"exit 0\" TERM; main'; later"`, parts: 1, only: notTyped},
+		{name: "task of a scheduler", script: `exec launch schedules sh -c "trap : EXIT TERM; cleanup"`, parts: 1, only: notTyped},
 		{name: "launcher that passes nothing on", script: `exec launch sleeps main`, parts: 1, mode: "group"},
 		{name: "inner lock", script: `exec holdfast lock "$HOLDFAST_KEY/inner" --kill-after 4s -- pool`, parts: 2},
 		{name: "inner lock in a script", script: `holdfast lock "$HOLDFAST_KEY/inner" --kill-after 4s -- sh -c 'step & server'; exit`, parts: 2},

@@ -27,6 +27,7 @@
 // child that still runs its parent's program. No rule goes by a program's name, apart from a list of shells.
 //
 //   - isGone: the run ends when the first process has exited, and a complete listing shows no member.
+//   - leavesRunning: with [Command.LeaveRunning], it ends as soon as the first process exits by itself.
 //   - isDetached: an orphan is a daemon if it has left the session, or ignores SIGHUP although the first process does not.
 //   - descendsFromDaemon: a daemon's descendant is a daemon.
 //   - helpers: so is an orphan that reads from a daemon's pipe.
@@ -44,13 +45,20 @@
 //   - termTargets: in [KillAuto], SIGTERM goes to the first process and the orphans, so that a master can let its
 //     workers finish. It also goes to each shell that catches or ignores it, and to that shell's children, because a
 //     shell passes nothing on. The shell directly above any of those gets it too, or it would go on to its next step.
-//   - isLeftToParent: SIGTERM never goes to or below the fork of a program other than a shell.
+//   - isLeftToParent: below a program other than a shell, SIGTERM skips a fork, and a child in another group.
 //   - targets: the other three signals go to all processes that a terminal would reach, and to a shell's steps in
 //     other groups.
 //   - passOn: a process that was spared gets the signal when it becomes an orphan.
 //   - crossesLock: an inner "holdfast lock" signals its own job, so only SIGKILL and a suspension go past it.
 //   - isRepeat: the same signal within sameStopWindow is no new stop.
 //   - giveUpIfStuck: the run ends without a release if a process outlasts its SIGKILL by waitAfterKill.
+//
+// # Reports
+//
+//   - isComplete: the command's work is done if it has exited with 0 before AtMost, and there was no stop.
+//   - nameDaemons, nameLeftovers: with [Command.Quiet], a daemon that has left the session is not named, and leftovers
+//     are named only after a minute.
+//   - sendSIGKILL: each process that gets SIGKILL is named.
 //
 // # Deadlines
 //

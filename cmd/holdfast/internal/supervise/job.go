@@ -3,10 +3,7 @@
 package supervise
 
 import (
-	"fmt"
 	"math"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -14,8 +11,6 @@ import (
 )
 
 const (
-	// noticeDelay is how long the job's other processes may outlast the first one before they are named.
-	noticeDelay = time.Second
 	// waitAfterKill limits the wait for processes to exit after SIGKILL, so that one that is blocked in the
 	// kernel cannot hold up the supervisor forever.
 	waitAfterKill = 2 * time.Second
@@ -92,9 +87,10 @@ func (j *job) act() {
 	switch {
 	case j.isGone(members):
 		j.Over = true
-		if len(daemons) > 0 {
-			j.notef("these daemons go on without the lock: %s", names(daemons))
-		}
+		j.nameDaemons(daemons)
+	case j.leavesRunning():
+		j.Over = true
+		j.LeftRunning = true
 	case j.killed():
 		j.kill()
 		j.giveUpIfStuck(members)
@@ -124,7 +120,7 @@ func (j *job) keepDeadlines(members []process) {
 		return
 	}
 
-	if j.exited() && j.now-j.ExitedAt >= noticeDelay && !j.ending() {
+	if j.exited() && !j.ending() {
 		j.nameLeftovers(members)
 	}
 	if j.stopped() && !j.ending() && j.now-j.StoppedAt >= j.plan.KillAfter {
@@ -221,57 +217,6 @@ func (j *job) nextStep() time.Duration {
 		}
 	}
 	return wait
-}
-
-// nameLeftovers says once why the key is still held after the first process's exit.
-func (j *job) nameLeftovers(members []process) {
-	if j.NamedLeftovers || len(members) == 0 {
-		return
-	}
-	j.NamedLeftovers = true
-
-	outlook := `end them in the job, or start a service with "setsid -f"`
-	switch {
-	case j.cleanupStart() != never:
-		outlook = fmt.Sprintf(`they get SIGTERM after %v (--kill-after), so start a service with "setsid -f"`, j.plan.KillAfter)
-	case j.stopped():
-		outlook = "kill them if they do not finish their shutdown"
-	}
-	j.notef("the command has exited, and the key stays held for its other processes: %s; %s", names(members), outlook)
-}
-
-// nameSpared says once which processes a slow stop has not reached. Their parent may be stopping them, or may never do so.
-func (j *job) nameSpared(members []process) {
-	if j.NamedSpared {
-		return
-	}
-	j.NamedSpared = true
-
-	spared := slices.DeleteFunc(j.tree.own(members...), func(p process) bool { return j.factsOf(p).Owed == 0 || slices.Contains(members, p) })
-	if len(spared) > 0 && j.plan.Mode == KillAuto {
-		j.notef("the job is still stopping, and holdfast has left these processes to their parents: %s; if the stop never reaches them, use --kill-mode group", names(spared))
-	}
-}
-
-// notef adds a line for the supervisor to log, unless it has been added before.
-func (j *job) notef(format string, args ...any) {
-	note := fmt.Sprintf(format, args...)
-	if !slices.Contains(j.Notes, note) {
-		j.Notes = append(j.Notes, note)
-	}
-}
-
-// names lists processes for a log line.
-func names(processes []process) string {
-	const maxNames = 10
-	var list []string
-	for _, p := range processes[:min(len(processes), maxNames)] {
-		list = append(list, p.String())
-	}
-	if len(processes) > maxNames {
-		list = append(list, fmt.Sprintf("and %d more", len(processes)-maxNames))
-	}
-	return strings.Join(list, ", ")
 }
 
 // send signals one process, and returns whether that succeeded. It reports a first process that it may not signal.

@@ -46,6 +46,8 @@ type setup struct {
 	AtMost    time.Duration
 	KillMode  KillMode
 
+	LeaveRunning bool
+
 	Lost           bool             // before the start
 	Pending        []syscall.Signal // before the start
 	BlockedLog     bool
@@ -115,7 +117,7 @@ func supervisorRole(dir, script string, out *os.File) (Result, error) {
 	}
 	result, err := Run(Command{
 		Path: path, Args: []string{"sh", "-c", script}, Env: os.Environ(), Stdin: os.Stdin, Out: out, Err: os.Stderr,
-		Lease: s.Lease, KillAfter: s.KillAfter, AtMost: s.AtMost, KillMode: s.KillMode,
+		Lease: s.Lease, KillAfter: s.KillAfter, AtMost: s.AtMost, KillMode: s.KillMode, LeaveRunning: s.LeaveRunning,
 		Signals: signals, Watchdog: []string{os.Args[0], "watchdog", dir},
 		Log: func(format string, args ...any) {
 			if s.BlockedLog {

@@ -30,18 +30,44 @@ func master(fork program, code int) program {
 // stepInSession is a script whose background step has left the session. It dies at Ctrl-C, and the step does not.
 func stepInSession(p *proc) { p.wait(p.start("step", inSession(lasts(5*time.Second)))) }
 
+// forgets exits soon, and leaves a step that lasts for the given time.
+func forgets(d time.Duration, code int) program {
+	return func(p *proc) {
+		p.start("step", lasts(d))
+		p.sleep(200 * time.Millisecond)
+		p.exit(code)
+	}
+}
+
+// exitsAtAStop then exits with 0, before its step.
+func exitsAtAStop(p *proc) {
+	p.start("step", drains)
+	p.catchStops()
+	p.awaitStop()
+}
+
+func underNohup(p *proc) {
+	p.isDaemon = true
+	p.ignore(unix.SIGHUP)
+	p.sleep(forever)
+}
+
+var leaveRunning = plan{LeaveRunning: true}
+
 var memberRules = map[string]scenario{
 	"isGone/step left behind": {job: func(p *proc) { p.start("step", lasts(time.Minute)) }},
 	"isGone/relay of orphans": {job: relay(30)},
 
+	"leavesRunning/success":              {plan: leaveRunning, job: forgets(forever, 0), leaves: true, want: stepGot()},
+	"leavesRunning/failure":              {plan: leaveRunning, job: forgets(forever, 3), leaves: true, want: stepGot()},
+	"leavesRunning/stop":                 {plan: leaveRunning, job: exitsAtAStop, ending: sigterm},
+	"leavesRunning/Ctrl-C":               {plan: leaveRunning, job: exitsAtAStop, ending: typeCtrlC},
+	"leavesRunning/lost lock":            {plan: leaveRunning, job: exitsAtAStop, ending: loseLock},
+	"leavesRunning/maximum hold":         {plan: plan{LeaveRunning: true, AtMost: time.Second}, job: exitsAtAStop},
+	"leavesRunning/killed first process": {plan: leaveRunning, job: exitsAtAStop, ending: killFirst},
+
 	"isDetached/own session": {job: func(p *proc) { p.detach("daemon", serves) }},
-	"isDetached/nohup": {job: func(p *proc) {
-		p.start("daemon", func(p *proc) {
-			p.isDaemon = true
-			p.ignore(unix.SIGHUP)
-			p.sleep(forever)
-		})
-	}},
+	"isDetached/nohup":       {job: func(p *proc) { p.start("daemon", underNohup) }},
 	"isDetached/inherited nohup": {job: func(p *proc) {
 		p.ignore(unix.SIGHUP)
 		p.start("step", lasts(time.Second))

@@ -172,13 +172,17 @@ func (j *job) observeOrphan(p process) {
 			f.Bound = f.Bound || firstWasJustKilled || j.killed()
 		}
 
-		// A daemon may detach itself only after its parent's exit. A session that the first process has created is the job's.
-		session := j.plan.Session
-		if p.session == j.First {
-			session = j.First
-		}
-		f.Detached = f.Detached || p.isDetached(session, j.plan.UnderNohup || j.IgnoresHUP)
+		// A daemon may detach itself only after its parent's exit.
+		f.Detached = f.Detached || p.isDetached(j.sessionOf(p), j.plan.UnderNohup || j.IgnoresHUP)
 	})
+}
+
+// sessionOf returns the job's session as it applies to p. A session that the first process has created is the job's too.
+func (j *job) sessionOf(p process) int {
+	if p.session == j.First {
+		return j.First
+	}
+	return j.plan.Session
 }
 
 // classify divides the children into the members, which keep the key with their descendants, and the daemons.
@@ -248,3 +252,9 @@ func (j *job) members() []process {
 
 // isGone reports whether only daemons are left of the job.
 func (j *job) isGone(members []process) bool { return j.exited() && j.complete && len(members) == 0 }
+
+// leavesRunning reports whether the run ends although members may be left.
+func (j *job) leavesRunning() bool {
+	exitedByItself := j.exited() && !j.Status.Signaled() && !j.stopped() && !j.ending() && !j.killed()
+	return j.plan.LeaveRunning && exitedByItself
+}

@@ -190,6 +190,19 @@ func TestDaemonOfAnInnerLockOutlastsAFailure(t *testing.T) {
 	}
 }
 
+// The inner job also has a daemon, which its watchdog would shelter.
+func TestInnerLockLeavesItsMembersToTheOuterLock(t *testing.T) {
+	t.Parallel()
+	inner := play("supervisor", newDirectory(t, setup{LeaveRunning: true}), "setsid -f sleep 600; "+inShell(stubborn)+" & read line")
+	tr := start(t, setup{}, inner)
+	step := tr.pid()
+	tr.expectHeld()
+	tr.proceed()
+	tr.expectLog("the key stays held for its other processes: ", fmt.Sprintf("sleep[%d]", step))
+	kill(t, step, unix.SIGKILL)
+	tr.expectResult(Result{})
+}
+
 // asInit makes the supervisor the PID 1 of a container. Its exit kills all other processes there.
 func asInit(t *testing.T) func(*exec.Cmd) {
 	unshare := []string{"unshare", "--pid", "--fork", "--mount-proc"}

@@ -34,10 +34,11 @@ type plan struct {
 	Session    int  // the one that it begins in
 	UnderNohup bool // it inherits that SIGHUP is ignored
 
-	Mode              KillMode
-	KillAfter, AtMost time.Duration
-	Lead, Margin      time.Duration // see [Lead]
-	LeaseEnd          time.Duration // until the first order
+	Mode                KillMode
+	LeaveRunning, Quiet bool // as in Command
+	KillAfter, AtMost   time.Duration
+	Lead, Margin        time.Duration // see [Lead]
+	LeaseEnd            time.Duration // until the first order
 }
 
 type orderKind int
@@ -97,9 +98,10 @@ type state struct {
 	NamedSpared       bool // see job.nameSpared
 	Notes             []string
 
-	Over     bool
-	Remains  bool // see Result
-	Shelters bool // the watchdog does not exit; see shelterDaemons
+	Over        bool
+	Remains     bool // see Result
+	LeftRunning bool // see job.leavesRunning
+	Shelters    bool // the watchdog does not exit; see shelterDaemons
 }
 
 func (s *state) exited() bool  { return s.ExitedAt != 0 }
@@ -118,6 +120,13 @@ func (s *state) group() int {
 // diedOf reports whether sig has killed the first process.
 func (s *state) diedOf(sig syscall.Signal) bool {
 	return s.exited() && s.Status.Signaled() && s.Status.Signal() == sig
+}
+
+// isComplete reports whether the first process has succeeded before any stop or limit. An exit in the step that has
+// ended the job was seen before that step's signals.
+func (s *state) isComplete() bool {
+	beforeTheEnd := !s.ending() || (s.Overran && s.ExitedAt <= s.EndedAt)
+	return s.code() == 0 && !s.stopped() && beforeTheEnd
 }
 
 // code returns the first process's exit code as a shell reports it.

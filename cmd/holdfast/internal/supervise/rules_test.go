@@ -11,7 +11,7 @@ import (
 
 // TestRules runs each rule of the package documentation with the cases in which it applies, and their mirrors.
 func TestRules(t *testing.T) {
-	for _, rules := range []map[string]scenario{memberRules, stopRules} {
+	for _, rules := range []map[string]scenario{memberRules, stopRules, reportRules} {
 		for name, c := range rules {
 			t.Run(name, func(t *testing.T) {
 				for seed := range uint64(40) {

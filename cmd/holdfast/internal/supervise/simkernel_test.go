@@ -173,7 +173,9 @@ func (k *simKernel) reap(report func(int, unix.WaitStatus)) bool {
 
 func (k *simKernel) signal(pid int, sig syscall.Signal) error {
 	k.interleave()
-	k.clock += k.delay
+	if k.delay > 0 {
+		k.sleep(k.clock+k.delay, func() bool { return false })
+	}
 	return k.post(pid, sig)
 }
 

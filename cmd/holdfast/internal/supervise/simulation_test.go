@@ -23,6 +23,7 @@ type scenario struct {
 	want   func(*simulation) bool // apart from the invariants
 
 	remains bool // a member outlasts its SIGKILL
+	leaves  bool // a member is left running
 }
 
 // endingAt is when a scenario's ending happens, from the job's start.
@@ -107,7 +108,7 @@ func (s *simulation) violation() string {
 			return len(slices.DeleteFunc(slices.Clone(p.signals), func(got syscall.Signal) bool { return got != sig }))
 		}
 		switch {
-		case s.Over && !s.Remains && !p.exited && !p.isDaemon:
+		case s.Over && !s.Remains && !s.LeftRunning && !p.exited && !p.isDaemon:
 			return fmt.Sprintf("the run has ended while the member %v lives", p)
 		case count(unix.SIGTERM) > 1 || count(unix.SIGINT) > 1:
 			return fmt.Sprintf("%v has got a second signal", p)
@@ -165,7 +166,7 @@ func simulate(t *testing.T, c scenario, seed uint64) {
 		t.Fatalf("seed %d: %s\n%v", seed, violation, s)
 	case !s.Over:
 		t.Fatalf("seed %d: the key stays held\n%v", seed, s)
-	case s.Remains != c.remains || (c.want != nil && !c.want(s)):
+	case s.Remains != c.remains || s.LeftRunning != c.leaves || (c.want != nil && !c.want(s)):
 		t.Fatalf("seed %d: wrong outcome\n%v", seed, s)
 	}
 }

@@ -229,7 +229,7 @@ func (j *job) hurryOrphans(orphans []process) {
 		switch {
 		case p.ignored.has(unix.SIGTERM) && !f.HandlesTERM:
 			j.oweTERM(p) // for its children
-			j.send(p, unix.SIGKILL)
+			j.sendSIGKILL(p)
 		case !f.HadTERM:
 			j.oweTERM(p)
 		}
@@ -242,12 +242,24 @@ func (j *job) kill() {
 	if !j.killed() {
 		j.KilledAt = j.now
 	}
-	for _, p := range j.tree.all(members...) {
+	if j.sendSIGKILL(j.tree.all(members...)...) {
+		j.KilledAt = j.kernel.now() // on a busy machine, this step may have begun long ago
+	}
+}
+
+// sendSIGKILL kills processes. It names those that had no SIGKILL before, and returns whether there were any.
+func (j *job) sendSIGKILL(processes ...process) bool {
+	var killed []process
+	for _, p := range processes {
 		if j.send(p, unix.SIGKILL) && !j.factsOf(p).HadKILL {
-			j.KilledAt = j.kernel.now() // on a busy machine, this step may have begun long ago
+			killed = append(killed, p)
 			j.remember(p, func(f *facts) { f.HadKILL = true })
 		}
 	}
+	if len(killed) > 0 {
+		j.notef("sent SIGKILL to %s", names(killed))
+	}
+	return len(killed) > 0
 }
 
 // forward sends a signal that is no request to stop to the command's groups.

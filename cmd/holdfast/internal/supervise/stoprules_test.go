@@ -52,6 +52,13 @@ var stopRules = map[string]scenario{
 		job:    parentOf(func(p *proc) *proc { return p.fork(func(p *proc) { p.wait(p.start("sh", task)) }) }),
 		ending: sigterm, want: stepGot(),
 	},
+	"isLeftToParent/task of a scheduler": {ending: sigterm, want: stepGot(), job: parentOf(func(p *proc) *proc {
+		return p.start("sh", func(p *proc) {
+			p.setpgid()
+			task(p)
+		})
+	})},
+	"isLeftToParent/step that a shell has in another group": {job: trapping(inSession(drains)), ending: sigterm, want: stepGot(unix.SIGTERM)},
 	"isLeftToParent/script behind a launcher": {
 		job: parentOf(func(p *proc) *proc { return p.start("sh", task) }), ending: sigterm, want: stepGot(unix.SIGTERM),
 	},

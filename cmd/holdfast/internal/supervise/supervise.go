@@ -36,9 +36,13 @@ type Command struct {
 	KillAfter time.Duration // longest time between SIGTERM and SIGKILL
 	AtMost    time.Duration // the command is terminated after this time; 0 for no limit
 	KillMode  KillMode
-	Signals   <-chan os.Signal // signals received by the supervisor; see Caught
-	Watchdog  []string         // a command line that calls RunWatchdog with the number that is appended to it
-	Log       func(format string, args ...any)
+
+	LeaveRunning bool // if the command exits by itself, the run ends, and its other processes get no signal
+	Quiet        bool // each line of Log may become a mail, so ordinary daemons and brief leftovers are not named
+
+	Signals  <-chan os.Signal // signals received by the supervisor; see Caught
+	Watchdog []string         // a command line that calls RunWatchdog with the number that is appended to it
+	Log      func(format string, args ...any)
 }
 
 // Result describes how a run ended.
@@ -50,6 +54,8 @@ type Result struct {
 	Lost bool
 	// Overran is true if the command was terminated because of Command.AtMost. Lost is then true too.
 	Overran bool
+	// Completed is true if the command had exited with 0, and only its other processes have overrun. The lock is still held.
+	Completed bool
 	// Stopped is true if the command exited with 0 under its lock, but only after a request to stop.
 	Stopped bool
 	// Started is true if the command ran. Code is then its exit code, or 128+n if signal n killed it, or has
@@ -131,6 +137,7 @@ func (r *run) makePlan() plan {
 	p := plan{
 		Path: r.cmd.Path, Args: r.cmd.Args, Env: r.cmd.Env, Group: r.link.group, Foreground: r.tty.startInForeground(),
 		Mode: r.cmd.KillMode, KillAfter: min(r.cmd.KillAfter, longestLimit), AtMost: min(r.cmd.AtMost, longestLimit),
+		LeaveRunning: r.cmd.LeaveRunning, Quiet: r.cmd.Quiet,
 		LeaseEnd: r.leaseEnd(), UnderNohup: signal.Ignored(unix.SIGHUP),
 	}
 	p.Session, _ = unix.Getsid(0)
@@ -146,7 +153,8 @@ func (r *run) makePlan() plan {
 func (r *run) result() Result {
 	s := &r.state
 	result := Result{Started: true, Code: s.code(), Overran: s.Overran, Remains: s.Remains, Interrupted: s.diedOf(unix.SIGINT)}
-	result.Lost = s.ending() || r.isLost() || r.lock.Remaining() <= 0
+	isHeld := !r.isLost() && r.lock.Remaining() > 0
+	result.Lost = s.ending() || !isHeld
 	if s.StoppedAfterExit && result.Code == 0 {
 		result.Code = 128 + int(s.StopSignal)
 		result.Interrupted = s.StopSignal == unix.SIGINT
@@ -158,8 +166,14 @@ func (r *run) result() Result {
 
 	// If another process has signalled both the command and the supervisor, the command's exit can overtake our signal.
 	if result.Code == 0 && !result.Lost {
-		flushSignals()
-		result.Stopped = s.stopped() || r.stopRequested || PendingStop(r.cmd.Signals) != 0
+		result.Stopped = r.wasStopped()
 	}
+	result.Completed = s.Overran && isHeld && s.isComplete() && !r.wasStopped()
 	return result
+}
+
+// wasStopped reports whether a request to stop has been sent, even if it has not been handled yet.
+func (r *run) wasStopped() bool {
+	flushSignals()
+	return r.state.stopped() || r.stopRequested || PendingStop(r.cmd.Signals) != 0
 }

@@ -49,7 +49,7 @@ func (j *job) termTargets(p process, chosen bool) []process {
 	var below []process
 	stepIsChosen := false
 	for _, child := range j.tree.children(p.pid) {
-		if isLeftToParent(child, isShell) || crossesLock(p, child) {
+		if isLeftToParent(child, p, isShell) || crossesLock(p, child) {
 			continue
 		}
 		found := j.termTargets(child, traps)
@@ -64,5 +64,8 @@ func (j *job) termTargets(p process, chosen bool) []process {
 	return below
 }
 
-// isLeftToParent reports whether a child and its descendants are their parent's to stop.
-func isLeftToParent(child process, parentIsShell bool) bool { return !parentIsShell && child.forked }
+// isLeftToParent reports whether a child and its descendants are their parent's to stop. A scheduler or an init puts
+// each child into a group of its own, and stops them in its own order.
+func isLeftToParent(child, parent process, parentIsShell bool) bool {
+	return !parentIsShell && (child.forked || child.group != parent.group)
+}

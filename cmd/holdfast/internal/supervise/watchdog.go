@@ -158,7 +158,7 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 		}
 
 		w.act()
-		if w.Over {
+		if w.Over && !w.LeftRunning { // an enclosing lock must adopt the members that are left
 			_, daemons := w.classify()
 			w.Shelters = len(daemons) > 0 && isNested()
 		}

@@ -142,12 +142,16 @@ def pool(place="here"):
 
 
 def launch(kind, *command):
-    """Runs a command. At SIGTERM, it "forwards" the signal as uv does, "exits" as yarn 1 does, or "sleeps" on."""
-    child = subprocess.Popen(command)
+    """Runs a command. At SIGTERM, it "forwards" the signal as uv does, "exits" as yarn 1 does, or "sleeps" on.
+
+    One that "schedules" sleeps on too, and gives the command a process group of its own, as supercronic does.
+    """
+    child = subprocess.Popen(command, preexec_fn=os.setpgrp if kind == "schedules" else None)
     on_term = {
         "forwards": lambda *_: child.terminate(),
         "exits": lambda *_: os._exit(1),
         "sleeps": lambda *_: None,
+        "schedules": lambda *_: None,
     }[kind]
     signal.signal(signal.SIGTERM, on_term)
     signal.signal(signal.SIGINT, on_term if kind == "exits" else lambda *_: None)
