@@ -161,7 +161,7 @@
 //	go test -tags hashicorpmetrics -run xxx -fuzz '^FuzzRestoreChecksummed$' \
 //		-fuzztime 45000x -fuzzminimizetime 1x ./fsm
 //
-// Give -fuzztime a count: with a duration, Go 1.26 may fail with "context deadline exceeded" and save
+// Give -fuzztime a count: with a duration, Go may fail with "context deadline exceeded" and save
 // no input (golang/go#75804). Without -fuzzminimizetime, a worker can spend its whole run minimizing
 // one input.
 //

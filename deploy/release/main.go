@@ -118,14 +118,14 @@ func parsePlatforms(list string) ([]string, error) {
 func checkTools(ctx context.Context, python string) error {
 	var missing []string
 	for _, tool := range [][2]string{
-		{"git", "git"}, {"tar", "tar"}, {"node", "nodejs"}, {"npm", "npm"}, {"javac", "default-jdk-headless"}, {"mvn", "maven"},
+		{"git", "git"}, {"tar", "tar"}, {"node", "Node.js 26"}, {"npm", "npm"}, {"javac", "JDK 25"}, {"mvn", "Maven 3.10"},
 	} {
 		if _, err := exec.LookPath(tool[0]); err != nil {
-			missing = append(missing, fmt.Sprintf("%s (Debian: %s)", tool[0], tool[1]))
+			missing = append(missing, tool[1])
 		}
 	}
 	if exec.CommandContext(ctx, python, "-c", "import tomllib, ensurepip").Run() != nil {
-		missing = append(missing, "Python 3.15 with venv (Debian: python3-venv); PYTHON=path selects the interpreter")
+		missing = append(missing, "Python 3.15 with venv; PYTHON=path selects the interpreter")
 	}
 	if len(missing) > 0 {
 		return fmt.Errorf("install the missing tools:\n  %s", strings.Join(missing, "\n  "))

@@ -173,7 +173,7 @@ const (
 	applicationPOM = `<project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>test</groupId><artifactId>application</artifactId><version>1</version>
-  <properties><maven.compiler.source>17</maven.compiler.source><maven.compiler.target>17</maven.compiler.target></properties>
+  <properties><maven.compiler.source>25</maven.compiler.source><maven.compiler.target>25</maven.compiler.target></properties>
   <dependencies>
     <dependency><groupId>io.github.holdfast-lock</groupId><artifactId>holdfast-shedlock</artifactId><version>%[1]s</version></dependency>
     <dependency><groupId>io.github.holdfast-lock</groupId><artifactId>holdfast-spring-integration</artifactId><version>%[1]s</version></dependency>
@@ -230,7 +230,7 @@ func TestMissingToolsAreListed(t *testing.T) {
 	if err == nil {
 		t.Fatal("no error with an empty PATH")
 	}
-	match(t, err.Error(), `(?s)git.*tar.*nodejs.*npm.*maven.*python3-venv`)
+	match(t, err.Error(), `(?s)git.*tar.*Node.js.*npm.*JDK.*Maven.*Python`)
 }
 
 func TestUnsupportedPlatform(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 const (
 	generatedPrograms = "tests/testdata/generated"
-	mavenDependency   = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1"
+	mavenDependency   = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0"
 )
 
 // generatedClients lists the generators that the manual names. build compiles the generated client and the program
