@@ -35,51 +35,61 @@ help: ## list the targets
 		/^[a-z-]+:.*## / { printf "  %-28s %s\n", $$1, $$2 }' Makefile
 
 ##@ Test, in four tiers
-# The slowest packages start first, so that none of them is left running alone at the end.
-# With -short, the slowest tests omit their repeated cases, which test-seeds runs.
-test: NOCACHE = $(if $(filter-out 0 false,$(CI) $(FRESH)),-count=1)
+# Tests in virtual time hand the CPU from one goroutine to the next, so a second thread mostly spins. They also
+# allocate much and keep little. With -short, the slowest tests omit their repeated cases, which test-seeds runs.
+VIRTUAL = GOGC=400 $(TEST) -short -cpu 1
+SYSTEM := ./internal/tests/systemtest
+test test-system: NOCACHE = $(if $(filter-out 0 false,$(CI) $(FRESH)),-count=1)
 test: ## the fast tests, which need only Go; FRESH=1 ignores cached results
-	$(TEST) -short ./cluster ./internal/tests/systemtest ./...
-# With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
-# CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
-# The system tests need most of the time, so two processes share them. The fleets are raced in test-long.
-export FLEET_TESTS := TestLargeFleet|TestFleetWithoutSessions
-RACE_TEST = $(RACE) $(TEST) -short -race -cpu 1 -timeout 30m
-test-race: ## the concurrent ones among those, with the race detector
-	trap 'exit 130' INT; \
-		$(RACE_TEST) -skip TestEveryBitOf $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance|setupcmd|systemtest)$$') || failed=1; \
-		$(RACE_TEST) -run '^Test[A-L]' -skip '$(FLEET_TESTS)' ./internal/tests/systemtest & first=$$!; \
-		$(RACE_TEST) -skip '^Test[A-L]' ./internal/tests/systemtest || failed=1; \
-		wait $$first && [ -z "$$failed" ]
-test-integration: test-processes test-processes-race test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
-NIGHTLY = test-slips test-releases test-drill test-conformance-suite test-jobs test-programs test-bench test-scaling test-mutants test-seeds \
-	test-recipes test-redis-libraries test-generated-clients test-bun-deno
+	$(VIRTUAL) $$($(GO) list ./... | grep -v '/systemtest$$')
+test-virtual: test-system test-race ## whole clusters under faults, and the race detector
+test-integration: test-processes test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
+NIGHTLY = test-race-clusters test-processes-race test-drill-rules test-slips test-releases test-drill test-conformance-suite test-jobs \
+	test-programs test-bench test-scaling test-mutants test-seeds test-recipes test-redis-libraries test-generated-clients test-bun-deno
 test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
-test-all: test test-race test-integration test-nightly ## all four tiers
+test-all: test test-virtual test-integration test-nightly ## all four tiers
+
+##@ Parts of test-virtual
+test-system: ## nodes and the Go client together, in virtual time
+	$(TEST) -short $(SYSTEM)
+# With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
+RACE_TEST = $(RACE) $(TEST) -short -race -cpu 1 -timeout 60m
+# Prints each package with its tests' imports. Those that import package virtual run whole clusters.
+TEST_IMPORTS = $(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./...
+test-race: ## the concurrent packages, with the race detector
+	$(RACE_TEST) -skip TestEveryBitOf $$($(TEST_IMPORTS) | grep -vE 'testutil/virtual|^[^ ]*/(fsm|wire|docs/tests|conformance|setupcmd) ' | cut -d ' ' -f 1)
 
 ##@ Parts of test-integration
 # Their tests mostly wait, so more of them run at once than there are cores.
 INTEGRATION = $(TEST),integration -timeout 15m -parallel 5 -artifacts -outputdir $(CURDIR)/bin
+MODULES := client/examples client/gocronlock cmd/holdfast/internal/browser cmd/holdfast/internal/redisgateway/libraries
+# A build that a test starts would take the cores from the tests that run beside it in real time.
+build-tests: build ## compile these tests and the programs that they run
+	$(INTEGRATION) -run TestProgramsBuild ./internal/tests/clustertest
+	client/typescript/build
+	client/java/conformance/run
+	for module in . deploy $(MODULES); do $(GO) -C $$module list -tags $(TAGS),integration -test -deps -export ./... >/dev/null || exit; done
 test-processes: build ## real processes, sockets and disks
-	$(INTEGRATION) -short -skip TestScriptAfterMishaps $$(.ci/integration-tests)
-RACED = client cmd/holdfast/internal/redisgateway cmd/holdfast/internal/supervise internal/tests/clustertest/faults_test.go
-test-processes-race: build ## some of those, with the race detector
-	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
+	$(INTEGRATION) -p 3 -short -skip TestScriptAfterMishaps $$(.ci/integration-tests)
 test-conformance: build ## the conformance suite for the Go client and the command
 	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
 test-deploy: build ## packages, manifests, the chart, and the other Go modules
 	cd deploy && $(INTEGRATION) -skip '$(SLOW_DEPLOY_TESTS)' ./...
-	for module in client/examples client/gocronlock cmd/holdfast/internal/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
+	for module in $(MODULES); do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
 ##@ Parts of test-integration for the other clients
-# Each target uses the runtimes on the PATH, and prints their versions. .ci/runtimes provides others.
+# Each target uses the runtimes on the PATH, and prints their versions.
 PYTEST = python=$$(.ci/venv client/python/requirements/test.txt) && cd client/python && "$$python" --version && "$$python" -m pytest -q -rs
-NPM    = cd client/typescript && node --version && npm ci && npm
+NPM    = cd client/typescript && node --version && npm
 MVN    = mvn --batch-mode --no-transfer-progress --show-version -Dmaven.compiler.failOnWarning --file client/java/all.xml
+# Several targets use these modules at once, so they are installed only if the lock file has changed.
+NODE_MODULES := client/typescript/node_modules/.package-lock.json
+$(NODE_MODULES): client/typescript/package-lock.json
+	cd client/typescript && npm ci --no-audit --no-fund
 CONFORMANCE = $(INTEGRATION) -run 'TestConformance$$' ./client/conformance -adapter
 test-python: build ## the Python client's tests
 	$(PYTEST)
-test-typescript: build ## the TypeScript client's tests
+test-typescript: build $(NODE_MODULES) ## the TypeScript client's tests
 	$(NPM) test
 test-java: build ## the tests of the Java client and its adapters
 	$(MVN) verify
@@ -103,18 +113,24 @@ test-java-conformance: build ## only for Java
 	$(CONFORMANCE) client/java/conformance/adapter -cases 10
 
 ##@ Parts of test-nightly
+# The fleets are raced in test-long.
+export FLEET_TESTS := TestLargeFleet|TestFleetWithoutSessions
+test-race-clusters: ## the tests of whole clusters in virtual time, with the race detector
+	$(RACE_TEST) -skip '$(FLEET_TESTS)' $$($(TEST_IMPORTS) | grep testutil/virtual | cut -d ' ' -f 1)
+RACED = client cmd/holdfast/internal/redisgateway cmd/holdfast/internal/supervise internal/tests/clustertest/faults_test.go
+test-processes-race: build ## some of test-processes, with the race detector
+	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
+test-drill-rules: ## the drill and the test of each voter under many faults, in virtual time
+	$(INTEGRATION) -short ./cmd/holdfast/internal/drill ./cmd/holdfast/internal/rotation
 test-recipes: test-python-recipes test-typescript-recipes test-java-recipes ## the manual's recipes in real frameworks
 test-python-recipes: build ## only those for Python
 	$(PYTEST) -m nightly
-test-typescript-recipes: build ## only those for TypeScript
+test-typescript-recipes: build $(NODE_MODULES) ## only those for TypeScript
 	$(NPM) run test:nightly
-test-java-recipes: build ## only those for Java and Kotlin; needs JDK 21 or later
+test-java-recipes: build ## only those for Java and Kotlin
 	$(MVN) -Pnightly test -Dgroups=nightly
-test-java-installation: build ## only the Java client's installation, on any supported JDK
-	$(MVN) -Pnightly test -Dgroups=installation
-test-bun-deno: build ## the TypeScript client on Bun and Deno
-	bun --version && deno --version
-	$(NPM) run test:bun-deno
+test-bun-deno: build $(NODE_MODULES) ## the TypeScript client on Bun and Deno
+	.ci/bun-deno sh -c 'bun --version && deno --version && $(NPM) run test:bun-deno'
 test-redis-libraries: build ## Redis libraries for Java and Node.js, against the gateway
 	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
 test-generated-clients: build ## HTTP clients from openapi-generator, against a cluster
@@ -159,7 +175,7 @@ test-long soak fuzz drill: build
 	.ci/long $@
 
 ##@ Check
-lint: ## check the formatting, and run the linters and type checkers of all languages
+lint: $(NODE_MODULES) ## check the formatting, and run the linters and type checkers of all languages
 	.ci/lint
 vulncheck: ## look for known vulnerabilities
 	.ci/vulncheck
@@ -169,7 +185,7 @@ api: ## compare the promised Go API with the last release and its listing; UPDAT
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
-lint test-deploy test-redis-libraries test-generated-clients test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+lint build-tests test-deploy test-redis-libraries test-generated-clients test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
 ##@ Measure
 bench: ## microbenchmarks in benchstat's format, COUNT times each

@@ -25,10 +25,10 @@ jobs:
         targets:
           - lint api
           - vulncheck
-          - test test-race
+          - test test-virtual
           - test-processes
-          - test-processes-race test-conformance
-          - test-client-conformance
+          - test-conformance test-client-conformance
+          - test-python test-typescript test-java
           - test-deploy
     uses: ./.github/workflows/debian.yml
     with:
@@ -41,6 +41,8 @@ jobs:
       fail-fast: false
       matrix:
         targets:
+          - test-race-clusters
+          - test-processes-race test-drill-rules
           - test-slips test-releases test-drill test-conformance-suite
           - test-bench test-scaling
           - test-mutants
@@ -48,42 +50,8 @@ jobs:
           - test-jobs
           - test-programs
           - test-generated-clients
-          - test-python test-typescript test-java test-java-installation
-    uses: ./.github/workflows/debian.yml
-    with:
-      targets: ${{ matrix.targets }}
-
-  newest-go:
-    name: ${{ matrix.targets }} (newest Go)
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
-    strategy:
-      fail-fast: false
-      matrix:
-        targets:
-          - test test-race vulncheck
-          - test-processes
-          - test-conformance
-    uses: ./.github/workflows/debian.yml
-    with:
-      targets: ${{ matrix.targets }}
-      go-version: stable
-
-  newest-runtimes:
-    uses: ./.github/workflows/runtimes.yml
-    with:
-      targets: test-python test-typescript test-java
-
-  newest-runtimes-nightly:
-    name: ${{ matrix.targets }} (newest runtimes)
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
-    strategy:
-      fail-fast: false
-      matrix:
-        targets:
-          - test-client-conformance
           - test-recipes
-          - test-redis-libraries
-          - test-bun-deno
-    uses: ./.github/workflows/runtimes.yml
+          - test-redis-libraries test-bun-deno
+    uses: ./.github/workflows/debian.yml
     with:
       targets: ${{ matrix.targets }}

@@ -7,10 +7,6 @@ on:
         description: Targets of the Makefile, separated by spaces
         type: string
         required: true
-      go-version:
-        description: The version of Go, by default the oldest that is supported
-        type: string
-        default: "1.26"
 
 jobs:
   check:
@@ -23,29 +19,39 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: ${{ inputs.go-version }}
+          go-version: "1.27"
           check-latest: true
           cache: false
       - uses: actions/setup-node@v6
         with:
-          node-version: "20" # the oldest that is supported, as are Debian's Python and JDK
+          node-version: "26"
           check-latest: true
           package-manager-cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - name: Collect the other tools
+        run: |
+          mkdir -p "$RUNNER_TEMP/tools"
+          docker cp "$(docker create maven:3.10):/usr/share/maven/." "$RUNNER_TEMP/tools"
+          docker cp "$(docker create oven/bun:1.3):/usr/local/bin/bun" "$RUNNER_TEMP/tools/bin"
+          docker cp "$(docker create denoland/deno:bin-2.8.0 deno):/deno" "$RUNNER_TEMP/tools/bin"
       # .ci/run needs Debian 12, loop devices, network namespaces and a Docker daemon of its own.
       # A job container would share the runner's daemon, which sees neither its files nor its ports.
-      # The Go and Node.js from above come first in PATH, because Debian's packages bring an older Node.js.
+      # The runtimes from above come first in PATH, because Debian's packages bring older ones.
       - name: Run .ci/run on Debian
         env:
           TARGETS: ${{ inputs.targets }}
         run: |
           docker run --rm --init --privileged --cgroupns host --env TARGETS --env GITHUB_ACTIONS \
             --volume /dev:/dev --volume /tmp --volume /var/lib/docker \
-            --volume "$(go env GOROOT):/usr/local/go:ro" --env WANT_GO="$(go env GOVERSION)" \
-            --volume "$(dirname "$(command -v node)")/..:/opt/node:ro" --env WANT_NODE="$(node --version)" \
+            --volume "$(go env GOROOT):/usr/local/go:ro" \
+            --volume "$(dirname "$(command -v node)")/..:/opt/node:ro" \
+            --volume "$JAVA_HOME:/opt/jdk:ro" --env JAVA_HOME=/opt/jdk \
+            --volume "$RUNNER_TEMP/tools:/opt/tools:ro" \
             --volume "$PWD:/src" --workdir /src \
-            buildpack-deps:bookworm sh -exc '
+            python:3.15-bookworm sh -exc '
               git config --system safe.directory /src
-              export PATH=/usr/local/go/bin:/opt/node/bin:$PATH GOTOOLCHAIN=local
-              test "$(go env GOVERSION)" = "$WANT_GO"
-              test "$(node --version)" = "$WANT_NODE"
+              export PATH=/usr/local/go/bin:/opt/node/bin:/opt/jdk/bin:/opt/tools/bin:$PATH GOTOOLCHAIN=local
               .ci/run $TARGETS'

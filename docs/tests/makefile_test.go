@@ -43,23 +43,6 @@ func TestPlainMakeStartsACluster(t *testing.T) {
 	}
 }
 
-// The target runs several commands, and the failure of one must neither be lost nor skip another.
-func TestRaceTargetReportsEachPart(t *testing.T) {
-	parts := []string{"-skip TestEveryBitOf", "-run ^Test[A-L]", "-skip ^Test[A-L]"}
-	for _, failing := range append(parts, "no part") {
-		gotest := `sh -c 'echo "$$*"; echo "$$*" | grep -qvF -e "` + failing + `"' sh`
-		out, err := exec.Command("make", "-s", "-C", "../..", "test-race", "GO=true", "GOTEST="+gotest).CombinedOutput()
-		if (err != nil) != slices.Contains(parts, failing) {
-			t.Errorf("%s fails, and make returns %v:\n%s", failing, err, out)
-		}
-		for _, part := range parts {
-			if !strings.Contains(string(out), part) {
-				t.Errorf("%s fails, and %s has not run:\n%s", failing, part, out)
-			}
-		}
-	}
-}
-
 func TestOnlyLocalFastTestsAreCached(t *testing.T) {
 	for args, wantCached := range map[string]bool{
 		"test": true, "test FRESH=0": true, "test CI=false": true,
@@ -68,6 +51,22 @@ func TestOnlyLocalFastTestsAreCached(t *testing.T) {
 		out := runMake(t, strings.Fields("--dry-run CI= FRESH= "+args)...)
 		if cached := !strings.Contains(out, " -count=1 "); cached != wantCached {
 			t.Errorf("make %s would run:\n%s", args, out)
+		}
+	}
+}
+
+// Each pair of targets divides the packages, so a change to one must not leave a package to neither.
+func TestTargetsDivideThePackages(t *testing.T) {
+	packages := func(target string) []string {
+		return matches(`(?:holdfast-lock/holdfast| \.)/(\S+)`, runMake(t, "-s", target, "GOTEST=echo"))
+	}
+	for _, c := range []struct{ target, other, has, lacks string }{
+		{"test", "test-system", "cluster", "internal/tests/systemtest"},
+		{"test-race", "test-race-clusters", "cluster/frontend", "cmd/holdfast/internal/redisgateway"},
+	} {
+		first, second := packages(c.target), packages(c.other)
+		if !slices.Contains(first, c.has) || slices.Contains(first, c.lacks) || !slices.Contains(second, c.lacks) || slices.Contains(second, c.has) {
+			t.Errorf("%s runs %s, and %s runs %s", c.target, first, c.other, second)
 		}
 	}
 }

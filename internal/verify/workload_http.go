@@ -19,12 +19,11 @@ import (
 // httpCaller is the caller that uses the HTTP API. It manages its own connection, because http.Client may
 // send a request twice.
 type httpCaller struct {
-	cfg     *Workload
-	rng     *rand.Rand
-	probeAt time.Time // until then it asks only for what protocol version 1 can express
-	conn    net.Conn
-	in      *bufio.Reader
-	target  string // the address of conn, or the one to dial next
+	cfg    *Workload
+	rng    *rand.Rand
+	conn   net.Conn
+	in     *bufio.Reader
+	target string // the address of conn, or the one to dial next
 }
 
 // httpResponse is the outcome of one request.
@@ -53,7 +52,7 @@ func (c *httpCaller) connect(ctx context.Context) bool {
 	return true
 }
 
-func (c *httpCaller) extended() bool { return c.cfg.Sharers > 0 && !time.Now().Before(c.probeAt) }
+func (c *httpCaller) extended() bool { return c.cfg.Sharers > 0 }
 
 func (c *httpCaller) disconnect() { c.drop("") }
 
@@ -198,9 +197,8 @@ func (c *httpCaller) record(op *Op, resp httpResponse) {
 	case resp.StatusCode == http.StatusServiceUnavailable:
 		op.Result = NotExecuted
 		c.drop("")
-	case resp.StatusCode == http.StatusNotImplemented:
+	case resp.StatusCode == http.StatusNotImplemented: // from a leader of release 0.18
 		op.Result = NotExecuted
-		c.probeAt = time.Now().Add(probeInterval)
 	case err != nil || !legal || wrongLease:
 		c.cfg.Recorder.AddStrange("HTTP response %d %q to %v", resp.StatusCode, resp.body, op)
 	case result == Acquired:

@@ -11,15 +11,11 @@ import (
 // replyTimeout is how long a client waits for a reply, in addition to an acquire's wait.
 const replyTimeout = 5 * time.Second
 
-// probeInterval is how long a caller keeps to protocol version 1 after the cluster has refused more.
-const probeInterval = time.Second
-
 // wireCaller is the caller that speaks the wire protocol.
 type wireCaller struct {
 	cfg      *Workload
 	rng      *rand.Rand
-	version2 bool      // it asks for protocol version 2
-	probeAt  time.Time // until then it does not use version 2
+	version2 bool // it asks for protocol version 2
 	sess     *session
 	target   string // the address of sess, or the one to dial next
 }
@@ -41,9 +37,7 @@ func (c *wireCaller) connect(ctx context.Context) bool {
 	return err == nil
 }
 
-func (c *wireCaller) extended() bool {
-	return c.sess != nil && c.sess.version2 && !time.Now().Before(c.probeAt)
-}
+func (c *wireCaller) extended() bool { return c.sess != nil && c.sess.version2 }
 
 func (c *wireCaller) disconnect() { c.drop("") }
 
@@ -161,9 +155,8 @@ func (c *wireCaller) reply(op *Op, reqs []wire.Request, rep wire.Reply, open boo
 	case rep.Op == wire.OpMoved:
 		op.Result = NotExecuted
 		c.drop(c.cfg.reachable(string(rep.Text)))
-	case unsupported && sentVersion2:
+	case unsupported && sentVersion2: // from a leader of release 0.18
 		op.Result = NotExecuted
-		c.probeAt = time.Now().Add(probeInterval)
 	case !legal:
 		c.cfg.Recorder.AddStrange("reply %c %q to %v", rep.Op, rep.Text, op)
 	case res == Acquired:

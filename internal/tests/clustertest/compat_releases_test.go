@@ -68,7 +68,7 @@ func (r release) binary(t testing.TB) string {
 			return err
 		}
 		_, err := runIn(filepath.Join(dir, "source"), "env", "CGO_ENABLED=0", "go", "build", "-tags", "hashicorpmetrics",
-			"-buildvcs=false", "-ldflags", "-w -X "+mainPackage+"/command.version="+r.commit, "-o", "../holdfast", mainPackage)
+			"-buildvcs=false", "-ldflags", "-w -X "+mainPackage+"/internal/command.version="+r.commit, "-o", "../holdfast", mainPackage)
 		return err
 	})
 	if err != nil {
@@ -80,4 +80,13 @@ func (r release) binary(t testing.TB) string {
 // source returns the directory that the release was built in.
 func (r release) source(t testing.TB) string {
 	return filepath.Join(filepath.Dir(r.binary(t)), "source")
+}
+
+// TestProgramsBuild fills the cache of programs. "make build-tests" runs it before the tests that depend on real time.
+func TestProgramsBuild(t *testing.T) {
+	for _, program := range []string{Binary(t), releases(t)[0].binary(t), lastRelease(t).binary(t)} {
+		if _, err := runIn(".", program, "version"); err != nil {
+			t.Error(err)
+		}
+	}
 }

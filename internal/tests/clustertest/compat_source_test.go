@@ -97,6 +97,9 @@ const releasedAccessKeys = `{
 }
 `
 
+// retiredKeys are those of the last release that this version never sends, and whose absence that release accepts.
+var retiredKeys = []string{"json:protocol2_problem", "json:rebuilds", "json:pings", "json:takes_waited"}
+
 // TestCompatibleStructTags covers the keys that a session does not show: optional ones, request
 // bodies, the drill report, files and peer messages. All JSON and YAML keys of a released struct
 // must still be together in one struct, whatever its name and package are now.
@@ -108,14 +111,7 @@ func TestCompatibleStructTags(t *testing.T) {
 		t.Fatal("found no struct tags in the release")
 	}
 	for name, keys := range old {
-		// The access file is read without struct tags. A node refuses unknown keys, and must accept releasedAccessKeys.
-		if strings.HasPrefix(name, "cluster/secure/") {
-			keys = slices.DeleteFunc(keys, func(k string) bool {
-				key, isYAML := strings.CutPrefix(k, "yaml:")
-				return isYAML && strings.Contains(releasedAccessKeys, " "+key+":")
-			})
-		}
-
+		keys = slices.DeleteFunc(keys, func(k string) bool { return slices.Contains(retiredKeys, k) })
 		missing := keys // from the closest match
 		for _, candidate := range now {
 			rest := slices.DeleteFunc(slices.Clone(keys), func(k string) bool { return slices.Contains(candidate, k) })

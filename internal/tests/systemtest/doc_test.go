@@ -3,7 +3,7 @@
 // Run, Cluster, Node and the other exported names come from the harness, internal/testutil/virtual, whose
 // documentation has an example and the rules for a test that cannot flake. failover_test.go is a good first read.
 //
-// Tests share no state, so begin each with t.Parallel. "make test" passes -short, with which the slowest tests omit
+// Tests share no state, so begin each with t.Parallel. "make test-system" passes -short, with which the slowest tests omit
 // cases that only vary another one. "make test-seeds" runs all cases every night.
 //
 // # Fault tests
