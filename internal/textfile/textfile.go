@@ -24,8 +24,8 @@ const byteOrderMark = "\ufeff"
 const asn1Sequence = 0x30
 
 // Read returns the text of a file as UTF-8 with LF line endings and without byte-order marks. UTF-16 needs
-// its mark. Content that is not valid UTF-8 is returned unchanged, because a secret may be binary. The text of an
-// empty file is empty but not nil.
+// its mark. Other content that is not valid UTF-8 is returned unchanged, so that [Diagnose] can describe it. The text
+// of an empty file is empty but not nil.
 func Read(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -44,11 +44,11 @@ func Read(path string) ([]byte, error) {
 			return nil, fmt.Errorf("%s: %w; save it as UTF-8", path, err)
 		}
 	}
+	if bytes.IndexByte(data, 0) >= 0 && !isDER(data) {
+		return nil, fmt.Errorf("%s has zero bytes, as UTF-16 does; save it as UTF-8", path)
+	}
 	if !utf8.Valid(data) {
 		return data, nil
-	}
-	if bytes.IndexByte(data, 0) >= 0 {
-		return nil, fmt.Errorf("%s has zero bytes, as UTF-16 does; save it as UTF-8", path)
 	}
 	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
 	data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
@@ -57,6 +57,12 @@ func Read(path string) ([]byte, error) {
 		text = append(text, bytes.TrimLeft(line, byteOrderMark)...)
 	}
 	return text, nil
+}
+
+// isDER reports whether data looks like a certificate or key in a binary format, whose remedy is not to save it as UTF-8.
+// The second byte is a length. It is zero in UTF-16 text that begins with the digit 0.
+func isDER(data []byte) bool {
+	return len(data) >= 2 && data[0] == asn1Sequence && data[1] != 0 && isBinary(string(data))
 }
 
 // utf16Order returns the byte order that a leading byte-order mark of UTF-16 states, or nil if there is none.
@@ -87,7 +93,7 @@ func Diagnose(text []byte) string {
 	if isBlank(text) {
 		return "the file is empty"
 	}
-	if text[0] == asn1Sequence && isBinary(string(text)) {
+	if isDER(text) {
 		return `the file is not PEM text; if it is DER, convert it with "openssl x509 -inform DER -in FILE -out COPY" (for a key, "openssl pkey")`
 	}
 	for i, line := range strings.Split(string(text), "\n") {

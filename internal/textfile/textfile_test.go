@@ -18,15 +18,16 @@ func read(t *testing.T, content string) ([]byte, error) {
 
 func TestRead(t *testing.T) {
 	for content, want := range map[string]string{
-		"":                                 "",
-		"\ufeff":                           "",
-		"\xff\xfe":                         "",
-		"é\n":                              "é\n",
-		"\ufeffa\r\nb\rc":                  "a\nb\nc",
-		"\ufeffa\n\ufeffb\n":               "a\nb\n",
-		"\xff\xfe\xe9\x00\r\x00\n\x00":     "é\n",
-		"\xfe\xff\x00a\xd8\x3d\xdd\x12":    "a\U0001F512",
-		"\x91\r\x00\xff a binary secret\r": "\x91\r\x00\xff a binary secret\r",
+		"":                              "",
+		"\ufeff":                        "",
+		"\xff\xfe":                      "",
+		"é\n":                           "é\n",
+		"\ufeffa\r\nb\rc":               "a\nb\nc",
+		"\ufeffa\n\ufeffb\n":            "a\nb\n",
+		"\xff\xfe\xe9\x00\r\x00\n\x00":  "é\n",
+		"\xfe\xff\x00a\xd8\x3d\xdd\x12": "a\U0001F512",
+		"caf\xe9 in Latin-1\r":          "caf\xe9 in Latin-1\r",
+		"\x30\x82\x01\x00 DER\r":        "\x30\x82\x01\x00 DER\r",
 	} {
 		if got, err := read(t, content); err != nil || got == nil || string(got) != want {
 			t.Errorf("%q: %q, %v; want %q", content, got, err, want)
@@ -41,6 +42,9 @@ func TestReadRejects(t *testing.T) {
 		"UTF-32":                  {"\xff\xfe\x00\x00a\x00\x00\x00", "save it as UTF-8"},
 		"UTF-16LE without a mark": {"a\x00b\x00", "save it as UTF-8"},
 		"UTF-16BE without a mark": {"\x00a\x00b", "save it as UTF-8"},
+		"UTF-16LE beyond ASCII":   {"a\x00\xe9\x00", "save it as UTF-8"},
+		"UTF-16BE beyond ASCII":   {"\x00\xe9\x00a", "save it as UTF-8"},
+		"UTF-16 like DER":         {"0\x00\xe9\x00", "save it as UTF-8"},
 		"too large":               {strings.Repeat("x", MaxBytes+1), "larger than"},
 	} {
 		if _, err := read(t, c.content); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -104,7 +104,8 @@ comma-separated. In the file, a list may also be a YAML sequence or mapping:
 
 A duration without a unit is in seconds, an address without a port has the
 default port, and a leading ~ in a path is the home directory. Keys may be
-written as node_id, and choices in upper case. Files may be UTF-8 or UTF-16.
+written as node_id, and choices in upper case. Files may be UTF-8, or UTF-16
+with a byte order mark.
 A size is in bytes unless it has a unit, such as 256MiB or 2GB.
 
 An unknown key in the file is an error. So is a HOLDFAST_* variable that is a
