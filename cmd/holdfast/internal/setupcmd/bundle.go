@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 	"github.com/holdfast-lock/holdfast/internal/escape"
@@ -44,6 +45,9 @@ func (b bundle) update(env *cli.Env, files map[string][]byte) (changed []string,
 	if err := makeDir(b.dir, b.dirMode); err != nil {
 		return nil, false, err
 	}
+	if err := b.checkReadable(files); err != nil {
+		return nil, false, err
+	}
 	record := b.loadOffers(files)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		wrote, err := b.offer(env, record, name, files[name])
@@ -65,6 +69,30 @@ func (b bundle) update(env *cli.Env, files map[string][]byte) (changed []string,
 		err = cli.WriteLines(env.Out, []string{fmt.Sprintf("wrote %s: %s", b.dir, strings.Join(changed, ", "))})
 	}
 	return changed, pending, err
+}
+
+// checkReadable fails if the current version of any of the files exists but cannot be read. An update that stopped at
+// that file could leave a new certificate beside the old key.
+func (b bundle) checkReadable(files map[string][]byte) error {
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if _, err := readOptional(filepath.Join(b.dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readOptional returns the text of a file, or nil if the file is missing. Unusable content is an error of configuration.
+func readOptional(path string) ([]byte, error) {
+	text, err := textfile.Read(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil
+	case err == nil, errors.As(err, new(*fs.PathError)):
+		return text, err
+	default:
+		return nil, exit.Configf("%v", err)
+	}
 }
 
 func (b bundle) isPending(name string) bool {

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
-	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // namesFile lists the nodes and clients of the previous run, so that a removal is noticed even if the operator has
@@ -42,8 +41,12 @@ func (c *credentials) notef(format string, args ...any) {
 
 // update brings the rules in line with a change from the plan old to p.
 func (c *credentials) update(old, p plan, r request) error {
+	earlier, err := c.earlierNames()
+	if err != nil {
+		return err
+	}
+	c.earlier = earlier
 	c.names = p.names()
-	c.earlier = c.earlierNames()
 	c.proofs = map[string][]secure.Proof{}
 	if err := c.revokeRemoved(old, p); err != nil {
 		return err
@@ -160,11 +163,14 @@ func (c *credentials) revokeRemoved(old, p plan) error {
 
 // earlierNames returns the nodes and clients for which setup has issued credentials. Earlier releases wrote no
 // namesFile, so it also looks for what they have left. A certificate alone may be the work of "holdfast certs".
-func (c *credentials) earlierNames() []string {
+func (c *credentials) earlierNames() ([]string, error) {
 	if missing(filepath.Join(c.dir, planFile)) {
-		return nil // a new cluster may start from a copy of another's certs/
+		return nil, nil // a new cluster may start from a copy of another's certs/
 	}
-	text, _ := textfile.Read(filepath.Join(c.dir, namesFile))
+	text, err := readOptional(filepath.Join(c.dir, namesFile))
+	if err != nil {
+		return nil, err
+	}
 	names := strings.Fields(string(text))
 	files, _ := os.ReadDir(string(c.store))
 	for _, file := range files {
@@ -174,7 +180,7 @@ func (c *credentials) earlierNames() []string {
 			names = append(names, name)
 		}
 	}
-	return union(names, nil)
+	return union(names, nil), nil
 }
 
 // updateSecret returns the hash of a client's secret, which it replaces if that is revoked or was deleted.

@@ -151,6 +151,10 @@ func install(ctx context.Context, env *cli.Env, from, to, owner string, allowRev
 	if err != nil {
 		return err
 	}
+	// The checks for a wrong host and for an outdated directory take an unreadable file for a missing one.
+	if err := b.checkReadable(s.files); err != nil {
+		return err
+	}
 	if s.files[envFile], err = relocate(s.files[envFile], to); err != nil {
 		return err
 	}

@@ -51,6 +51,42 @@ func TestInstallChecksBeforeItWrites(t *testing.T) {
 	s.has("etc/access.yaml", "\n"+revokedSection)
 }
 
+// withoutMark saves a file of ASCII text as UTF-16 without a byte order mark.
+func (s site) withoutMark(path string) { s.edit(path, `(?s).`, "${0}\x00") }
+
+// The certificate is written before holdfast.env, and the key after it.
+func TestUnreadableFileStopsTheWholeUpdate(t *testing.T) {
+	for name, from := range map[string]string{"n1": "prod/nodes/n1", "billing": "prod/clients/billing"} {
+		t.Run(name, func(t *testing.T) {
+			s := newScriptSite(t)
+			install := fmt.Sprint("install ", from, " --to etc --user ", os.Getuid())
+			s.run(0, install, "installed "+name)
+			s.withoutMark("etc/holdfast.env")
+			before := s.contents("etc/*")
+
+			s.setup(0, "--reissue "+name, "")
+			s.run(78, install, "etc/holdfast.env has zero bytes.*save it as UTF-8")
+			if !maps.Equal(before, s.contents("etc/*")) {
+				t.Error("the installed files have changed")
+			}
+
+			s.withoutMark(from + "/holdfast.env")
+			before = s.contents(from + "/*")
+			s.setup(78, "--reissue "+name, "holdfast.env has zero bytes.*save it as UTF-8")
+			if !maps.Equal(before, s.contents(from+"/*")) {
+				t.Error("the files in the setup directory have changed")
+			}
+		})
+	}
+}
+
+// Without the earlier names, setup could miss a removal and leave credentials valid.
+func TestUnreadableNamesAreNotReplaced(t *testing.T) {
+	s := newScriptSite(t)
+	s.withoutMark("prod/" + namesFile)
+	s.setup(78, "", "save it as UTF-8")
+}
+
 // An operator who gave up on a configuration of their own needs the new version to replace it.
 func TestFirstInstallOverABrokenConfiguration(t *testing.T) {
 	s := newScriptSite(t)
