@@ -124,7 +124,7 @@
 //	17 pause     delay:4 (its length; 0 ends the pause)
 //
 // Kinds 12 to 16 are the extended operations. They are valid only for what the other kinds cannot express,
-// so a cluster that uses no such feature can be downgraded.
+// so a cluster that uses no such feature keeps the earlier formats of its log and snapshots.
 //
 // An expiry whose key starts with a newline is an audit note about the operations after it ([BreakNote]).
 //

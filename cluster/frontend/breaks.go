@@ -196,8 +196,7 @@ func (s *Server) awaitBreaks(ctx context.Context, b *breaks) (broken int, err er
 func (q *sequencer) breakGrant(key string, token uint64, by string, notify func(error)) fsm.Grant {
 	g, _ := q.table.LookupToken(key, token)
 	op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: token}
-	// Only KindBreak ends a delayed release. It is an extended operation, so any other grant gets a plain release, which
-	// every member can apply.
+	// Only KindBreak ends a delayed release. Any other grant gets a plain release, which is not an extended operation.
 	if g.Released {
 		op.Kind = fsm.KindBreak
 	}

@@ -16,7 +16,7 @@ func TestContradicts(t *testing.T) {
 		peer        *transport.AppliedConfiguration
 		leads, want bool
 	}{
-		"older release":              {nil, true, false},
+		"peer states none":           {nil, true, false},
 		"same":                       {at("c", 10, "a"), true, false},
 		"only the index differs":     {at("c", 15, "a"), true, false},
 		"peer lags":                  {at("c", 5, "b"), true, false},

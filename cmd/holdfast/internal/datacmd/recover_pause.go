@@ -75,8 +75,8 @@ func (p recoveryPause) print(w io.Writer, r cluster.Recovered) {
 		fmt.Fprintf(w, ":\n%s", reason)
 	}
 	fmt.Fprintf(w, `.
-Holders can renew meanwhile, and nodes of release 0.17 cannot join. "holdfast pause DURATION" replaces
-the pause. "holdfast pause end" ends it, which is safe once no job works under a lost grant.
+Holders can renew meanwhile. "holdfast pause DURATION" replaces the pause.
+"holdfast pause end" ends it, which is safe once no job works under a lost grant.
 The nodes need no setting for the pause. If your runbook gives them one, it is:
 no-grants-until: %s
 `, time.Now().Add(d).UTC().Format(time.RFC3339))
