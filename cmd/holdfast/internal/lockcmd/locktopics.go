@@ -143,9 +143,8 @@ On a terminal:
     from elsewhere. The lease is not renewed while it is suspended.
   - Ctrl-Z on a holdfast that is waiting keeps its place in the queue. When its
     turn comes, it blocks the queue for a lease. Use Ctrl-C to leave the queue.
-  - In a Makefile's recipe, end the command with </dev/null. Otherwise Ctrl-C
-    reaches "make -j" only after that recipe has ended, so other recipes can
-    still start.
+  - Under "-- timeout ...", Ctrl-C reaches the caller of holdfast, such as
+    "make -j", only when the job has ended.
 
 On macOS, and where a sandbox denies prctl(2), the job is only the command's
 process group. Each process in it keeps the key, even under nohup, and auto

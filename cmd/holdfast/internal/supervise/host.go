@@ -78,7 +78,10 @@ func (h *host) children(parent int) (found []process) {
 	}
 
 	for _, pid := range pids {
-		p, _ := readProcess(pid)
+		p, ok := readProcess(pid)
+		if !ok { // hidepid hides a process that forbids tracing, as ssh-agent does
+			p.session, _ = unix.Getsid(pid)
+		}
 		found = append(found, p)
 	}
 	return found

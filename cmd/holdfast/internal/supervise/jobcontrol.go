@@ -125,6 +125,8 @@ func (r *run) forward(sig syscall.Signal) {
 	}
 
 	switch {
+	case sig == unix.SIGINT && r.ownSIGINTPending:
+		r.ownSIGINTPending = false
 	case sig == unix.SIGTSTP && r.ending(): // dropped: a stopped command could not exit
 	case sig == unix.SIGCONT && r.suspended(): // handled by resume
 	case Stops(sig):
@@ -134,6 +136,22 @@ func (r *run) forward(sig syscall.Signal) {
 		r.signalCommand(sig)
 	}
 }
+
+// shareCtrlC sends a Ctrl-C that only the command's group has got to the supervisor's group, which includes its caller.
+// "make -j" would otherwise start more recipes while the command cleans up.
+func (r *run) shareCtrlC() {
+	if r.tty == nil || r.commandLeftItsGroup() {
+		return
+	}
+	r.sharedCtrlCs = r.state.CtrlCs
+	r.ownSIGINTPending = true
+	_ = unix.Kill(0, unix.SIGINT)
+	flushSignals() // the signal must not arrive after its handler has been removed
+}
+
+// commandLeftItsGroup reports whether the terminal has followed the command into a group of its own. A SIGINT for that
+// group may come from timeout(1) instead of the keyboard.
+func (r *run) commandLeftItsGroup() bool { return r.tty != nil && r.tty.givenTo != r.plan.Group }
 
 // mayBeTyped reports whether a signal may come from the keyboard. An enclosing supervisor may have the foreground,
 // and forwards what is typed.

@@ -52,6 +52,13 @@ func underNohup(p *proc) {
 	p.sleep(forever)
 }
 
+func hidden(code program) program {
+	return func(p *proc) {
+		p.isHidden = true
+		code(p)
+	}
+}
+
 var leaveRunning = plan{LeaveRunning: true}
 
 var memberRules = map[string]scenario{
@@ -66,8 +73,10 @@ var memberRules = map[string]scenario{
 	"leavesRunning/maximum hold":         {plan: plan{LeaveRunning: true, AtMost: time.Second}, job: exitsAtAStop},
 	"leavesRunning/killed first process": {plan: leaveRunning, job: exitsAtAStop, ending: killFirst},
 
-	"isDetached/own session": {job: func(p *proc) { p.detach("daemon", serves) }},
-	"isDetached/nohup":       {job: func(p *proc) { p.start("daemon", underNohup) }},
+	"isDetached/own session":  {job: func(p *proc) { p.detach("daemon", serves) }},
+	"isDetached/nohup":        {job: func(p *proc) { p.start("daemon", underNohup) }},
+	"isDetached/hidden agent": {job: leaves(hidden(serves))},
+	"isDetached/hidden step":  {job: leaves(hidden(lasts(time.Second)))},
 	"isDetached/inherited nohup": {job: func(p *proc) {
 		p.ignore(unix.SIGHUP)
 		p.start("step", lasts(time.Second))
@@ -96,6 +105,12 @@ var memberRules = map[string]scenario{
 		})
 	}},
 
+	"isBound/step that becomes hidden": {ending: sigterm, job: func(p *proc) {
+		p.wait(p.start("step", inSession(func(p *proc) {
+			drains(p)
+			hidden(lasts(time.Second))(p)
+		})))
+	}},
 	"isBound/stop":                        {job: stepInSession, ending: sigterm},
 	"isBound/killed first process":        {job: stepInSession, ending: killFirst},
 	"bindLateOrphans/step in own session": {job: stepInSession, ending: typeCtrlC},

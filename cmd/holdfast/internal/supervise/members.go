@@ -30,7 +30,7 @@ type facts struct {
 }
 
 func (j *job) factsOf(p process) facts {
-	if f, ok := j.Known[p.pid]; ok && f.Born == p.born {
+	if f, ok := j.Known[p.pid]; ok && (f.Born == p.born || !p.isVisible()) { // a process can become hidden
 		return f
 	}
 	return facts{Born: p.born}

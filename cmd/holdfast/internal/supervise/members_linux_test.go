@@ -212,6 +212,21 @@ func asInit(t *testing.T) func(*exec.Cmd) {
 	return within(unshare...)
 }
 
+// /proc hides another user's process from a supervisor without CAP_SYS_PTRACE, unless it is in the mount's group.
+func TestHiddenDaemonFreesTheKey(t *testing.T) {
+	t.Parallel()
+	if !newHost(0).hasChildrenFile {
+		t.Skip("only the children file lists a hidden process")
+	}
+	const hide = `mount -t proc -o hidepid=2,gid=1 proc /proc && exec setpriv --bounding-set -sys_ptrace "$@"`
+	script := "setpriv --reuid 65534 setsid -f " + inShell("echo ready; exec sleep 600") + "; read line"
+	tr := start(t, setup{}, script, within("sh", "-c", hide, "sh"), asInit(t))
+	tr.expect("ready")
+	tr.proceed()
+	tr.expectResult(Result{})
+	tr.expectLog("these daemons go on without the lock: [") // it has no name
+}
+
 func TestOrphansAreReapedInAContainer(t *testing.T) {
 	t.Parallel()
 	const script = `for i in 1 2 3 4 5; do sh -c 'true &'; done; sleep 0.2

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// process is what Linux's /proc/PID/stat says about a process. Only pid is set if that file cannot be read.
+// process is what Linux's /proc/PID/stat says about a process. If that file cannot be read, only pid and perhaps session are set.
 type process struct {
 	pid                    int // as for kill(2), a negative number stands for a process group
 	parent, group, session int
@@ -35,7 +35,7 @@ func (p process) String() string {
 
 // isDetached reports whether p has left the session in which its job began, or ignores SIGHUP although the job did not.
 func (p process) isDetached(session int, jobIgnoredHUP bool) bool {
-	leftSession := p.isVisible() && p.session != session
+	leftSession := p.session > 0 && p.session != session
 	return leftSession || (p.ignored.has(unix.SIGHUP) && !jobIgnoredHUP)
 }
 

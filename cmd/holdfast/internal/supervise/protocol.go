@@ -87,7 +87,7 @@ type state struct {
 	StopSignal       syscall.Signal
 	MayBeTyped       bool // as in order, for the latest request
 	StoppedAfterExit bool // the first request found only processes that the first one had left behind
-	CtrlC            bool // the terminal has sent SIGINT to the command's group
+	CtrlCs           int  // how often the terminal has sent SIGINT to the command's group
 
 	EndedAt  time.Duration // when the job was terminated because of its lease or its maximum hold
 	Overran  bool          // it was the maximum hold

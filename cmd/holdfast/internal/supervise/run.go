@@ -31,9 +31,11 @@ type run struct {
 	takenOverAt time.Time
 	firstStatus *unix.WaitStatus // set if the first process was reaped here before the takeover
 
-	sentLeaseEnd  time.Duration
-	stopRequested bool
-	endReason     string // why the supervisor has ordered the job's termination, or ""
+	sentLeaseEnd     time.Duration
+	stopRequested    bool
+	sharedCtrlCs     int    // see shareCtrlC
+	ownSIGINTPending bool   // the next SIGINT is the one from shareCtrlC
+	endReason        string // why the supervisor has ordered the job's termination, or ""
 
 	suspendedAt time.Time // when job control stopped the command and the supervisor; zero once resumed
 	hadTerminal bool      // the command was in the foreground before that stop
@@ -113,6 +115,9 @@ func (r *run) update(s state) {
 	r.state = s
 	for _, note := range s.Notes[len(previous.Notes):] {
 		r.logf("%s", note)
+	}
+	if s.CtrlCs > previous.CtrlCs && !s.Over {
+		r.shareCtrlC()
 	}
 	if s.Suspensions > previous.Suspensions && !s.Over {
 		r.handleSuspension(s.SuspendedBy)

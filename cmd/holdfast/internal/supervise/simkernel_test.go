@@ -125,6 +125,9 @@ func (k *simKernel) process(pid int) (process, bool) {
 	if p == nil {
 		return process{pid: pid}, false
 	}
+	if p.isHidden {
+		return process{pid: pid, session: p.session}, false
+	}
 	return p.process, true
 }
 

@@ -20,6 +20,7 @@ type proc struct {
 	kernel *simKernel
 
 	isDaemon bool // what the job ought to conclude
+	isHidden bool // by hidepid
 	reads    string
 	writes   []string
 

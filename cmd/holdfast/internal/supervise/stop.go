@@ -40,7 +40,9 @@ func (j *job) stopTyped(sig syscall.Signal) {
 	if !j.beginStop(sig, j.now, true, members) { // timeout(1) repeats our own signal to its group
 		return
 	}
-	j.CtrlC = j.CtrlC || sig == unix.SIGINT
+	if sig == unix.SIGINT {
+		j.CtrlCs++
+	}
 
 	j.typed = &typedStop{signal: sig, calmAt: j.calmAt}
 	j.oweTyped(members...)

@@ -63,8 +63,7 @@ type Result struct {
 	Started bool
 	Code    int
 	// Interrupted is true if the command died of SIGINT. Typed is true if it received Ctrl-C from the
-	// terminal, whether or not it died. In that case it was the only foreground group, so the
-	// supervisor's own group did not get the signal.
+	// terminal, whether or not it died, and the supervisor's own group has not got that signal yet.
 	Interrupted, Typed bool
 	// Remains is true if a process survived SIGKILL because it is blocked in the kernel or belongs to another user.
 	Remains bool
@@ -161,8 +160,7 @@ func (r *run) result() Result {
 	}
 
 	// In a group of its own, timeout(1) may have sent the SIGINT. It does not die of that one.
-	leftItsGroup := r.tty != nil && r.tty.givenTo != r.plan.Group
-	result.Typed = s.CtrlC && (result.Interrupted || !leftItsGroup)
+	result.Typed = s.CtrlCs > r.sharedCtrlCs && (result.Interrupted || !r.commandLeftItsGroup())
 
 	// If another process has signalled both the command and the supervisor, the command's exit can overtake our signal.
 	if result.Code == 0 && !result.Lost {

@@ -20,6 +20,7 @@ import (
 
 func init() {
 	roles["terminal"] = func(dir, script string) { onTerminal(dir, script, os.Stdout) }
+	roles["reporter terminal"] = func(dir, script string) { reporterRole("caller", "exec "+play("terminal", dir, script)+" </dev/tty") }
 	// Its output is not the terminal, so the command is not interactive.
 	roles["pipeline"] = func(dir, script string) { onTerminal(dir, script, os.Stderr) }
 }
@@ -125,6 +126,21 @@ func TestCtrlCReachesTheCommand(t *testing.T) {
 	s.press(ctrlC)
 	s.await("interrupted")
 	s.await("code 9, stopped false, terminal back true")
+}
+
+// The caller is in the supervisor's group, as make is. The command survives Ctrl-C.
+func TestCtrlCReachesTheCallerAtOnce(t *testing.T) {
+	t.Parallel()
+	s := startSession(t, setup{}, "reporter terminal", reporter("command", ""))
+	command := pidIn(t, s.await("command "))
+	s.press(ctrlC)
+	both := s.await("SIGINT") + s.await("SIGINT")
+	if !strings.Contains(both, "caller") || !strings.Contains(both, "command") {
+		t.Fatalf("the signal has reached %q", both)
+	}
+	time.Sleep(reactionTime)
+	kill(t, command, unix.SIGALRM)
+	s.expect("code 3")
 }
 
 // The script's background step ignores Ctrl-C.
