@@ -30,6 +30,10 @@ var superviseMutants = []mutant{
 	{"worker of a failed master is a daemon", "cmd/holdfast/internal/supervise/members.go",
 		"!j.isWorker(p):", "true:",
 		"./cmd/holdfast/internal/supervise", "TestWorkerOfAFailedMasterIsNoDaemon"},
+	// The same, if the script ends with "|| exit 1".
+	{"worker with the job's output is a daemon", "cmd/holdfast/internal/supervise/members.go",
+		"slices.Contains(j.plan.Outputs, id)", "false",
+		"./cmd/holdfast/internal/supervise", "TestRules/isWorker"},
 	// A server that forks slowly is killed although it was started with "setsid -f".
 	{"daemon's fork is a worker", "cmd/holdfast/internal/supervise/members.go",
 		"case j.descendsFromDaemon(p):", "case false:",

@@ -85,10 +85,10 @@ happens to them depends on how the command has ended:
 
 Daemons:
   - A daemon is a process that has outlived its parent, and has left the session
-    or ignores SIGHUP. So is a helper that reads from a daemon's pipe, such as
-    tee. holdfast neither signals nor waits for daemons. It names them on a
-    terminal, in CI, in the journal and in a pod, and elsewhere only those that
-    are still in the session, as under nohup.
+    or ignores SIGHUP. So is a helper that reads from a daemon's pipe or socket,
+    such as tee, unless the daemon is another user's. holdfast neither signals
+    nor waits for daemons. It names them on a terminal, in CI, in the journal
+    and in a pod, and elsewhere only those in its session, as under nohup.
   - Start a service with "setsid -f PROGRAM", which makes it a daemon at once.
     With a plain &, it keeps the key. A service under "nohup PROGRAM &" or
     "setsid PROGRAM &" is a step until the script exits, so it dies if the script
@@ -101,7 +101,9 @@ Daemons:
     Nor does it if the command itself ignores SIGHUP.
   - A program's own fork counts as its worker if the program stays for over half
     a second. It is then terminated after a failure, even if it has detached
-    itself. Start such a slow server with "setsid -w".
+    itself, if the exit code is 129 to 254 or the fork still has holdfast's
+    stdout or stderr open. Start such a slow server with "setsid -f", and let a
+    script pass on the exit code of a server that runs in the foreground.
 
 A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT to holdfast. Before the command
 has started, it prevents the start. --kill-mode selects the processes that get

@@ -75,6 +75,10 @@ func TestPrograms(t *testing.T) {
 	shapes = append(shapes, []shape{
 		{name: "PostgreSQL", script: postgresScript, parts: 1, only: forServers, prepare: preparePostgres, isBusy: hasBackend},
 		{name: "PostgreSQL in a script", script: `sh server.sh; exit`, parts: 1, only: forServers, prepare: preparePostgres, isBusy: hasBackend},
+		{name: "PostgreSQL behind exit 1", script: `sh server.sh || exit 1`, parts: 1, only: []ending{masterKilled}, prepare: preparePostgres, isBusy: hasBackend},
+		{name: "server behind tini", script: `exec tini -s -- server`, parts: 1, only: forServers},
+		{name: "supervisord", script: `exec supervisord -c supervisord.conf`, parts: 1, only: []ending{sigterm, sigtermOnce}, slowness: time.Second, prepare: prepareSupervisord},
+		{name: "sshfs", script: sshfsScript, parts: 2, only: []ending{success, failure, sigterm}, prepare: prepareSSHFS},
 		{name: "nginx", script: `echo $$ >master; exec nginx -p "$TRIAL" -c nginx.conf -e stderr -g 'daemon off;'`, parts: 1, only: forServers,
 			prepare: prepareNginx("began-worker"), isBusy: func(t *trial) bool { return slices.ContainsFunc(t.events("began-worker"), isAlive) }},
 		{name: "nginx as a daemon", script: `nginx -p "$TRIAL" -c nginx.conf -e stderr; main`, parts: 2, only: forRuns, prepare: prepareNginx("began-service")},
@@ -175,4 +179,21 @@ func prepareSSH(t *trial) {
 		ControlMaster auto
 		ControlPath control
 		ControlPersist 1m`)
+}
+
+// prepareSupervisord has it run a script that passes SIGTERM on to its server.
+func prepareSupervisord(t *trial) {
+	t.write("server.sh", `server & trap 'kill $!; wait $!' TERM; wait $!`)
+	t.write("supervisord.conf", "[supervisord]\nnodaemon=true\n[program:server]\ncommand=sh server.sh\nautorestart=false\n")
+}
+
+// sshfsScript mounts a directory. The mount needs its ssh, which reads from a socket.
+const sshfsScript = `sshfs -F "$TRIAL/ssh_config" here:"$TRIAL/remote" mount
+	echo began-service "$(pgrep -f "^ssh .*$TRIAL/ssh_config")" >>log; main`
+
+func prepareSSHFS(t *trial) {
+	prepareSSH(t)
+	t.write("proxy.sh", `exec /usr/sbin/sshd -ie -f sshd_config 2>/dev/null`)
+	t.sh(`mkdir remote mount; sed -i /Control/d ssh_config; echo Subsystem sftp internal-sftp >>sshd_config`)
+	t.Cleanup(func() { _ = syscall.Unmount(filepath.Join(t.dir, "mount"), syscall.MNT_DETACH) })
 }

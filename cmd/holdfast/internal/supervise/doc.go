@@ -30,12 +30,13 @@
 //   - leavesRunning: with [Command.LeaveRunning], it ends as soon as the first process exits by itself.
 //   - isDetached: an orphan is a daemon if it has left the session, or ignores SIGHUP although the first process does not.
 //   - descendsFromDaemon: a daemon's descendant is a daemon.
-//   - helpers: so is an orphan that reads from a daemon's pipe.
+//   - helpers: so is an orphan that reads from a pipe or a socket of a daemon or its descendants.
 //   - isBound: a process stays a member if it was one at a stop, or the SIGKILL of the first process has orphaned it.
 //   - bindLateOrphans: so does a process that Ctrl-C orphans while the job is listed.
 //   - belongsToDaemon: Ctrl-C binds neither a daemon's descendant nor the watchdog of an inner lock.
 //   - isWorker: after a failure, a fork that had stayed with its parent for workerAge is a member, as the backends of
-//     PostgreSQL must be.
+//     PostgreSQL must be. That takes an exit code of 129 to 254, or that the fork still has the job's output open.
+//     A fork that is adopted after a stop is no worker.
 //
 // # Stops
 //

@@ -28,10 +28,11 @@ type kernel interface {
 	groupOf(pid int) int
 	// groupExists reports whether a group contains a process, which may be self or a zombie.
 	groupExists(group int) bool
-	// inputPipe returns the name of the pipe that is the process's standard input, or "".
-	inputPipe(pid int) string
-	// outputPipes returns the names of the pipes that the process has open for writing.
-	outputPipes(pid int) []string
+	// input returns what a writer to the process's standard input has open: a pipe, or the peer of a socket.
+	input(pid int) (fileID, bool)
+	// outputs returns the files that the process has open for writing. It returns false if the list may be incomplete,
+	// because the process is exiting or may not be inspected.
+	outputs(pid int) ([]fileID, bool)
 
 	// reap reports each child that has exited or stopped, without blocking. It returns whether any child remains.
 	reap(report func(pid int, status unix.WaitStatus)) (hasChildren bool)

@@ -59,6 +59,29 @@ func hidden(code program) program {
 	}
 }
 
+// writing runs a program that has only these files open for writing.
+func writing(code program, files ...fileID) program {
+	return func(p *proc) {
+		p.writes = files
+		code(p)
+	}
+}
+
+// withReader leaves a daemon behind, and a process that reads from pipe for a minute.
+func withReader(daemon program, isHelper bool) program {
+	return func(p *proc) {
+		p.detach("daemon", daemon)
+		p.detach("tee", func(p *proc) {
+			p.isDaemon = isHelper
+			p.reads = pipe
+			if isHelper {
+				p.sleep(forever)
+			}
+			p.sleep(time.Minute)
+		})
+	}
+}
+
 var leaveRunning = plan{LeaveRunning: true}
 
 var memberRules = map[string]scenario{
@@ -93,17 +116,13 @@ var memberRules = map[string]scenario{
 		p.exit(137)
 	}},
 
-	"helpers/logger": {job: func(p *proc) {
-		p.detach("daemon", func(p *proc) {
-			p.writes = []string{"log"}
-			serves(p)
-		})
-		p.detach("tee", func(p *proc) {
-			p.isDaemon = true
-			p.reads = "log"
-			p.sleep(forever)
-		})
-	}},
+	"helpers/logger": {job: withReader(writing(serves, pipe), true)},
+	"helpers/logger of a daemon's child": {job: withReader(func(p *proc) {
+		p.isDaemon = true
+		p.setsid()
+		p.wait(p.start("server", writing(lasts(forever), pipe)))
+	}, true)},
+	"helpers/reader of another pipe": {job: withReader(writing(serves, otherPipe), false)},
 
 	"isBound/step that becomes hidden": {ending: sigterm, job: func(p *proc) {
 		p.wait(p.start("step", inSession(func(p *proc) {
@@ -141,7 +160,19 @@ var memberRules = map[string]scenario{
 		p.sleep(forever)
 	}},
 
-	"isWorker/failure": {job: master(inSession(lasts(forever)), 137)},
+	"isWorker/failure":                      {job: master(inSession(lasts(forever)), 137)},
+	"isWorker/signal, without the output":   {job: master(writing(inSession(lasts(forever))), 137)},
+	"isWorker/exit 1, with the output":      {job: master(inSession(lasts(forever)), 1)},
+	"isWorker/exit 1, without the output":   {job: master(writing(serves), 1)},
+	"isWorker/exit 255, without the output": {job: master(writing(serves), 255)},
+	"isWorker/exit 1, files unknown": {job: master(func(p *proc) {
+		p.isPrivate = true
+		inSession(lasts(forever))(p)
+	}, 1)},
+	"isWorker/slow server after a stop": {ending: sigterm, job: func(p *proc) {
+		drains(p)
+		master(serves, 143)(p)
+	}},
 	"isWorker/success": {job: master(serves, 0)},
 	"isWorker/young fork": {job: func(p *proc) {
 		p.wait(p.start("server", func(p *proc) { p.fork(serves) }))

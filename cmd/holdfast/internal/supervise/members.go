@@ -20,7 +20,7 @@ type facts struct {
 
 	Detached bool // as an orphan, it has been seen outside the session or ignoring SIGHUP
 	OfDaemon bool // it descends from a daemon
-	OldFork  bool // it is a fork that had stayed with its parent for workerAge
+	OldFork  bool // it is a fork that had stayed with its parent for workerAge, and became an orphan before any stop
 	Bound    bool // it was part of the job at a stop, or a SIGKILL has orphaned it, so it is no daemon
 
 	Owed        syscall.Signal // the stop signal that it has been spared so far, or 0
@@ -168,7 +168,7 @@ func (j *job) observeOrphan(p process) {
 		default:
 			firstWasJustKilled := j.ExitedAt > j.calmAt && j.diedOf(unix.SIGKILL)
 			f.AdoptedAt = j.now
-			f.OldFork = p.forked && j.now-j.bornAt(p) > workerAge
+			f.OldFork = p.forked && j.now-j.bornAt(p) > workerAge && !j.stopped()
 			f.Bound = f.Bound || firstWasJustKilled || j.killed()
 		}
 
@@ -207,13 +207,25 @@ func (j *job) classify() (members, daemons []process) {
 	return append(members, others...), append(daemons, helpers...)
 }
 
-// helpers divides the candidates into those that read from the pipe of a daemon or of another helper, and the others.
+// helpers divides the candidates into those that read from a daemon or from another helper, and the others.
 func (j *job) helpers(daemons, candidates []process) (helpers, others []process) {
+	if len(daemons) == 0 {
+		return nil, candidates
+	}
+
+	inputs := make(map[int]fileID)
+	for _, p := range candidates {
+		if input, ok := j.kernel.input(p.pid); ok {
+			inputs[p.pid] = input
+		}
+	}
+
 	writers := slices.Clone(daemons)
-	for i := 0; i < len(writers) && len(candidates) > 0; i++ { // writers grows meanwhile
-		pipes := j.kernel.outputPipes(writers[i].pid)
+	for i := 0; i < len(writers) && len(writers)-len(daemons) < len(inputs); i++ { // writers grows meanwhile
+		outputs := j.outputsOfTree(writers[i])
 		candidates = slices.DeleteFunc(candidates, func(p process) bool {
-			isHelper := slices.Contains(pipes, j.kernel.inputPipe(p.pid))
+			input, hasInput := inputs[p.pid]
+			isHelper := hasInput && slices.Contains(outputs, input)
 			if isHelper {
 				writers = append(writers, p)
 			}
@@ -223,13 +235,33 @@ func (j *job) helpers(daemons, candidates []process) (helpers, others []process)
 	return writers[len(daemons):], candidates
 }
 
+// outputsOfTree returns the files that root and its descendants are known to have open for writing.
+func (j *job) outputsOfTree(root process) (all []fileID) {
+	for _, p := range j.tree.all(root) {
+		outputs, _ := j.kernel.outputs(p.pid)
+		all = append(all, outputs...)
+	}
+	return all
+}
+
 // isBound reports whether p is a member whatever it does to detach itself.
 func (j *job) isBound(p process) bool { return j.isFirst(p) || j.factsOf(p).Bound }
 
 // isWorker reports whether a detached orphan is what a failed master has left of its work.
 func (j *job) isWorker(p process) bool {
 	failed := j.exited() && j.code() != 0
-	return failed && j.factsOf(p).OldFork
+	if !failed || !j.factsOf(p).OldFork {
+		return false
+	}
+
+	// A script passes on the death of its master as 128 and the signal. ssh and others fail with 255.
+	if j.code() > 128 && j.code() < 255 {
+		return true
+	}
+
+	// A server that is slow to detach itself gives up the job's output, and a worker keeps it.
+	outputs, isKnown := j.kernel.outputs(p.pid)
+	return !isKnown || slices.ContainsFunc(outputs, func(id fileID) bool { return slices.Contains(j.plan.Outputs, id) })
 }
 
 // groupsAsMembers returns the members of a job without a tree.

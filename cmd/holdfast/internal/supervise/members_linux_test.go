@@ -92,10 +92,12 @@ func TestLeftoverOfAFailureGetsSIGTERMHalfway(t *testing.T) {
 func TestDaemonIsNamedAndLeftAlone(t *testing.T) {
 	const service = `echo $$; exec sleep 600`
 	daemons := map[string]string{
-		"setsid -f": "setsid -f " + inShell(service) + ";",
-		"nohup":     "nohup " + inShell(service) + " &",
-		"late":      inShell("sleep 0.3; exec setsid "+inShell(service)) + " &",
-		"logger":    "setsid sleep 600 | " + inShell(`echo $$; exec cat`) + " &",
+		"setsid -f":              "setsid -f " + inShell(service) + ";",
+		"nohup":                  "nohup " + inShell(service) + " &",
+		"late":                   inShell("sleep 0.3; exec setsid "+inShell(service)) + " &",
+		"logger":                 "setsid sleep 600 | " + inShell(`echo $$; exec cat`) + " &",
+		"logger on a named pipe": "mkfifo log.pipe; setsid sleep 600 >log.pipe & " + inShell(`echo $$; exec cat`) + " <log.pipe &",
+		"helper on a socket":     play("mounter", "", "") + ";",
 	}
 	onEachKernel(t, daemons, func(t *testing.T, s setup, script string) {
 		tr := start(t, s, script+" read line; exit 3")
@@ -107,6 +109,21 @@ func TestDaemonIsNamedAndLeftAlone(t *testing.T) {
 			t.Error("the daemon was terminated")
 		}
 	})
+}
+
+// The role "mounter" starts a helper and a daemon at the two ends of a socket pair, as sshfs does.
+func init() {
+	roles["mounter"] = func(_, _ string) {
+		ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+		must(err)
+		daemon := exec.Command("setsid", "sleep", "600")
+		daemon.Stdout = os.NewFile(uintptr(ends[0]), "")
+		must(daemon.Start())
+		helper := exec.Command("cat")
+		helper.Stdin = os.NewFile(uintptr(ends[1]), "")
+		must(helper.Start())
+		fmt.Println(helper.Process.Pid)
+	}
 }
 
 func TestInheritedNohupMakesNoDaemon(t *testing.T) {
@@ -156,6 +173,20 @@ func TestWorkerOfAFailedMasterIsNoDaemon(t *testing.T) {
 			t.Errorf("the fork is running: %v", isRunning(fork))
 		}
 	})
+}
+
+// The fork has redirected its output, as that of "mongod --fork" does.
+func TestSlowServerOutlastsAFailure(t *testing.T) {
+	t.Parallel()
+	script := `(trap "" HUP; sh -c 'echo $PPID'; exec >/dev/null 2>&1; ` + idle + `) & read line; exit 1`
+	tr := start(t, setup{KillAfter: time.Minute}, script)
+	fork := tr.pid()
+	time.Sleep(workerAge + reactionTime)
+	tr.proceed()
+	tr.expectResult(Result{Code: 1})
+	if !isRunning(fork) {
+		t.Error("the server was terminated")
+	}
 }
 
 // A server under "setsid -f" may stay with its fork until that is ready.

@@ -60,33 +60,6 @@ func (*host) isShell(pid int) bool {
 	return slices.Contains(shells, withoutVersion)
 }
 
-func (*host) inputPipe(pid int) string { return pipeAt(fmt.Sprintf("/proc/%d/fd/0", pid)) }
-
-func (*host) outputPipes(pid int) (pipes []string) {
-	const writable = 0o200 // a link in /proc/PID/fd has the mode of its descriptor
-	dir := fmt.Sprintf("/proc/%d/fd", pid)
-	for _, fd := range listIDs(dir) {
-		path := fmt.Sprintf("%s/%d", dir, fd)
-		pipe := pipeAt(path)
-		if pipe == "" {
-			continue
-		}
-		link, err := os.Lstat(path)
-		if err == nil && link.Mode()&writable != 0 {
-			pipes = append(pipes, pipe)
-		}
-	}
-	return pipes
-}
-
-func pipeAt(link string) string {
-	name, _ := os.Readlink(link)
-	if !strings.HasPrefix(name, "pipe:") {
-		return ""
-	}
-	return name
-}
-
 // threads returns the thread IDs of a process.
 func threads(pid int) []int { return listIDs(fmt.Sprintf("/proc/%d/task", pid)) }
 

@@ -29,10 +29,11 @@ type greeting struct {
 type plan struct {
 	Path       string
 	Args, Env  []string
-	Group      int  // the process group to start it in
-	Foreground bool // it gets the terminal
-	Session    int  // the one that it begins in
-	UnderNohup bool // it inherits that SIGHUP is ignored
+	Group      int      // the process group to start it in
+	Foreground bool     // it gets the terminal
+	Session    int      // the one that it begins in
+	Outputs    []fileID // its stdout and stderr; see outputIDs
+	UnderNohup bool     // it inherits that SIGHUP is ignored
 
 	Mode                KillMode
 	LeaveRunning, Quiet bool // as in Command

@@ -144,20 +144,22 @@ func (k *simKernel) groupExists(group int) bool {
 	return k.watchdog.group == group || slices.ContainsFunc(k.procs, func(p *proc) bool { return p.group == group })
 }
 
-func (k *simKernel) inputPipe(pid int) string {
+func (k *simKernel) input(pid int) (fileID, bool) {
 	k.interleave()
-	if p := k.find(pid); p != nil && !p.exited {
-		return p.reads
+	p := k.find(pid)
+	if p == nil || p.exited {
+		return fileID{}, false
 	}
-	return ""
+	return p.reads, p.reads != fileID{}
 }
 
-func (k *simKernel) outputPipes(pid int) []string {
+func (k *simKernel) outputs(pid int) ([]fileID, bool) {
 	k.interleave()
-	if p := k.find(pid); p != nil && !p.exited {
-		return p.writes
+	p := k.find(pid)
+	if p == nil || p.exited || p.isPrivate {
+		return nil, false
 	}
-	return nil
+	return p.writes, true
 }
 
 func (k *simKernel) reap(report func(int, unix.WaitStatus)) bool {

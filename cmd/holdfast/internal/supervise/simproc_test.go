@@ -19,10 +19,11 @@ type proc struct {
 	process
 	kernel *simKernel
 
-	isDaemon bool // what the job ought to conclude
-	isHidden bool // by hidepid
-	reads    string
-	writes   []string
+	isDaemon  bool // what the job ought to conclude
+	isHidden  bool // by hidepid
+	isPrivate bool // its files cannot be read
+	reads     fileID
+	writes    []fileID
 
 	signals  []syscall.Signal // all that it has been sent
 	fatal    syscall.Signal   // it dies of this one at its next step

@@ -29,6 +29,8 @@ type scenario struct {
 // endingAt is when a scenario's ending happens, from the job's start.
 const endingAt = 2 * time.Second
 
+var stdout, pipe, otherPipe = fileID{Inode: 1}, fileID{Inode: 2}, fileID{Inode: 3}
+
 // A simulation takes the steps of a watchdog.
 type simulation struct {
 	*job
@@ -64,10 +66,12 @@ func newSimulation(c scenario, seed uint64) *simulation {
 	first.name = "sh"
 	first.forked = false
 	first.group = group
+	first.writes = []fileID{stdout}
 
 	p := c.plan
 	p.Group = group
 	p.Session = session
+	p.Outputs = []fileID{stdout}
 	p.Mode = cmp.Or(p.Mode, KillAuto)
 	p.KillAfter = cmp.Or(p.KillAfter, 10*time.Second)
 	started := state{StartedAt: k.clock, First: first.pid, FirstBorn: first.born, Groups: []int{group}, LeaseEnd: forever}

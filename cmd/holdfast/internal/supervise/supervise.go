@@ -136,7 +136,7 @@ func (r *run) makePlan() plan {
 	p := plan{
 		Path: r.cmd.Path, Args: r.cmd.Args, Env: r.cmd.Env, Group: r.link.group, Foreground: r.tty.startInForeground(),
 		Mode: r.cmd.KillMode, KillAfter: min(r.cmd.KillAfter, longestLimit), AtMost: min(r.cmd.AtMost, longestLimit),
-		LeaveRunning: r.cmd.LeaveRunning, Quiet: r.cmd.Quiet,
+		LeaveRunning: r.cmd.LeaveRunning, Quiet: r.cmd.Quiet, Outputs: outputIDs(r.cmd.Out, r.cmd.Err),
 		LeaseEnd: r.leaseEnd(), UnderNohup: signal.Ignored(unix.SIGHUP),
 	}
 	p.Session, _ = unix.Getsid(0)
