@@ -193,7 +193,11 @@ const sshfsScript = `sshfs -F "$TRIAL/ssh_config" here:"$TRIAL/remote" mount
 
 func prepareSSHFS(t *trial) {
 	prepareSSH(t)
-	t.write("proxy.sh", `exec /usr/sbin/sshd -ie -f sshd_config 2>/dev/null`)
-	t.sh(`mkdir remote mount; sed -i /Control/d ssh_config; echo Subsystem sftp internal-sftp >>sshd_config`)
+	// sshfs runs its ssh in the root directory.
+	t.write("ssh_config", fmt.Sprintf(`IdentityFile %[1]s/key
+		ProxyCommand /usr/sbin/sshd -ie -f %[1]s/sshd_config 2>/dev/null
+		StrictHostKeyChecking no
+		UserKnownHostsFile /dev/null`, t.dir))
+	t.sh(`mkdir remote mount; echo Subsystem sftp internal-sftp >>sshd_config`)
 	t.Cleanup(func() { _ = syscall.Unmount(filepath.Join(t.dir, "mount"), syscall.MNT_DETACH) })
 }
