@@ -6,7 +6,7 @@ import ssl
 import sys
 import threading
 import time
-from typing import Any, TypeVar
+from typing import Any
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "src"))
 
@@ -18,7 +18,6 @@ class Failed(Exception):
 
 
 Message = dict[str, Any]
-Client = TypeVar("Client", "holdfast.Client", "holdfast.aio.Client")
 KINDS: list[tuple[type[Exception], str]] = [
     (holdfast.Timeout, "timeout"), (holdfast.Busy, "busy"), (holdfast.Indeterminate, "indeterminate"),
     (holdfast.NotHeld, "not_held"), (holdfast.Refused, "refused"), (ValueError, "refused"),
@@ -62,7 +61,7 @@ def spin(command: Message) -> None:
     all_started.set()
 
 
-def open_client(kind: type[Client], command: Message) -> Client:
+def open_client[Client: (holdfast.Client, holdfast.aio.Client)](kind: type[Client], command: Message) -> Client:
     options = client_options(command)
     if command.get("cert"):  # only from_env follows files that get rotated
         files = {

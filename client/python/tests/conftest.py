@@ -7,10 +7,9 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Generator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -22,10 +21,8 @@ BINARY = Path(os.environ.get("HOLDFAST_TEST_BINARY") or ROOT / "bin" / "holdfast
 PORTS = ["client", "peer", "admin", "http"]  # of a node, in the order of their numbers
 SLOW_DISK = ["--store-timeout", "60s"]
 
-T = TypeVar("T")
 
-
-def until(condition: Callable[[], T], timeout: float = 30) -> T:
+def until[T](condition: Callable[[], T], timeout: float = 30) -> T:
     deadline = time.monotonic() + timeout
     while not (result := condition()):
         assert time.monotonic() < deadline, "the condition never held"
@@ -34,8 +31,14 @@ def until(condition: Callable[[], T], timeout: float = 30) -> T:
 
 
 def free_base_port() -> int:
+    """Return the first of 24 free ports, in a part of 20000 to 30000 that no other worker of this run uses."""
+    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+    share = 10000 // workers
+    first = 20000 + worker * share  # below the ephemeral ports
+
     while True:
-        base = random.randrange(20000, 30000)  # below the ephemeral ports
+        base = random.randrange(first, first + share - 24)
         try:
             with ExitStack() as stack:
                 for port in range(base, base + 24):
@@ -65,7 +68,7 @@ class Cluster:
         """Wait until a node leads, and return its index."""
         return until(lambda: [node for node in range(len(self.endpoints)) if self.leads(node)], 60)[0]
 
-    def python(self, source: str, *args: str, before: str = "") -> "subprocess.Popen[str]":
+    def python(self, source: str, *args: str, before: str = "") -> subprocess.Popen[str]:
         """Start a program in which `client` is a client of this cluster."""
         prelude = f"{before}\nimport holdfast, os, sys, threading, time\nclient = holdfast.Client({self.endpoints})\n"
         return subprocess.Popen([sys.executable, "-c", prelude + source, *args], text=True, stdin=subprocess.PIPE,
@@ -76,7 +79,7 @@ class Cluster:
         return {**inherited, "PYTHONPATH": str(PROJECT / "src"), "HOLDFAST_ENDPOINTS": ",".join(self.endpoints)}
 
 
-def finish(process: "subprocess.Popen[str]") -> str:
+def finish(process: subprocess.Popen[str]) -> str:
     try:
         output, _ = process.communicate(timeout=300)
     finally:
@@ -86,7 +89,7 @@ def finish(process: "subprocess.Popen[str]") -> str:
 
 
 @contextmanager
-def running(output: Path, args: list[str], ready: Callable[[], bool]) -> Iterator[None]:
+def running(output: Path, args: list[str], ready: Callable[[], bool]) -> Generator[None]:
     assert BINARY.exists(), "run make build first, or set HOLDFAST_TEST_BINARY"
     with output.open("w") as log:
         process = subprocess.Popen([BINARY, *args], stdout=log, stderr=log)
@@ -100,7 +103,7 @@ def running(output: Path, args: list[str], ready: Callable[[], bool]) -> Iterato
 
 
 @contextmanager
-def start_cluster(directory: Path, *serve_flags: str, tls: bool = False) -> Iterator[Cluster]:
+def start_cluster(directory: Path, *serve_flags: str, tls: bool = False) -> Generator[Cluster]:
     """Start three nodes, whose timeouts outlast the pauses of a busy machine."""
     cluster, output = Cluster(directory, 3), directory / "output"
     args = ["dev", *cluster.flags, f"--tls={tls}", "--", "--heartbeat-timeout", "2s", *SLOW_DISK, *serve_flags]
@@ -109,7 +112,7 @@ def start_cluster(directory: Path, *serve_flags: str, tls: bool = False) -> Iter
 
 
 @contextmanager
-def start_node(directory: Path, *flags: str, restart: Cluster | None = None) -> Iterator[Cluster]:
+def start_node(directory: Path, *flags: str, restart: Cluster | None = None) -> Generator[Cluster]:
     """Start a single node, which no election can disturb."""
     cluster = restart or Cluster(directory, 1)
     args = ["serve", "--node-id", "n1", "--data-dir", str(cluster.data), f"--peers=n1=127.0.0.1:{cluster.base + 1}",

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -22,7 +22,6 @@ from holdfast import _aio_select, aio
 from holdfast._aio_select import SelectThread
 from holdfast._network import Network
 
-T = TypeVar("T")
 Pair = tuple[socket.socket, socket.socket]
 
 
@@ -45,7 +44,7 @@ def windows_select(readers: list[int], writers: list[int], others: list[int], ti
     return readable, list(set(writable) - failed), list(failed & set(others))
 
 
-def run(main: Coroutine[Any, Any, T], loop: type[asyncio.AbstractEventLoop] = WindowsLoop) -> T:
+def run[T](main: Coroutine[Any, Any, T], loop: type[asyncio.AbstractEventLoop] = WindowsLoop) -> T:
     with asyncio.Runner(loop_factory=loop) as runner:
         return runner.run(asyncio.wait_for(main, 60))
 

@@ -7,7 +7,6 @@ api/released.txt lists facts about that release, one per line, and all of them m
 
 import dataclasses
 import inspect
-import types
 import typing
 from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterator
 from pathlib import Path
@@ -23,11 +22,11 @@ ITERATORS = {Generator: Iterator, AsyncGenerator: AsyncIterator}
 
 
 def spell(hint: Any) -> str:
-    """Name a type without its private module, and alike in all versions of Python."""
+    """Name a type without its private module."""
     origin, args = typing.get_origin(hint), typing.get_args(hint)
     if isinstance(hint, list):
         return f"[{', '.join(map(spell, hint))}]"
-    if origin in (typing.Union, types.UnionType):
+    if origin is typing.Union:
         return " | ".join(sorted(map(spell, args)))
     if origin:
         return spell(origin) + spell(list(args))

@@ -191,12 +191,12 @@ def test_a_caller_does_not_wait_for_a_stuck_thread(client: Client, monkeypatch: 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 def test_a_client_reconnects_when_no_thread_can_start(cluster: Cluster, key: str, host: str) -> None:
     assert finish(cluster.python("""
-import holdfast._runtime, queue, socket
-holdfast._runtime.REFUSES_LATE_THREADS = True
+import queue, socket
 client, losses = holdfast.Client(sys.argv[2]), queue.Queue()
+client.ping()
 
-def refuse(_):  # as Python 3.12.1 does once the main thread has returned
-    raise RuntimeError("can't create new thread at interpreter shutdown")
+def refuse(_):  # as at the limit on threads
+    raise RuntimeError("can't start new thread")
 threading.Thread.start = refuse
 
 lock = client.acquire(sys.argv[1], on_lost=losses.put)
@@ -209,7 +209,7 @@ try:
     holdfast.Client("unused").ping()
 except RuntimeError as error:
     print(error)
-""", key, cluster.endpoints[0].replace("127.0.0.1", host))).endswith("use Python 3.12.3 or later\n")
+""", key, cluster.endpoints[0].replace("127.0.0.1", host))).startswith("holdfast cannot start its thread")
 
 
 def hold(client: Client, key: str) -> str:

@@ -8,7 +8,7 @@ import math
 import os
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Self
@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 
 
 @contextmanager
-def tooz_errors() -> Iterator[None]:
+def tooz_errors() -> Generator[None]:
     try:
         yield
     except (holdfast.Unavailable, holdfast.Indeterminate) as error:
@@ -48,7 +48,7 @@ class Grant:
 class HoldfastLock(locking.Lock):
     """Threads may share one. It is not reentrant, but can be acquired several times with shared=True."""
 
-    def __init__(self, name: str | bytes, driver: "HoldfastDriver") -> None:
+    def __init__(self, name: str | bytes, driver: HoldfastDriver) -> None:
         super().__init__(name)
         self._driver = driver
         self._key = driver.prefix + quote(name, safe="/:")  # a name may be any bytes, and a key is text

@@ -7,9 +7,7 @@
 holdfast.aio has the same API for asyncio.
 """
 
-import importlib
-from typing import TYPE_CHECKING
-
+lazy from . import aio  # on demand, because importing asyncio is slow
 from ._common import CancelToken, LockOptions
 from ._core.holders import Holders
 from ._core.wire import Holder
@@ -23,11 +21,3 @@ __all__ = [
     "Lock", "LockLost", "LockOptions", "MultiLock", "NotHeld", "Refused", "Signal", "Timeout", "Unavailable",
     "Unsupported", "WrongCluster", "aio",
 ]
-
-if TYPE_CHECKING:
-    from . import aio
-else:
-    def __getattr__(name: str) -> object:
-        if name == "aio":  # on demand, because importing asyncio is slow
-            return importlib.import_module(".aio", __name__)
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

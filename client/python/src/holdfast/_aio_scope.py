@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, 
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack
 from functools import wraps
 from types import TracebackType
-from typing import Any, Generic, ParamSpec, TypeVar, overload
+from typing import Any, overload
 
 from . import _lazy as lazy
 from ._blocks import Blocks, Caller
@@ -19,13 +19,10 @@ class ScopedLock(BaseLock):
         raise NotImplementedError
 
 
-L = TypeVar("L", bound=ScopedLock, covariant=True)
-P = ParamSpec("P")
-T = TypeVar("T")
-AsyncFunction = TypeVar("AsyncFunction", bound=Callable[..., Awaitable[Any] | AsyncIterable[Any]])
+type AsyncCallable = Callable[..., Awaitable[Any] | AsyncIterable[Any]]
 
 
-class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
+class AsyncScope[L: ScopedLock](BaseScope, AbstractAsyncContextManager[L]):
     """An async context manager and decorator. Every use acquires the lock anew, so tasks can share one."""
 
     def __init__(self, keys: list[bytes], acquire: Callable[[], Awaitable[L]]) -> None:
@@ -62,13 +59,17 @@ class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
             self._report_loss(candidates)
 
     @overload
-    def __call__(self, function: AsyncFunction) -> AsyncFunction:  # type: ignore[overload-overlap]
+    def __call__[AsyncFunction: AsyncCallable](  # type: ignore[overload-overlap]
+        self, function: AsyncFunction,
+    ) -> AsyncFunction:
         ...
 
     # No AsyncFunction gets this far. Without it here, mypy finds the overloads ambiguous for an argument whose type is
     # a type variable, as in a program's own decorator, and infers Any.
     @overload
-    def __call__(self, function: Callable[P, T] | AsyncFunction) -> Callable[P, Coroutine[Any, Any, T]]:
+    def __call__[**P, T, AsyncFunction: AsyncCallable](
+        self, function: Callable[P, T] | AsyncFunction,
+    ) -> Callable[P, Coroutine[Any, Any, T]]:
         ...
 
     def __call__(self, function: Callable[..., Any]) -> Callable[..., Any]:

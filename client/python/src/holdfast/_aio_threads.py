@@ -19,7 +19,7 @@ _LOOKUPS = ("getaddrinfo", "getnameinfo", "_getaddrinfo_debug")  # the loop's ow
 # This subclass of ThreadPoolExecutor pickles its functions, as a process pool does.
 _INTERPRETER_POOL = getattr(concurrent.futures, "InterpreterPoolExecutor", ())
 
-_blocks: ContextVar[tuple["AbandonedThreads", ...]] = ContextVar("holdfast_blocks", default=())
+_blocks: ContextVar[tuple[AbandonedThreads, ...]] = ContextVar("holdfast_blocks", default=())
 _wrapped_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
 
 

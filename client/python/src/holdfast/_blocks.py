@@ -8,14 +8,12 @@ import opcode
 import os
 from dataclasses import dataclass
 from types import FrameType
-from typing import Generic, TypeVar
 
 from ._runtime import real_rlock
 
-T = TypeVar("T")
 
 _mutex = real_rlock()  # reentrant, because the garbage collector can end a block at any point
-_pinned: "set[Block[object]]" = set()
+_pinned: set[Block[object]] = set()
 
 
 def _replace_mutex() -> None:
@@ -34,19 +32,18 @@ class Caller:
         in_contextlib = frame.f_globals.get("__name__") == "contextlib"
         self.identity: object = frame.f_locals.get("self", frame) if in_contextlib else frame
 
-        code = frame.f_code.co_code
-        at_with = opcode.opname[code[frame.f_lasti]] in ("BEFORE_WITH", "BEFORE_ASYNC_WITH")
-        # Since Python 3.14, a `with` statement loads the method with one instruction and calls it with the next.
-        self.is_with_statement = at_with or opcode.opname[code[frame.f_lasti - 2]] == "LOAD_SPECIAL"
+        # A `with` statement loads the method with one instruction, and calls it with the next.
+        previous_instruction = frame.f_code.co_code[frame.f_lasti - 2]
+        self.is_with_statement = opcode.opname[previous_instruction] == "LOAD_SPECIAL"
 
 
 @dataclass(eq=False)
-class Block(Generic[T]):
+class Block[T]:
     caller: Caller
     held: T
 
 
-class Blocks(Generic[T]):
+class Blocks[T]:
     """The open blocks of one context manager."""
 
     def __init__(self) -> None:

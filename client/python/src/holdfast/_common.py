@@ -146,7 +146,7 @@ class Call(Acquire):
     def observe_acquire(self) -> Observed:
         return ObservedAcquire(self.network.hooks, self.keys, lambda: self.current_key)
 
-    def attach_hooks(self, lock: "BaseLock") -> None:
+    def attach_hooks(self, lock: BaseLock) -> None:
         """Start the reports about a delivered lock: its jeopardy, its loss, and whether it was leaked."""
         hooks = self.network.hooks
         original = weakref.ref(lock)  # a strong reference would hide that the program has dropped the lock
@@ -163,7 +163,7 @@ class Call(Acquire):
         if hooks.lost:
             self.notify_loss(lambda error: self.network.notify(hooks.lost, subject(), error), at_release=True)
 
-    def _report_jeopardy(self, subject: Callable[[], "BaseLock"]) -> None:
+    def _report_jeopardy(self, subject: Callable[[], BaseLock]) -> None:
         """Call the hooks from now on. Several keys are in jeopardy from the first that is, until the last is safe."""
         network = self.network
         in_jeopardy: set[int] = set()  # indexes of the renewers

@@ -3,10 +3,8 @@
 import atexit
 import math
 import threading
-import warnings
 from collections.abc import Iterable
 from functools import partial
-from typing import TypeVar
 
 from . import _runtime as runtime
 from ._clock import now
@@ -20,16 +18,13 @@ from ._runtime import Action
 from ._settings import Settings
 from .errors import Cancelled, Indeterminate
 
-T = TypeVar("T")
 CANCEL_TIMEOUT = 1.0  # for the server to confirm a cancellation
 FLUSH_TIMEOUT = 1.0  # for the last hooks and log records of a client that is closed
 # A core with a task runs several times a second. Counting a caller's polls instead of reading the clock ignores
 # the time for which the whole process was paused.
 MAX_SILENT_POLLS = round(TRANSPORT_TIMEOUT / POLL)
-UWSGI = ("uWSGI runs without --enable-threads, so the client's thread stops between requests and renews no lock; "
-         "add --enable-threads, or enable-threads = true in the ini file")
 
-_running: set["ThreadNetwork"] = set()
+_running: set[ThreadNetwork] = set()
 _loop_warning = runtime.real_lock()  # taken by the one caller in this process that warns, and never released
 
 
@@ -43,7 +38,7 @@ def warn_if_blocking_loop() -> None:
                     "even one that holds the key; use holdfast.aio.Client in `async def`, or call from a thread")
 
 
-def _poll(task: Task[T], done: runtime.Gate) -> bool:
+def _poll[T](task: Task[T], done: runtime.Gate) -> bool:
     """Wait a moment for task, and report whether it is done."""
     return done.wait(POLL) or task.done
 
@@ -53,10 +48,6 @@ class ThreadNetwork(Network):
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings, ThreadLoop())
-        if runtime.uwsgi_stops_threads():
-            warnings.warn(f"holdfast: {UWSGI}", RuntimeWarning)
-            self.engine.expiry_hint = f" ({UWSGI})"
-
         self.events = Events()
         self.engine.on_closed_late = self._stop
         self._pause = runtime.real_lock()  # never released: waiting for it is a sleep that needs no memory
@@ -67,11 +58,8 @@ class ThreadNetwork(Network):
             self.loop.start(self._fail)
         except RuntimeError as error:
             self._stop()
-            remedy = "check the limit on threads, and use the client before the interpreter exits"
-            if runtime.REFUSES_LATE_THREADS:
-                remedy = ("this version of Python starts none after the main thread has returned; create the client "
-                          "before then, or use Python 3.12.3 or later")
-            raise RuntimeError(f"holdfast cannot start its thread ({error}): {remedy}") from None
+            raise RuntimeError(f"holdfast cannot start its thread ({error}): check the limit on threads, "
+                               "and use the client before the interpreter exits") from None
         _running.add(self)
 
     def defer(self, event: Action, droppable: bool = True) -> None:
@@ -100,7 +88,7 @@ class ThreadNetwork(Network):
         if self.engine.closed:
             self._stop()
 
-    def wait(self, task: Task[T], cancel: CancelToken | None = None) -> T:
+    def wait[T](self, task: Task[T], cancel: CancelToken | None = None) -> T:
         """Run task in the core, and cancel it if the caller is interrupted."""
         if cancel is not None and not isinstance(cancel, CancelToken):
             raise TypeError(f"cancel must be a holdfast.CancelToken, not {type(cancel).__name__}")
@@ -131,7 +119,7 @@ class ThreadNetwork(Network):
             raise task.error
         return task.result
 
-    def _await_task(self, task: Task[T], done: runtime.Gate, cancel: CancelToken | None) -> None:
+    def _await_task[T](self, task: Task[T], done: runtime.Gate, cancel: CancelToken | None) -> None:
         """Return when task is done, or raise if the core will not finish it."""
         give_up_at = math.inf
         steps_seen = self.steps

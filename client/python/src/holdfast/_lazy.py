@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Literal, Protocol
 
 from . import _starlette as starlette
+lazy from ._aio_timer import sleep  # programs with threads should not have to load asyncio
 from ._common import BaseLock
 
 Kind = Literal["plain", "coroutine", "generator", "async generator"]
@@ -218,8 +219,6 @@ def _hold_for_async_body(held: ExitStack, lock: BaseLock, body: AsyncGenerator[A
 
 async def _close_threaded(source: object) -> None:
     """Close a generator that a thread pool iterates, so that its last step and its clean-up run under the lock."""
-    from ._aio_timer import sleep  # not at the top, because programs with threads should not have to load asyncio
-
     if inspect.isgenerator(source):
         while source.gi_running:  # cancelling a task does not stop the thread that it waits for
             await sleep(0.01)

@@ -1,6 +1,7 @@
 """Connects the core to non-blocking sockets and to the timers of an event loop. Both drivers use it."""
 
 import _socket
+lazy import asyncio
 import math
 import os
 import socket
@@ -10,8 +11,9 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from logging import WARNING
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
+lazy from ._aio_select import SelectThread
 from ._clock import now
 from ._connection import Connection, resolve
 from ._core import options
@@ -25,16 +27,11 @@ from ._settings import Settings
 from ._tls import TLS
 from .errors import Unavailable
 
-if TYPE_CHECKING:
-    import asyncio
-
-    from ._aio_select import SelectThread
-
 MIN_TICK = 0.005  # bounds the cost of scanning the tasks
 MAX_TICK = 0.25  # the loop's timers stop during a suspend, so they are never trusted for longer
 _NOT_FOUND = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
-_networks: "weakref.WeakSet[Network]" = weakref.WeakSet()
+_networks: weakref.WeakSet[Network] = weakref.WeakSet()
 
 
 def _disown_after_fork() -> None:
@@ -65,7 +62,7 @@ class Timer(Protocol):
 class Network:
     """Only the loop's thread may use it, except for post."""
 
-    def __init__(self, settings: Settings, loop: "asyncio.AbstractEventLoop | ThreadLoop") -> None:
+    def __init__(self, settings: Settings, loop: asyncio.AbstractEventLoop | ThreadLoop) -> None:
         self.loop = loop
         self.settings = settings
         self.hooks = settings.hooks
@@ -83,7 +80,7 @@ class Network:
         self._connections: dict[Session, Connection] = {}
         self._unsent: dict[Session, bytes] = {}  # of congested sessions
         self._watched: dict[tuple[int, bool], Action] = {}  # by descriptor, and whether it waits to write
-        self._selector: "asyncio.AbstractEventLoop | ThreadLoop | SelectThread" = loop  # reports ready sockets
+        self._selector: asyncio.AbstractEventLoop | ThreadLoop | SelectThread = loop  # reports ready sockets
         self._timer: Timer | None = None
         self._timer_at = math.inf
         _networks.add(self)
@@ -154,7 +151,7 @@ class Network:
             if session.pending:
                 self._read(session)
 
-    def move_to(self, loop: "asyncio.AbstractEventLoop") -> None:
+    def move_to(self, loop: asyncio.AbstractEventLoop) -> None:
         """Continue on another loop, after the previous one was closed."""
         self.loop = loop
         self._selector = loop

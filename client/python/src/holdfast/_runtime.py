@@ -1,4 +1,4 @@
-"""Adapts to the program's runtime: real threads, gevent, eventlet or uWSGI.
+"""Adapts to the program's runtime: real threads, gevent or eventlet.
 
 The core always runs on a real thread with real sockets, even under monkey-patching. A call that blocks the hub then
 delays no renewal, and a forked child inherits no greenlet that would use the parent's connection. Only the waits of
@@ -18,9 +18,6 @@ from functools import partial
 from typing import Any
 
 Action = Callable[[], object]
-
-# These versions start no thread once the main thread has returned, although the program goes on.
-REFUSES_LATE_THREADS = (3, 12) <= sys.version_info < (3, 12, 3)
 
 
 def patched_by() -> str | None:
@@ -42,8 +39,8 @@ def original(module: str, name: str) -> Any:
 
 
 thread_id: Callable[[], int] = original("_thread", "get_ident")
-real_lock: "Callable[[], threading.Lock]" = original("_thread", "allocate_lock")
-real_rlock: "Callable[[], threading.RLock]" = original("_thread", "RLock")
+real_lock: Callable[[], threading.Lock] = original("_thread", "allocate_lock")
+real_rlock: Callable[[], threading.RLock] = original("_thread", "RLock")
 _start_new_thread = original("_thread", "start_new_thread")
 _main_thread = thread_id()  # or at least the one that loads the program
 _forks = 0
@@ -74,12 +71,6 @@ def start_thread(name: str, run: Action) -> None:
         _start_new_thread(run, ())
     else:
         threading.Thread(target=run, name=name, daemon=True).start()
-
-
-def uwsgi_stops_threads() -> bool:
-    """Report whether this is a uWSGI process that keeps the interpreter's lock between requests."""
-    uwsgi: Any = sys.modules.get("uwsgi")
-    return not getattr(uwsgi, "has_threads", True) and "gevent" not in uwsgi.opt
 
 
 class _Pipe(_socket.socket):

@@ -5,18 +5,16 @@ from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, ExitStack
 from functools import wraps
 from types import TracebackType
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from . import _lazy as lazy
 from ._blocks import Blocks, Caller
 from ._common import BaseLock, BaseScope
 
-L = TypeVar("L", bound=BaseLock, covariant=True)
-F = TypeVar("F", bound=Callable[..., Any])
 USE_AIO = "use holdfast.aio.Client for async code"
 
 
-class Scope(BaseScope, AbstractContextManager[L], Generic[L]):
+class Scope[L: BaseLock](BaseScope, AbstractContextManager[L]):
     """A context manager and decorator. Every use acquires the lock anew, so threads can share one."""
 
     def __init__(self, keys: list[bytes], hold: Callable[[], AbstractContextManager[L]]) -> None:
@@ -48,7 +46,7 @@ class Scope(BaseScope, AbstractContextManager[L], Generic[L]):
         elif raised is None:
             self._report_loss(lock for _, lock in candidates)
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
         """Hold the lock during each call of function, or from a generator's first step to its end."""
         self._used = True
         kind = lazy.kind(function)

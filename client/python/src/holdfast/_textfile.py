@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 
 MAX_FILE = 1 << 20
@@ -12,7 +12,7 @@ _SECRET_OR_PEM = re.compile(r"(?<![\w-])hf_[\w-]{43}(?![\w-])|-----BEGIN", re.AS
 
 
 @contextmanager
-def blame(variables: str) -> Iterator[None]:
+def blame(variables: str) -> Generator[None]:
     """Turn a failure of the block into a ValueError that names the environment variables at fault."""
     try:
         yield

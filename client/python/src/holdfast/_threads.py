@@ -4,10 +4,10 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Self, TypeVar, Unpack
+from typing import Self, Unpack
 
 from . import _common as common
 from . import _lazy as lazy
@@ -20,9 +20,6 @@ from ._core.scheduler import Task, log
 from ._driver import ThreadNetwork, shut_down, warn_if_blocking_loop
 from ._scope import USE_AIO, Scope
 from .errors import Cancelled, Closed, Error, LockLost
-
-T = TypeVar("T")
-L = TypeVar("L", bound="_Lock")
 
 
 class Call(common.Call):
@@ -125,9 +122,6 @@ class Client(common.BaseClient):
         super()._reset()
         # By process, so that a forked child starts its own, and by the number of those before it that have failed.
         self._networks: dict[tuple[tuple[int, int], int], ThreadNetwork] = {}
-        if runtime.REFUSES_LATE_THREADS:  # the first use may be too late
-            with suppress(RuntimeError):
-                self._network()
 
     def _network(self) -> ThreadNetwork:
         if self._closed:
@@ -204,7 +198,7 @@ class Client(common.BaseClient):
         call = Call(self._network(), valid.keys(keys), options)
         return self._acquire(MultiLock, call, cancel)
 
-    def _acquire(self, kind: type[L], call: Call, cancel: CancelToken | None) -> L:
+    def _acquire[L: _Lock](self, kind: type[L], call: Call, cancel: CancelToken | None) -> L:
         if call.on_lost and lazy.kind(call.on_lost) != "plain":
             raise TypeError(f"on_lost must be a plain function, or its body would never run; {USE_AIO}")
 
@@ -225,8 +219,8 @@ class Client(common.BaseClient):
             raise
 
     @contextmanager
-    def _hold(self, kind: type[L], keys: list[bytes], options: LockOptions, cancel: CancelToken | None,
-              campaigning: bool = False) -> Iterator[L]:
+    def _hold[L: _Lock](self, kind: type[L], keys: list[bytes], options: LockOptions, cancel: CancelToken | None,
+                        campaigning: bool = False) -> Generator[L]:
         # If an interrupt keeps __exit__ from running, the generator is closed when it is discarded.
         call = Call(self._network(), keys, options, threading.get_ident(), campaigning)
         # Once the interpreter exits, the core's thread no longer runs, and the globals of any module may be None.
@@ -249,8 +243,8 @@ class Client(common.BaseClient):
                 call.network.post(call.abandon)
             raise
 
-    def campaign(self, key: str, lead: Callable[[Lock], T], *, cancel: CancelToken | None = None,
-                 **options: Unpack[LockOptions]) -> T:
+    def campaign[T](self, key: str, lead: Callable[[Lock], T], *, cancel: CancelToken | None = None,
+                    **options: Unpack[LockOptions]) -> T:
         """Wait, however long it takes, to be elected, and return the result of lead(lock).
 
         lead has to return soon after lock.expiring is set. If the lock was expiring or lost by then, its result or

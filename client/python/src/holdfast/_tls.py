@@ -5,7 +5,7 @@ import os
 import re
 import ssl
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
@@ -127,11 +127,7 @@ class TLSFiles:
             certificates = re.findall(rb"(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", uncommented)
             if not certificates:
                 raise ValueError(f"no certificate found in {self._paths[_CA]}; it must be a PEM file")
-            context = _default_context(cadata=b"\n".join(certificates).decode())
-
-        # Trust an issuing CA without its root. By default, OpenSSL ends a chain only at a self-signed certificate.
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-        return context
+            return _default_context(cadata=b"\n".join(certificates).decode())
 
     def _validate_key_pair(self, texts: Texts) -> None:
         self._load_key_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), texts)
@@ -146,8 +142,9 @@ class TLSFiles:
 
 
 def _default_context(cadata: str | None = None) -> ssl.SSLContext:
+    # Its VERIFY_X509_PARTIAL_CHAIN trusts an issuing CA without its root, as the other clients do.
     context = ssl.create_default_context(cadata=cadata)
-    # Python 3.13 turns this on. It rejects a CA without a key usage, as from "openssl req -x509", which nodes accept.
+    # This default rejects a CA without a key usage, as from "openssl req -x509", which nodes accept.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 
@@ -165,7 +162,7 @@ def _is_cut_off(pem: bytes) -> bool:
 
 
 @contextmanager
-def _as_file(text: bytes, path: str) -> Iterator[str]:
+def _as_file(text: bytes, path: str) -> Generator[str]:
     """Python takes a key only from a path. Where possible, give it a converted or kept text without using a disk."""
     path_will_do = False
     with suppress(OSError, ValueError):
@@ -180,7 +177,7 @@ def _as_file(text: bytes, path: str) -> Iterator[str]:
 
 
 @contextmanager
-def _as_pipe(text: bytes) -> Iterator[str]:
+def _as_pipe(text: bytes) -> Generator[str]:
     read_end, write_end = os.pipe()
     with open(read_end, "rb"):
         with open(write_end, "wb", buffering=0) as writer:

@@ -7,7 +7,7 @@ import asyncio
 import inspect
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
 from functools import partial
-from typing import Self, TypeVar, Unpack
+from typing import Self, Unpack
 
 from . import _aio_timer as real_time
 from . import _common as common
@@ -26,9 +26,6 @@ from ._settings import Settings
 from .errors import Closed, Error, LockLost
 
 __all__ = ["Client", "Lock", "MultiLock", "Signal"]
-
-T = TypeVar("T")
-L = TypeVar("L", bound="_Lock")
 
 
 class _Network(Network):
@@ -95,7 +92,7 @@ class Call(common.Call):
     network: _Network
 
 
-async def _wait(network: _Network, task: Task[T]) -> T:
+async def _wait[T](network: _Network, task: Task[T]) -> T:
     """Run task in the core, and cancel it if the caller is cancelled."""
     if network.engine.fault:
         raise network.engine.interruption()
@@ -299,8 +296,8 @@ class Client(common.BaseClient):
         """Like acquire, for several keys."""
         return await self._acquire(MultiLock, valid.keys(keys), options)
 
-    async def _acquire(self, kind: type[L], keys: list[bytes], options: LockOptions, scoped: bool = False,
-                       campaigning: bool = False) -> L:
+    async def _acquire[L: _Lock](self, kind: type[L], keys: list[bytes], options: LockOptions, scoped: bool = False,
+                                 campaigning: bool = False) -> L:
         job = id(asyncio.current_task()) if scoped else None
         call = Call(self._network(), keys, options, job, campaigning)
         if call.on_lost and "generator" in lazy.kind(call.on_lost):
@@ -322,7 +319,7 @@ class Client(common.BaseClient):
         call.attach_hooks(lock)
         return lock
 
-    async def campaign(self, key: str, lead: Callable[[Lock], Awaitable[T]], **options: Unpack[LockOptions]) -> T:
+    async def campaign[T](self, key: str, lead: Callable[[Lock], Awaitable[T]], **options: Unpack[LockOptions]) -> T:
         """Wait, however long it takes, to be elected, and return the result of `await lead(lock)`.
 
         lead is cancelled when lock.expiring is set, and the campaign goes on.
@@ -378,7 +375,7 @@ class Client(common.BaseClient):
             yield holders
 
 
-async def _lead(lock: Lock, lead: Callable[[Lock], Awaitable[T]]) -> T:
+async def _lead[T](lock: Lock, lead: Callable[[Lock], Awaitable[T]]) -> T:
     """Await lead, and interrupt it with TimeoutError when the lock is expiring."""
     async def interrupt() -> None:
         expiring = await lock.expiring.wait()

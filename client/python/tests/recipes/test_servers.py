@@ -1,13 +1,11 @@
 """The client in the workers of gunicorn and uWSGI, with the manual's Django view."""
 
-import importlib.metadata
 import sys
 from pathlib import Path
 
 import pytest
 from conftest import until
 from harness import GUNICORN, Project
-from packaging.version import Version
 
 SITE = """
 import os
@@ -27,15 +25,11 @@ def keep(request, name):
     kept.append(locks.acquire(name, lease=int(request.GET["lease"])))
     return HttpResponse(str(os.getpid()))
 
-def state(request):
-    return HttpResponse(str(kept[0]._call.failure()))
-
 async def on_a_new_loop(request, name):
     async with async_locks.lock(name) as lock:
         return HttpResponse(str(lock.token))
 
-urlpatterns = [path("rebuild/<name>", rebuild), path("keep/<name>", keep), path("state", state),
-               path("async/<name>", on_a_new_loop)]
+urlpatterns = [path("rebuild/<name>", rebuild), path("keep/<name>", keep), path("async/<name>", on_a_new_loop)]
 settings.configure(ROOT_URLCONF=__name__, SECRET_KEY="test", ALLOWED_HOSTS=["*"])
 application = get_wsgi_application()
 """
@@ -70,23 +64,11 @@ def test_django_in_gunicorn(project, client, key, worker, preload, patch):
     assert log.count("Booting worker") == 1 and "Traceback" not in log
 
 
-UWSGI = f"{Path(sys.executable).with_name('pyuwsgi')} --master --http-socket fd://{{fd}} --module web --need-app "
-# From 2.0.27 on, uWSGI always runs threads. requirements/test.txt gives the oldest Python an earlier version.
-THREADS_ARE_OPTIONAL = Version(importlib.metadata.version("pyuwsgi")) < Version("2.0.27")
-
-if THREADS_ARE_OPTIONAL:
-    def test_uwsgi_without_threads_is_reported(project, client, key):
-        with project.serving(UWSGI) as server:
-            assert server.fetch(f"GET /rebuild/{key}").startswith("rebuilt with token")
-            assert "RuntimeWarning: holdfast: uWSGI runs without --enable-threads" in project.read("log")
-            server.fetch(f"GET /keep/{key}?lease=3")
-            until(lambda: not client.holders(key))
-            assert "add --enable-threads" in server.fetch("GET /state")
+UWSGI = f"{Path(sys.executable).with_name('pyuwsgi')} --master --http-socket fd://{{fd}} --module web --need-app"
 
 
-def test_uwsgi_with_threads_renews_between_requests(project, client, key):
-    with project.serving(UWSGI + ("--enable-threads" if THREADS_ARE_OPTIONAL else "")) as server:
+def test_uwsgi_renews_between_requests(project, client, key):
+    with project.serving(UWSGI) as server:
         server.fetch(f"GET /keep/{key}?lease=6")
         until(lambda: client.holders(key)[0].remaining < 5)
         until(lambda: client.holders(key)[0].remaining > 5)
-    assert "RuntimeWarning" not in project.read("log")

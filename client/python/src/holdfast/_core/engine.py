@@ -71,7 +71,6 @@ class Engine(Scheduler):
         self.generation = 0  # counts replaced clusters; a token is valid only within its generation
         self.closing = False
         self.fault: str | None = None  # why the core has stopped running, if it was not closed
-        self.expiry_hint = ""  # a known reason for which leases may run out
         self.inherited: Callable[[], bool] = lambda: False
         self.on_closed_late: Callable[[], object] = lambda: None  # after close has returned
 

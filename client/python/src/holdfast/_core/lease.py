@@ -95,7 +95,7 @@ class Lease:
             elif self._reached_maximum():
                 self.lost_reason = f"it has reached its maximum hold of {self.spec.at_most:.10g} s"
             elif engine.now() >= self.valid_until:
-                self.lost_reason = "its lease was not renewed in time" + engine.expiry_hint
+                self.lost_reason = "its lease was not renewed in time"
 
         if self.lost_reason is None:
             return None

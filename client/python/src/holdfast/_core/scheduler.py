@@ -5,16 +5,15 @@ import math
 from collections import deque
 from collections.abc import Callable, Generator
 from functools import partial
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from ..errors import Error
 
-T = TypeVar("T")
-Steps: TypeAlias = Generator[float, None, T]
+type Steps[T] = Generator[float, None, T]
 log = logging.getLogger("holdfast")
 
 
-class Task(Generic[T]):
+class Task[T]:
     """One operation. Cancellation only sets a flag: the operation decides how to wind down."""
 
     __slots__ = ("steps", "on_done", "daemon", "finishes", "wake_at", "cancelled", "done", "result", "error")
@@ -47,7 +46,7 @@ class Scheduler:
         if level >= log.getEffectiveLevel():
             self.defer(partial(log.log, level, message, *args, exc_info=error))
 
-    def start(self, task: Task[T]) -> Task[T]:
+    def start[T](self, task: Task[T]) -> Task[T]:
         self.tasks[task] = None
         self._ready.append(task)
         return task

@@ -36,16 +36,16 @@ class Network(Protocol):
     def look_up(self, lookup: Lookup) -> None:
         """Set the lookup's IPs or its error, however long that takes, and wake its task."""
 
-    def dial(self, session: "Session") -> None:
+    def dial(self, session: Session) -> None:
         """Connect to session.ip. The connection and TLS each get the connect timeout."""
 
-    def write(self, session: "Session", data: bytes, droppable: bool) -> bool:
+    def write(self, session: Session, data: bytes, droppable: bool) -> bool:
         """Send or buffer data. Return False only if none of it will ever be sent.
 
         Droppable data is not buffered unless a part of it may have been sent.
         """
 
-    def close(self, session: "Session", reset: bool) -> None:
+    def close(self, session: Session, reset: bool) -> None:
         """Close the connection, with a TCP reset if asked."""
 
 
@@ -82,7 +82,7 @@ class Term(NamedTuple):
     epoch: int = 0
     node: int = 0
 
-    def supersedes(self, old: "Term") -> bool:
+    def supersedes(self, old: Term) -> bool:
         """The epoch alone would not do: a node can be elected again while a session with it stays open."""
         return self.epoch > old.epoch and self.node != old.node
 
@@ -91,7 +91,7 @@ class Term(NamedTuple):
 class Request:
     """A frame that may have been sent. Its task is woken by the reply, or by the end of the session."""
 
-    session: "Session"
+    session: Session
     op: bytes
     owner: int
     task: Task[Any]
