@@ -30,7 +30,8 @@ process.chdir(fileURLToPath(new URL(".", import.meta.url)));
 if (!existsSync("src")) process.exit(0);
 
 const { devDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
-const pins = ["typescript", "@types/node"].map((name) => [name, devDependencies[name]]);
+// The package "typescript" is version 6, because ESLint and the tests need its API. An alias ends in @VERSION.
+const pins = ["typescript-7", "@types/node"].map((name) => [name, devDependencies[name].split("@").at(-1)]);
 
 const sources = readdirSync("src", { recursive: true }).filter((name) => name.endsWith("ts")).sort();
 const inputs = ["tsconfig.json", ...sources.map((name) => `src/${name}`)].map((file) => [file, readIfPresent(file)]);
@@ -45,5 +46,5 @@ const installed = pins.every(([name, version]) => {
 if (!installed) run("npm ci --prefix=. --include=dev --ignore-scripts --no-global --no-dry-run --no-audit --no-fund");
 
 rmSync("dist", { recursive: true, force: true });
-run("node node_modules/typescript/bin/tsc");
+run("node node_modules/typescript-7/bin/tsc");
 writeFileSync(STAMP, digest);

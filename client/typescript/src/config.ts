@@ -51,7 +51,7 @@ export function configureTls(options: TlsOptions): Security {
       cert,
       key,
       minVersion: "TLSv1.2",
-      // Trust an issuing CA without its root, as the other clients do. Node before 20.18 and 22.9 ignores this.
+      // Trust an issuing CA without its root, as the other clients do.
       allowPartialTrustChain: ca !== undefined,
     } as SecureContextOptions); // Node accepts any Uint8Array, although its types ask for a Buffer
     return { secureContext, servername };

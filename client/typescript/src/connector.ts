@@ -113,9 +113,8 @@ export class Connector {
         if (refused || now() >= deadline) throw this.#whyNoLeader();
 
         if (first) this.#update();
-        const woken = new Promise<void>((resolve) => {
-          waiter.wake = resolve;
-        });
+        const { promise: woken, resolve } = Promise.withResolvers<void>();
+        waiter.wake = resolve;
         await until(woken, deadline, allSignals);
       }
     } finally {

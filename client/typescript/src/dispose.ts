@@ -1,4 +1,4 @@
-// Support for `await using`. Node before 20.4 and TypeScript before 5.2 do not know Symbol.asyncDispose.
+// Support for `await using`. A caller's compiler knows Symbol.asyncDispose only if its `lib` has that.
 
 /** AsyncDisposable if the caller's compiler knows Symbol.asyncDispose, and otherwise an empty type. */
 export type Disposes = { [Key in SymbolConstructor["asyncDispose" & keyof SymbolConstructor]]: () => Promise<void> };
@@ -12,20 +12,18 @@ export function onDispose<T extends object>(
   dispose: (instance: T) => Promise<void>,
   enter?: (instance: T) => void,
 ): void {
-  // Compilers use the second key if the runtime has no symbol.
-  const key = (Symbol as { asyncDispose?: symbol }).asyncDispose ?? Symbol.for("Symbol.asyncDispose");
   function method(this: T): Promise<void> {
     return dispose(this);
   }
   function define(target: object, value: unknown): void {
-    Object.defineProperty(target, key, { value, configurable: true, writable: true });
+    Object.defineProperty(target, Symbol.asyncDispose, { value, configurable: true, writable: true });
   }
 
   define(kind.prototype, method);
   if (!enter) return;
 
   // The declaration reads the method, and gives no other sign of itself.
-  Object.defineProperty(kind.prototype, key, {
+  Object.defineProperty(kind.prototype, Symbol.asyncDispose, {
     get(this: T) {
       enter(this);
       return method;

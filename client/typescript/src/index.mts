@@ -1,6 +1,5 @@
 // The entry point for `import`. It shares the code of the one for `require`, so a program has one set of classes.
 
-import "./loader.mjs";
 import holdfast from "./index.js";
 
 export default holdfast;

@@ -19,7 +19,7 @@ function show(value: unknown): string {
 export function checkText(name: string, text: unknown, min: number, max: number): string {
   if (typeof text !== "string") throw new RefusedError(`${name} must be a string, but has type ${typeof text}`);
   if (text.includes("\n")) throw new RefusedError(`${name} contains a newline; remove or escape it`);
-  if (/\p{Surrogate}/u.test(text)) {
+  if (!text.isWellFormed()) {
     throw new RefusedError(
       `${name} contains a lone surrogate, which UTF-8 cannot encode; was it cut inside a character?`,
     );

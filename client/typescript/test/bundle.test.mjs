@@ -64,11 +64,8 @@ describe("a bundle", { concurrency: 2 }, () => {
   });
 
   for (const format of ["esm", "cjs"]) {
-    for (const flags of ["--target=node20", "--minify --target=es2020", "--minify --keep-names --conditions=production --target=node18"]) {
+    for (const flags of ["--target=node26", "--minify --target=es2020", "--minify --keep-names --conditions=production"]) {
       it(`works as ${format} with ${flags}`, async () => passes(await build(format, flags.split(" "))));
     }
-    it(`works as ${format} on a Node without getBuiltinModule`, async () => {
-      await passes(await build(format, ["--minify", "--banner:js=delete process.getBuiltinModule;"]));
-    });
   }
 });

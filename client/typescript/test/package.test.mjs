@@ -39,9 +39,6 @@ describe("the package", { concurrency: true }, () => {
   });
 
   it("can be approved under strict-allow-scripts as the manual says", async (t) => {
-    const { stdout: commands } = await project.run("sh", ["-c", "npm --help || true"]);
-    if (!commands.includes("install-scripts")) return t.skip("this npm has no approvals");
-
     const other = new Project();
     t.after(() => other.remove());
     const script = `cp "$FROM"/holdfast-*.tgz .; ${inlineCode("npm install --ignore-scripts")}; npm install ./holdfast-*.tgz`;
@@ -87,7 +84,7 @@ describe("the package", { concurrency: true }, () => {
   });
 
   it("compiles and runs the manual's examples", async () => {
-    await compileExamples(project, tool("typescript/bin/tsc"));
+    await compileExamples(project, tool("typescript-7/bin/tsc"));
     await runExamples(project, cluster, [process.execPath]);
   });
 });

@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
-import { createSecureContext, createServer } from "node:tls";
+import { createServer } from "node:tls";
 import { Client, RefusedError } from "../dist/index.js";
 import { eventually, run } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
@@ -216,11 +216,9 @@ test("a certificate that is commented out is no damage", async (t) => {
   await reconnect();
 });
 
-test("an issuing CA is enough where Node allows that, and another one of the same root is not", async (t) => {
-  const supported = "setAllowPartialTrustChain" in createSecureContext().context;
+test("an issuing CA is enough, and another one of the same root is not", async (t) => {
   const { write, reconnect, failure } = await start(t, { ca: bob.cert });
   assert.match(await failure(), /self.signed|issuer/);
   write({ ca: issuing.cert });
-  if (supported) await reconnect();
-  else assert.match(await failure(), /self.signed|issuer/);
+  await reconnect();
 });

@@ -23,8 +23,7 @@ export async function compileExamples(project, tsc) {
   examples().forEach((code, i) => project.write(`example${i}.ts`, code));
   project.write("library.ts", `${LIBRARY}\nexport async function use() { await using lock = await one("k"); return lock.token; }`);
   await project.run(process.execPath, [tsc, "--init"]);
-  // Node 20 lacks `await using`, so the compiler must rewrite it.
-  await project.run(process.execPath, [tsc, "--outDir", "out", "--target", "es2022", "--lib", "esnext,dom"]);
+  await project.run(process.execPath, [tsc, "--outDir", "out", "--lib", "esnext,dom"]);
 }
 
 /** Runs the compiled examples against a cluster, and compares their output with their comments. */

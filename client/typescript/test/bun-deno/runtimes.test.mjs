@@ -18,7 +18,7 @@ const HIDE_UPTIME = [
 
 for (const name of ["bun", "deno"]) console.log(name, /[\d.]+/.exec((await run(name, ["--version"])).stdout)[0]);
 const [project, cluster] = await Promise.all([Project.withClient(), startCluster()]);
-await compileExamples(project, tool("typescript/bin/tsc"));
+await compileExamples(project, tool("typescript-7/bin/tsc"));
 project.link("sinon");
 after(async () => {
   await cluster.stop();
