@@ -124,6 +124,7 @@ def test_explicit_entry_outlives_its_manager(client: Client, key: str) -> None:
     token = client.lock(key).__enter__().token
     gc.collect()
     assert tokens(client, key) == [token]
+    client.release(key, token)  # or the closed client would go on renewing it, and warn in the logs of later tests
 
 
 def test_unused_lock_is_reported(client: Client, key: str, caplog: pytest.LogCaptureFixture) -> None:
