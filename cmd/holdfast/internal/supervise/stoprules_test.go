@@ -101,13 +101,22 @@ var stopRules = map[string]scenario{
 
 	"giveUpIfStuck/blocked in the kernel": {job: slowToDie(forever), ending: loseLock, remains: true},
 	"giveUpIfStuck/slow step":             {job: slowToDie(waitAfterKill / 2), ending: busy(loseLock)},
-	"giveUpIfStuck/workers that fork": {plan: plan{KillAfter: time.Millisecond}, ending: busy(loseLock), job: func(p *proc) {
-		p.ignore(unix.SIGTERM)
-		p.sleep(endingAt)
-		for range 20 {
-			p.start("task", inSession(lasts(forever)))
-			p.sleep(time.Millisecond)
-		}
-		p.sleep(forever)
-	}},
+	"giveUpIfStuck/task that starts during the first SIGKILL": {
+		plan: plan{KillAfter: time.Millisecond},
+		job: func(p *proc) {
+			p.ignore(unix.SIGTERM)
+			p.sleep(endingAt)
+			for {
+				p.start("task", inSession(lasts(forever)))
+				p.sleep(time.Second)
+			}
+		},
+		ending: busy(func(s *simulation) {
+			loseLock(s)
+			for !s.killed() {
+				s.run(s.k.clock - s.StartedAt + time.Second)
+			}
+			s.k.sleep(s.k.clock+2*waitAfterKill, func() bool { return false }) // the watchdog waits for the CPU
+		}),
+	},
 }
