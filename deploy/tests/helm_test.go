@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -197,7 +198,7 @@ func nameProblems(kind string, m metav1.Object) []string {
 		problems = append(problems, "the controller appends 11 characters, and a label has at most 63")
 	}
 	for _, value := range m.GetLabels() {
-		problems = append(problems, validation.IsValidLabelValue(value)...)
+		problems = append(problems, content.IsLabelValue(value)...)
 	}
 	return problems
 }
