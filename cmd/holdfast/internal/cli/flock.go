@@ -18,7 +18,8 @@ var flockOptions = []struct {
 	{"xe", []string{"exclusive"}, "write nothing, because a lock is exclusive by default"},
 	{"c", []string{"command"}, "write holdfast lock KEY -- sh -c 'COMMAND'"},
 	{"u", []string{"unlock"}, "run holdfast release KEY TOKEN"},
-	{"oF", []string{"close", "no-fork", "verbose"}, "write nothing"},
+	{"o", []string{"close"}, "write --leave-running"},
+	{"F", []string{"no-fork", "verbose"}, "write nothing"},
 	{"V", []string{"version"}, "run holdfast version"},
 }
 

@@ -72,6 +72,7 @@ func TestFlocksOptionsAreAnswered(t *testing.T) {
 		"lock -n -- true":            "[flags] -- KEY -- COMMAND",
 		"lock --nonblock job true":   "for flock's --nonblock, write --wait 0s;",
 		"lock -w 5 job true":         "for flock's -w, write --wait and the time;",
+		"lock -o job true":           "for flock's -o, write --leave-running;",
 		"lock --timeout 5 job true":  "for flock's --timeout, write --wait and the time;",
 		"lock -sw0.5 job true":       "write --wait and the time; for flock's -s, write --shared;",
 		"lock -x job true":           "exclusive by default",
