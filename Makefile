@@ -43,9 +43,9 @@ test test-system: NOCACHE = $(if $(filter-out 0 false,$(CI) $(FRESH)),-count=1)
 test: ## the fast tests, which need only Go; FRESH=1 ignores cached results
 	$(VIRTUAL) $$($(GO) list ./... | grep -v '/systemtest$$')
 test-virtual: test-system test-race ## whole clusters under faults, and the race detector
-test-integration: test-processes test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients, packaging and deployment; needs root
+test-integration: test-processes test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients and deployment; needs root
 NIGHTLY = test-race-clusters test-processes-race test-drill-rules test-slips test-releases test-drill test-conformance-suite test-jobs \
-	test-programs test-bench test-scaling test-mutants test-seeds test-recipes test-redis-libraries test-generated-clients test-bun-deno
+	test-programs test-bench test-scaling test-packaging test-mutants test-seeds test-recipes test-redis-libraries test-generated-clients test-bun-deno
 test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
 test-all: test test-virtual test-integration test-nightly ## all four tiers
 
@@ -68,13 +68,14 @@ build-tests: build ## compile these tests and the programs that they run
 	$(INTEGRATION) -run TestProgramsBuild ./internal/tests/clustertest
 	client/typescript/build
 	client/java/conformance/run
+	cd deploy && $(GO) tool helm version
 	for module in . deploy $(MODULES); do $(GO) -C $$module list -tags $(TAGS),integration -test -deps -export ./... >/dev/null || exit; done
 test-processes: build ## real processes, sockets and disks
 	$(INTEGRATION) -p 3 -short -skip TestScriptAfterMishaps $$(.ci/integration-tests)
 test-conformance: build ## the conformance suite for the Go client and the command
 	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
-test-deploy: build ## packages, manifests, the chart, and the other Go modules
-	cd deploy && $(INTEGRATION) -skip '$(SLOW_DEPLOY_TESTS)' ./...
+test-deploy: build ## manifests, the chart, and the other Go modules
+	cd deploy && $(INTEGRATION) -skip '$(SLOW_DEPLOY_TESTS)' ./haproxy ./tests
 	for module in $(MODULES); do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
 ##@ Parts of test-integration for the other clients
@@ -153,6 +154,8 @@ test-bench: build ## the benchmarks' own tests
 SLOW_DEPLOY_TESTS = ^Test(StatefulSetScales|ChartScales|DrillWithTLS|Exposure|UpgradeFromRelease)$$
 test-scaling: build ## scaling, upgrades and open ports of the deployments
 	cd deploy && $(INTEGRATION) -run '$(SLOW_DEPLOY_TESTS)' ./tests
+test-packaging: build ## the release files, the Debian package and the image
+	cd deploy && $(INTEGRATION) ./release
 test-mutants: ## check that the tests notice each broken safety rule
 	$(TEST),integration -timeout 40m -run TestMutants ./internal/tests/mutants
 test-seeds: ## the randomized tests with a fresh seed, or with SEED
@@ -185,7 +188,7 @@ api: ## compare the promised Go API with the last release and its listing; UPDAT
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
-lint build-tests test-deploy test-redis-libraries test-generated-clients test-bench test-scaling test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+lint build-tests test-deploy test-redis-libraries test-generated-clients test-bench test-scaling test-packaging test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
 ##@ Measure
 bench: ## microbenchmarks in benchstat's format, COUNT times each

@@ -44,7 +44,7 @@ jobs:
           - test-race-clusters
           - test-processes-race test-drill-rules
           - test-slips test-releases test-drill test-conformance-suite
-          - test-bench test-scaling
+          - test-bench test-scaling test-packaging
           - test-mutants
           - test-seeds
           - test-jobs
