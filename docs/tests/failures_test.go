@@ -48,6 +48,9 @@ func (tr trial) run(t *testing.T, during string) (steps []string, output string,
 	defer cancel()
 	cmd := exec.CommandContext(ctx, tr.shell, "-c", code)
 	cmd.Dir, cmd.Env = t.TempDir(), append(shellEnv(t, tr.node), "key=job", "SECRET=any", "DURING_STEP="+during)
+	if strings.HasPrefix(code, "#!") { // a whole script, which may run itself again
+		cmd.Args = []string{tr.shell, "-c", `printf %s "$0" >script && chmod +x script && exec ./script`, code}
+	}
 	for _, name := range userProgram.FindAllString(code, -1) {
 		if err := os.Symlink(stepProgram, filepath.Join(cmd.Dir, name)); err != nil && !errors.Is(err, os.ErrExist) {
 			t.Error(err)
