@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"bytes"
 	"debug/buildinfo"
 	"errors"
 	"fmt"
@@ -97,7 +98,9 @@ func (s *apiServer) helmFails(want string, args ...string) {
 
 // upgrade returns the arguments that install or upgrade the release "locks".
 func (s *apiServer) upgrade(chart, values string, flags ...string) []string {
-	if chart == chartDir && needsInsecure(values) {
+	schema, _ := os.ReadFile(filepath.Join(chart, "values.schema.json"))
+	hasInsecure := bytes.Contains(schema, []byte(`"insecure"`)) // the charts of early releases reject it
+	if hasInsecure && needsInsecure(values) {
 		flags = append(flags, "--values", s.file(insecureValues))
 	}
 	return append([]string{"upgrade", "--install", "locks", chart, "--values", s.file(values)}, flags...)
