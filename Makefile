@@ -44,7 +44,7 @@ test: ## the fast tests, which need only Go; FRESH=1 ignores cached results
 	$(VIRTUAL) $$($(GO) list ./... | grep -v '/systemtest$$')
 test-virtual: test-system test-race ## whole clusters under faults, and the race detector
 test-integration: test-processes test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients and deployment; needs root
-NIGHTLY = test-race-clusters test-processes-race test-drill-rules test-slips test-releases test-drill test-conformance-suite test-jobs \
+NIGHTLY = test-race-clusters test-processes-race test-drill-rules test-runbooks test-slips test-releases test-drill test-conformance-suite test-jobs \
 	test-programs test-bench test-scaling test-packaging test-mutants test-seeds test-recipes test-redis-libraries test-generated-clients test-bun-deno
 test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
 test-all: test test-virtual test-integration test-nightly ## all four tiers
@@ -71,7 +71,7 @@ build-tests: build ## compile these tests and the programs that they run
 	cd deploy && $(GO) tool helm version
 	for module in . deploy $(MODULES); do $(GO) -C $$module list -tags $(TAGS),integration -test -deps -export ./... >/dev/null || exit; done
 test-processes: build ## real processes, sockets and disks
-	$(INTEGRATION) -p 3 -short -skip TestScriptAfterMishaps $$(.ci/integration-tests)
+	$(INTEGRATION) -short -skip '$(SLOW_PROCESS_TESTS)|TestScriptAfterMishaps' $$(.ci/integration-tests)
 test-conformance: build ## the conformance suite for the Go client and the command
 	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
 test-deploy: build ## manifests, the chart, and the other Go modules
@@ -136,6 +136,9 @@ test-redis-libraries: build ## Redis libraries for Java and Node.js, against the
 	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
 test-generated-clients: build ## HTTP clients from openapi-generator, against a cluster
 	cd deploy && $(INTEGRATION) -tags $(TAGS),integration,nightly -run TestGeneratedClients ./tests
+SLOW_PROCESS_TESTS = ^Test(SecuredSetup|RecoveryPage|RecoverySlips|RebuildFromBackup|RebuildByHand|ReplicasPage|BootWithoutVolumes|DrillOnHosts|FencingADatabase|TestingExamples|MemoryStaysBounded)$$
+test-runbooks: build ## the manual's longer procedures on hosts and databases, and the bounds on memory
+	$(INTEGRATION) -short -run '$(SLOW_PROCESS_TESTS)' ./internal/tests/clustertest ./docs/tests
 test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
 	$(INTEGRATION) -run 'TestRecoverySlips|TestScriptAfterMishaps' ./internal/tests/clustertest -all-slips
 test-releases: build ## the upgrade of a stopped cluster from every release
@@ -151,8 +154,10 @@ test-programs: build ## real servers and launchers under holdfast lock
 	$(INTEGRATION) -tags $(TAGS),integration,nightly -v -run TestPrograms ./cmd/holdfast/internal/shapes
 test-bench: build ## the benchmarks' own tests
 	cd deploy/bench && $(INTEGRATION) ./...
-SLOW_DEPLOY_TESTS = ^Test(StatefulSetScales|ChartScales|DrillWithTLS|Exposure|UpgradeFromRelease)$$
-test-scaling: build ## scaling, upgrades and open ports of the deployments
+SLOW_DEPLOY_TESTS := ^Test(StatefulSetScales|ChartScales|DrillWithTLS|Exposure|UpgradeFromRelease|Application|RolloutWithStaleDNS|Alerts)$$
+SLOW_DEPLOY_TESTS := $(SLOW_DEPLOY_TESTS)|^Test(ProceduresOnASecuredRelease|StatefulSetRecovers|RecoveryDeletesEarlierRevisions|RecoverySavesValues)$$
+SLOW_DEPLOY_TESTS := $(SLOW_DEPLOY_TESTS)|^Test(HelmProtectsQuorum|NoCheckBlocksRollback|RefusedUpgradeRollsBack|ComposeTLS|BackupJobWithTLS)$$
+test-scaling: build ## scaling, upgrades, recoveries and open ports of the deployments, and the alert rules
 	cd deploy && $(INTEGRATION) -run '$(SLOW_DEPLOY_TESTS)' ./tests
 test-packaging: build ## the release files, the Debian package and the image
 	cd deploy && $(INTEGRATION) ./release

@@ -43,6 +43,7 @@ jobs:
         targets:
           - test-race-clusters
           - test-processes-race test-drill-rules
+          - test-runbooks
           - test-slips test-releases test-drill test-conformance-suite
           - test-bench test-scaling test-packaging
           - test-mutants

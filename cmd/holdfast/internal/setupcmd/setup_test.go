@@ -27,9 +27,29 @@ import (
 // site is a working directory in which prod/ has the nodes n1 to n3 and the clients billing, reports and ops.
 type site struct{ *testing.T }
 
-// onEachSite runs a test on a new directory, and on the stored one of each release.
+// onEachSite runs a test on a new directory, and on the stored one of each release. With -short, it takes only the
+// directory of the last release.
 func onEachSite(t *testing.T, test func(s site)) {
-	pattern, _ := filepath.Abs("../../../../internal/tests/clustertest/testdata/upgrade/*-setup.tar.gz")
+	if testing.Short() {
+		onSites(t, lastRelease(t), test)
+		return
+	}
+	onSites(t, "*", test)
+}
+
+// lastRelease returns the name of the last release's fixtures.
+func lastRelease(t *testing.T) string {
+	text, err := os.ReadFile("../../../../.ci/releases")
+	if err != nil {
+		t.Fatal(err)
+	}
+	commits := regexp.MustCompile(`(?m)^\w{7}`).FindAll(text, -1)
+	return string(commits[len(commits)-1])
+}
+
+// onSites runs a test on a new directory, and on the stored ones of the releases that match a pattern.
+func onSites(t *testing.T, releases string, test func(s site)) {
+	pattern, _ := filepath.Abs("../../../../internal/tests/clustertest/testdata/upgrade/" + releases + "-setup.tar.gz")
 	archives, _ := filepath.Glob(pattern)
 	if len(archives) == 0 {
 		t.Fatal("no fixture matches", pattern)
@@ -133,7 +153,7 @@ func (s site) contents(patterns ...string) map[string]string {
 
 func TestReleasedDirectoryOpensWhole(t *testing.T) {
 	sawRevocation := false
-	onEachSite(t, func(s site) {
+	onSites(t, "*", func(s site) {
 		before := s.contents("prod/certs/*", "prod/*/*/*.pem", "prod/clients/*/secret",
 			"prod/access.yaml", "prod/nodes/*/access.yaml")
 		s.setup(0, "", "")
