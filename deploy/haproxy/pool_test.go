@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/venv"
 )
 
 // pooledHolder acquires a lock, and renews it on each of three sessions for every line of its input. requests
@@ -35,9 +36,7 @@ for _ in sys.stdin:
 func TestHAProxyMovesPooledConnections(t *testing.T) {
 	t.Parallel()
 	haproxy := findHAProxy(t)
-	if exec.Command("python3", "-c", "import requests").Run() != nil {
-		t.Skip("Python's requests is not installed")
-	}
+	python := venv.Python(t, "testdata/requirements.txt")
 	access := filepath.Join(t.TempDir(), "access.yaml")
 	rules := fmt.Sprintf("clients:\n  app: {secrets: [%q], acquire: ['*'], admin: true}\n", secure.ProofOf([]byte("app-secret")))
 	if err := os.WriteFile(access, []byte(rules), 0o600); err != nil {
@@ -48,7 +47,7 @@ func TestHAProxyMovesPooledConnections(t *testing.T) {
 	url := "http://" + api + "/v1/"
 	awaitOnlyLeader(t, url)
 
-	holder := exec.CommandContext(t.Context(), "python3", "-c", pooledHolder, url)
+	holder := exec.CommandContext(t.Context(), python, "-c", pooledHolder, url)
 	holder.Stderr = t.Output()
 	stdin, _ := holder.StdinPipe()
 	stdout, _ := holder.StdoutPipe()
