@@ -38,11 +38,11 @@ help: ## list the targets
 # Tests in virtual time hand the CPU from one goroutine to the next, so a second thread mostly spins. They also
 # allocate much and keep little. With -short, the slowest tests omit their repeated cases, which test-seeds runs.
 VIRTUAL = GOGC=400 $(TEST) -short -cpu 1
-SYSTEM := ./internal/tests/systemtest
+SYSTEM := ./internal/tests/systemtest ./cluster
 test test-system: NOCACHE = $(if $(filter-out 0 false,$(CI) $(FRESH)),-count=1)
 test: ## the fast tests, which need only Go; FRESH=1 ignores cached results
-	$(VIRTUAL) $$($(GO) list ./... | grep -v '/systemtest$$')
-test-virtual: test-system test-race ## whole clusters under faults, and the race detector
+	$(VIRTUAL) $$($(GO) list ./... | grep -vE '/(systemtest|cluster)$$')
+test-virtual: test-system test-race ## the system tests, and the race detector
 test-integration: test-processes test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients and deployment; needs root
 NIGHTLY = test-race-clusters test-processes-race test-drill-rules test-runbooks test-slips test-releases test-drill test-conformance-suite test-jobs \
 	test-programs test-bench test-scaling test-packaging test-mutants test-seeds test-recipes test-redis-libraries test-generated-clients test-bun-deno
@@ -50,8 +50,8 @@ test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
 test-all: test test-virtual test-integration test-nightly ## all four tiers
 
 ##@ Parts of test-virtual
-test-system: ## nodes and the Go client together, in virtual time
-	$(TEST) -short $(SYSTEM)
+test-system: ## whole clusters under faults, in virtual time
+	GOGC=400 $(TEST) -short $(SYSTEM)
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 RACE_TEST = $(RACE) $(TEST) -short -race -cpu 1 -timeout 60m
 # Prints each package with its tests' imports. Those that import package virtual run whole clusters.

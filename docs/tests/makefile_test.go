@@ -61,7 +61,7 @@ func TestTargetsDivideThePackages(t *testing.T) {
 		return matches(`(?:holdfast-lock/holdfast| \.)/(\S+)`, runMake(t, "-s", target, "GOTEST=echo"))
 	}
 	for _, c := range []struct{ target, other, has, lacks string }{
-		{"test", "test-system", "cluster", "internal/tests/systemtest"},
+		{"test", "test-system", "cluster/frontend", "cluster"},
 		{"test-race", "test-race-clusters", "cluster/frontend", "cmd/holdfast/internal/redisgateway"},
 	} {
 		first, second := packages(c.target), packages(c.other)
