@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
@@ -18,11 +19,14 @@ import (
 //go:embed web
 var webFiles embed.FS
 
-var pageTemplate = template.Must(template.New("page.html").Funcs(template.FuncMap{
-	"visible": escape.Text, "count": formatCount, "percent": percent,
-	"millis": activity.FormatMillis, "rate": activity.FormatRate, "mode": activity.DescribeMode,
-	"endings": func() []string { return history.Endings },
-}).ParseFS(webFiles, "web/*.html"))
+// pageTemplate is parsed on first use, because every command of the program would otherwise spend a millisecond on it.
+var pageTemplate = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("page.html").Funcs(template.FuncMap{
+		"visible": escape.Text, "count": formatCount, "percent": percent,
+		"millis": activity.FormatMillis, "rate": activity.FormatRate, "mode": activity.DescribeMode,
+		"endings": func() []string { return history.Endings },
+	}).ParseFS(webFiles, "web/*.html"))
+})
 
 // pagePolicy is the Content-Security-Policy. The page may load its own assets and poll this node, and
 // nothing else.
@@ -171,7 +175,7 @@ func (h *handler) clientsPage(w http.ResponseWriter, r *http.Request) {
 func (h *handler) render(w http.ResponseWriter, code int, name string, data any) {
 	// Render into a buffer, so that an error can still change the status.
 	var page bytes.Buffer
-	if err := pageTemplate.ExecuteTemplate(&page, name, data); err != nil {
+	if err := pageTemplate().ExecuteTemplate(&page, name, data); err != nil {
 		h.cfg.Logger.Error("failed to render the status page", "err", err)
 		writeError(w, http.StatusInternalServerError, "render status page: see the node's log for the cause; /v1/overview has the same content")
 		return

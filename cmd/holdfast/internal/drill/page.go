@@ -7,24 +7,27 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 )
 
 //go:embed report.html
 var pageText string
 
-var page = template.Must(template.New("report").Funcs(template.FuncMap{
-	"warnings":  (*Report).warnings,
-	"findings":  func(r *Report) []string { return r.findings },
-	"options":   func(r *Report) *options { return r.options },
-	"skipped":   func(r *Report) []skipped { return r.skipped },
-	"others":    func(r *Report) *otherClients { return r.others },
-	"transfers": func(r *Report) *transfers { return r.transfers },
-	"evidence":  func(r *Result) []*evidence { return r.evidence },
-	"untested":  (*Result).passedUntested,
-	"outcome":   (*Result).outcome,
-	"classify":  classify, "color": color, "markFlags": markFlags,
-}).Parse(pageText))
+var page = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("report").Funcs(template.FuncMap{
+		"warnings":  (*Report).warnings,
+		"findings":  func(r *Report) []string { return r.findings },
+		"options":   func(r *Report) *options { return r.options },
+		"skipped":   func(r *Report) []skipped { return r.skipped },
+		"others":    func(r *Report) *otherClients { return r.others },
+		"transfers": func(r *Report) *transfers { return r.transfers },
+		"evidence":  func(r *Result) []*evidence { return r.evidence },
+		"untested":  (*Result).passedUntested,
+		"outcome":   (*Result).outcome,
+		"classify":  classify, "color": color, "markFlags": markFlags,
+	}).Parse(pageText))
+})
 
 var flagPattern = regexp.MustCompile(`--[a-z][a-z-]*( [0-9][0-9a-z.]*(:[0-9]+)?)?`)
 
@@ -45,7 +48,7 @@ func color(v Verdict) string {
 }
 
 // WriteHTML writes the report as a self-contained HTML page.
-func (r *Report) WriteHTML(w io.Writer) error { return page.Execute(w, r) }
+func (r *Report) WriteHTML(w io.Writer) error { return page().Execute(w, r) }
 
 // Timeline is the chart of one scenario: grants per 100 ms, with each fault shaded.
 type Timeline struct {
