@@ -39,9 +39,25 @@ var superviseMutants = []mutant{
 		"case j.descendsFromDaemon(p):", "case false:",
 		"./cmd/holdfast/internal/supervise", "TestLateForkOfADaemonIsADaemon"},
 	// The logger of a service keeps the key.
-	{"daemon's helper is a member", "cmd/holdfast/internal/supervise/members.go",
+	{"daemon's helper is a member", "cmd/holdfast/internal/supervise/helpers.go",
 		"if isHelper {", "if isHelper = false; isHelper {",
 		"./cmd/holdfast/internal/supervise", "TestDaemonIsNamedAndLeftAlone"},
+	// Work that reads from a member gets no signal, and runs on after the release.
+	{"member's reader is a daemon's helper", "cmd/holdfast/internal/supervise/helpers.go",
+		"!slices.Contains(outputs, input) && j.kernel", "!slices.Contains(outputs[:0], input) && j.kernel",
+		"./cmd/holdfast/internal/supervise", "TestRules/awaitsADaemon"},
+	// The same for work that reads holdfast's own input.
+	{"inherited pipe is a daemon's", "cmd/holdfast/internal/supervise/files.go",
+		"return own == pipe", `return own == "none"`,
+		"./cmd/holdfast/internal/supervise", "TestReaderBesideADaemonOfAnotherUser"},
+	// A young service counts as a worker, and is killed after a failure.
+	{"idle job's orphan goes unnoticed", "cmd/holdfast/internal/supervise/members.go",
+		" || j.kernel.mayHaveOrphans(j.First)", "",
+		"./cmd/holdfast/internal/supervise", "TestRules/glance"},
+	// In gVisor, a script's step gets no signal.
+	{"unknown trap is none", "cmd/holdfast/internal/supervise/targets.go",
+		"j.guessesHandlers || ", "",
+		"./cmd/holdfast/internal/supervise", "TestRules/guessesHandlers"},
 	// A service that an inner lock has started is killed.
 	{"inner lock gives up its daemons", "cmd/holdfast/internal/supervise/watchdog.go",
 		"len(daemons) > 0 && isNested()", "len(daemons) < 0",

@@ -86,9 +86,10 @@ happens to them depends on how the command has ended:
 Daemons:
   - A daemon is a process that has outlived its parent, and has left the session
     or ignores SIGHUP. So is a helper that reads from a daemon's pipe or socket,
-    such as tee, unless the daemon is another user's. holdfast neither signals
-    nor waits for daemons. It names them on a terminal, in CI, in the journal
-    and in a pod, and elsewhere only those in its session, as under nohup.
+    such as tee. Of another user's daemon, it must read from a pipe without a
+    name. holdfast neither signals nor waits for daemons. It names them on a
+    terminal, in CI, in the journal and in a pod, and elsewhere only those in
+    its session, as under nohup.
   - Start a service with "setsid -f PROGRAM", which makes it a daemon at once.
     With a plain &, it keeps the key. A service under "nohup PROGRAM &" or
     "setsid PROGRAM &" is a step until the script exits, so it dies if the script
@@ -147,6 +148,10 @@ On a terminal:
     turn comes, it blocks the queue for a lease. Use Ctrl-C to leave the queue.
   - Under "-- timeout ...", Ctrl-C reaches the caller of holdfast, such as
     "make -j", only when the job has ended.
+
+gVisor does not show which signals a process handles or ignores. There, nohup
+makes no daemon, and auto treats every shell as if it had a trap. After a stop,
+the processes that outlast the command are terminated as after a failure.
 
 On macOS, and where a sandbox denies prctl(2), the job is only the command's
 process group. Each process in it keeps the key, even under nohup, and auto

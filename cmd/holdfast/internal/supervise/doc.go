@@ -27,10 +27,13 @@
 // child that still runs its parent's program. No rule goes by a program's name, apart from a list of shells.
 //
 //   - isGone: the run ends when the first process has exited, and a complete listing shows no member.
+//   - glance: while the first process is the only child, a poll only checks for a new orphan.
 //   - leavesRunning: with [Command.LeaveRunning], it ends as soon as the first process exits by itself.
 //   - isDetached: an orphan is a daemon if it has left the session, or ignores SIGHUP although the first process does not.
 //   - descendsFromDaemon: a daemon's descendant is a daemon.
 //   - helpers: so is an orphan that reads from a pipe or a socket of a daemon or its descendants.
+//   - awaitsADaemon: if a daemon's files cannot be listed, it is enough that the orphan sleeps in a read of a pipe that
+//     the job has created, and that no member has open for writing.
 //   - isBound: a process stays a member if it was one at a stop, or the SIGKILL of the first process has orphaned it.
 //   - bindLateOrphans: so does a process that Ctrl-C orphans while the job is listed.
 //   - belongsToDaemon: Ctrl-C binds neither a daemon's descendant nor the watchdog of an inner lock.
@@ -46,6 +49,8 @@
 //   - termTargets: in [KillAuto], SIGTERM goes to the first process and the orphans, so that a master can let its
 //     workers finish. It also goes to each shell that catches or ignores it, and to that shell's children, because a
 //     shell passes nothing on. The shell directly above any of those gets it too, or it would go on to its next step.
+//   - guessesHandlers: if the kernel shows no handlers, as in gVisor, every shell counts as catching SIGTERM, and a stop
+//     has the deadlines of a failure.
 //   - isLeftToParent: below a program other than a shell, SIGTERM skips a fork, and a child in another group.
 //   - targets: the other three signals go to all processes that a terminal would reach, and to a shell's steps in
 //     other groups.

@@ -5,6 +5,8 @@ package supervise
 import (
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -61,4 +63,20 @@ func (*host) outputs(pid int) (ids []fileID, ok bool) {
 	// This link needs the same permission, and an exiting process loses it before it closes its files.
 	_, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 	return ids, err == nil
+}
+
+func (*host) awaitsJobsPipe(pid int) bool {
+	pipe, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/0", pid))
+	isInherited := slices.ContainsFunc(listIDs("/proc/self/fd"), func(fd int) bool {
+		own, _ := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd))
+		return own == pipe
+	})
+	if !strings.HasPrefix(pipe, "pipe:") || isInherited {
+		return false
+	}
+
+	// The file has the number and the arguments of the call in which the process is blocked or suspended.
+	call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid))
+	p, _ := readProcess(pid)
+	return strings.HasPrefix(string(call), fmt.Sprintf("%d 0x0 ", unix.SYS_READ)) && !p.suspended
 }

@@ -4,7 +4,9 @@ package supervise
 
 import (
 	"fmt"
+	"io"
 	"os"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -17,8 +19,9 @@ var childrenFile = "/proc/%d/task/%d/children"
 
 // host is the real kernel. It reads no file of the machine's other processes, or without childrenFile each one's only once.
 type host struct {
-	skew            time.Duration // what now adds to sinceBoot
-	hasChildrenFile bool
+	skew        time.Duration // what now adds to sinceBoot
+	hasHandlers bool          // see showsHandlers
+	adopted     *os.File      // the main thread's childrenFile, or nil
 
 	// Only without childrenFile:
 	byParent  map[int][]int // as of the last refresh
@@ -26,8 +29,26 @@ type host struct {
 }
 
 func newHost(skew time.Duration) *host {
-	return &host{skew: skew, hasChildrenFile: exists(fmt.Sprintf(childrenFile, os.Getpid(), os.Getpid()))}
+	// A Go program always catches signals. gVisor does not show that, and its childrenFile names each thread of a child.
+	own, _ := readProcess(os.Getpid())
+	h := &host{skew: skew, hasHandlers: own.caught != 0}
+	if h.hasHandlers {
+		h.adopted, _ = os.Open(fmt.Sprintf(childrenFile, own.pid, own.pid))
+	}
+	return h
 }
+
+func (h *host) hasChildrenFile() bool { return h.adopted != nil }
+
+// mayHaveOrphans relies on Linux giving each orphan to the subreaper's main thread.
+func (h *host) mayHaveOrphans(first int) bool {
+	var text [32]byte
+	n, err := h.adopted.ReadAt(text[:], 0)
+	pids := strings.TrimSpace(string(text[:n]))
+	return err != io.EOF || (pids != "" && pids != strconv.Itoa(first))
+}
+
+func (h *host) showsHandlers() bool { return h.hasHandlers }
 
 func (h *host) now() time.Duration { return sinceBoot() + h.skew }
 
@@ -39,7 +60,7 @@ func (*host) cpuTime() time.Duration {
 }
 
 func (h *host) refresh() {
-	if h.hasChildrenFile {
+	if h.hasChildrenFile() {
 		return
 	}
 
@@ -70,7 +91,7 @@ func (h *host) children(parent int) (found []process) {
 	}
 
 	pids := h.byParent[parent]
-	if h.hasChildrenFile {
+	if h.hasChildrenFile() {
 		for _, thread := range threads(parent) {
 			text, _ := os.ReadFile(fmt.Sprintf(childrenFile, parent, thread))
 			pids = append(pids, parseIDs(strings.Fields(string(text)))...)

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -39,5 +40,25 @@ func TestChildrenOfEveryThreadAreFound(t *testing.T) {
 	slices.Sort(want)
 	if len(want) < 2 || !slices.Equal(got, want) {
 		t.Errorf("children: %v, want %v, of several threads", got, want)
+	}
+}
+
+func TestOrphanIsNoticedWithoutAListing(t *testing.T) {
+	const first = 123
+	original := childrenFile
+	childrenFile = filepath.Join(t.TempDir(), "%d-%d")
+	t.Cleanup(func() { childrenFile = original })
+	if !newHost(0).mayHaveOrphans(first) {
+		t.Error("without the file, a listing is needed")
+	}
+
+	path := fmt.Sprintf(childrenFile, os.Getpid(), os.Getpid())
+	for list, want := range map[string]bool{"": false, "123 ": false, "1234 ": true, "123 124 ": true, strings.Repeat("123 ", 100): true} {
+		if err := os.WriteFile(path, []byte(list), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := newHost(0).mayHaveOrphans(first); got != want {
+			t.Errorf("children %q: %v", list, got)
+		}
 	}
 }

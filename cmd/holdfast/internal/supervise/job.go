@@ -32,6 +32,8 @@ type job struct {
 	kernel kernel
 	tree   *tree // nil if this process is no subreaper: the job then consists of its process groups
 
+	guessesHandlers bool // nothing shows which processes catch or ignore a signal
+
 	now      time.Duration // when the current step began
 	calmAt   time.Duration // when the last step with a complete listing began
 	activeAt time.Duration // the last start, exit or signal
@@ -50,6 +52,7 @@ type job struct {
 // newJob returns a job that continues from s.
 func newJob(p plan, s state, isSubreaper bool, k kernel) *job {
 	j := &job{state: s, plan: p, kernel: k, now: k.now()}
+	j.guessesHandlers = !isSubreaper || !k.showsHandlers()
 	j.calmAt = j.now - 1 // all that the first step finds is new
 	j.activeAt = j.now
 	if j.Known == nil {
@@ -156,13 +159,13 @@ func (j *job) maxHoldLimit() time.Duration {
 }
 
 // cleanupStart returns since when the processes that the first one has left behind are on their way to SIGKILL, or
-// never. That takes a failure. Without a tree, a stop suffices, because nothing shows whether they handle SIGTERM.
+// never. That takes a failure, or a stop if nothing shows whether they handle SIGTERM.
 func (j *job) cleanupStart() time.Duration {
 	failed := j.exited() && j.code() != 0 && (!j.stopped() || j.StoppedAfterExit)
 	switch {
 	case failed:
 		return j.ExitedAt
-	case j.tree == nil && j.exited() && j.stopped():
+	case j.guessesHandlers && j.exited() && j.stopped():
 		return max(j.ExitedAt, j.StoppedAt)
 	}
 	return never
@@ -210,13 +213,18 @@ func (j *job) nextStep() time.Duration {
 		cost := min(j.stepCosts[0], j.stepCosts[1])
 		wait = max(wait, min(pollCostFactor*cost, time.Second))
 	}
+	return min(wait, j.nextDeadline()-j.kernel.now())
+}
 
+// nextDeadline returns the first deadline that the last step has not reached, or never.
+func (j *job) nextDeadline() time.Duration {
+	next := never
 	for _, due := range []time.Duration{j.leaseLimit(), j.maxHoldLimit(), j.killTime(), j.halfwayTime(), j.orphanLimit()} {
 		if due > j.now {
-			wait = min(wait, due-j.kernel.now())
+			next = min(next, due)
 		}
 	}
-	return wait
+	return next
 }
 
 // send signals one process, and returns whether that succeeded. It reports a first process that it may not signal.

@@ -18,6 +18,11 @@ type kernel interface {
 	now() time.Duration
 	cpuTime() time.Duration // of this process
 
+	// showsHandlers reports whether process.caught and process.ignored are known.
+	showsHandlers() bool
+
+	// mayHaveOrphans is a cheap test for children of self other than the first process.
+	mayHaveOrphans(first int) bool
 	// refresh must precede a series of calls of children.
 	refresh()
 	// children returns the children of self or of a descendant, including zombies.
@@ -33,6 +38,9 @@ type kernel interface {
 	// outputs returns the files that the process has open for writing. It returns false if the list may be incomplete,
 	// because the process is exiting or may not be inspected.
 	outputs(pid int) ([]fileID, bool)
+	// awaitsJobsPipe reports whether the process sleeps in a read of its standard input, and that is a pipe without a
+	// name which the job has not inherited.
+	awaitsJobsPipe(pid int) bool
 
 	// reap reports each child that has exited or stopped, without blocking. It returns whether any child remains.
 	reap(report func(pid int, status unix.WaitStatus)) (hasChildren bool)

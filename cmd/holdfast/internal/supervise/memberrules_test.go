@@ -59,6 +59,21 @@ func hidden(code program) program {
 	}
 }
 
+func private(code program) program {
+	return func(p *proc) {
+		p.isPrivate = true
+		code(p)
+	}
+}
+
+// besidePrivateDaemon leaves a reader, its writer, and a daemon that has nothing to do with them. The reader outlasts its writer.
+func besidePrivateDaemon(writer program) program {
+	return func(p *proc) {
+		p.start("step", writing(writer, pipe))
+		withReader(private(serves), false)(p)
+	}
+}
+
 // writing runs a program that has only these files open for writing.
 func writing(code program, files ...fileID) program {
 	return func(p *proc) {
@@ -74,6 +89,7 @@ func withReader(daemon program, isHelper bool) program {
 		p.detach("tee", func(p *proc) {
 			p.isDaemon = isHelper
 			p.reads = pipe
+			p.isReading = true
 			if isHelper {
 				p.sleep(forever)
 			}
@@ -82,11 +98,24 @@ func withReader(daemon program, isHelper bool) program {
 	}
 }
 
+func readerWasStopped(s *simulation) bool {
+	return s.got("tee", unix.SIGTERM) && s.lasted() < s.plan.KillAfter
+}
+
 var leaveRunning = plan{LeaveRunning: true}
 
 var memberRules = map[string]scenario{
 	"isGone/step left behind": {job: func(p *proc) { p.start("step", lasts(time.Minute)) }},
 	"isGone/relay of orphans": {job: relay(30)},
+
+	"glance/idle job":     {job: lasts(time.Minute), want: func(s *simulation) bool { return s.k.snapshot != nil || s.k.listings < 5 }},
+	"glance/maximum hold": {plan: plan{AtMost: time.Minute}, job: lasts(forever), want: func(s *simulation) bool { return s.Overran }},
+	"glance/young fork of an idle job": {job: func(p *proc) {
+		p.sleep(time.Minute)
+		p.wait(p.start("server", func(p *proc) { p.fork(serves) }))
+		p.sleep(time.Second)
+		p.exit(137)
+	}},
 
 	"leavesRunning/success":              {plan: leaveRunning, job: forgets(forever, 0), leaves: true, want: stepGot()},
 	"leavesRunning/failure":              {plan: leaveRunning, job: forgets(forever, 3), leaves: true, want: stepGot()},
@@ -123,6 +152,11 @@ var memberRules = map[string]scenario{
 		p.wait(p.start("server", writing(lasts(forever), pipe)))
 	}, true)},
 	"helpers/reader of another pipe": {job: withReader(writing(serves, otherPipe), false)},
+
+	"awaitsADaemon/logger":                       {job: withReader(private(writing(serves, pipe)), true)},
+	"awaitsADaemon/reader of a member":           {job: besidePrivateDaemon(lasts(time.Hour)), ending: sigterm, want: readerWasStopped},
+	"awaitsADaemon/reader of a private member":   {job: besidePrivateDaemon(private(lasts(time.Hour))), ending: sigterm, want: readerWasStopped},
+	"awaitsADaemon/reader after its input's end": {job: besidePrivateDaemon(lasts(time.Second))},
 
 	"isBound/step that becomes hidden": {ending: sigterm, job: func(p *proc) {
 		p.wait(p.start("step", inSession(func(p *proc) {
@@ -165,10 +199,7 @@ var memberRules = map[string]scenario{
 	"isWorker/exit 1, with the output":      {job: master(inSession(lasts(forever)), 1)},
 	"isWorker/exit 1, without the output":   {job: master(writing(serves), 1)},
 	"isWorker/exit 255, without the output": {job: master(writing(serves), 255)},
-	"isWorker/exit 1, files unknown": {job: master(func(p *proc) {
-		p.isPrivate = true
-		inSession(lasts(forever))(p)
-	}, 1)},
+	"isWorker/exit 1, files unknown":        {job: master(private(inSession(lasts(forever))), 1)},
 	"isWorker/slow server after a stop": {ending: sigterm, job: func(p *proc) {
 		drains(p)
 		master(serves, 143)(p)

@@ -70,6 +70,23 @@ func (j *job) look() {
 	j.trackDaemons()
 }
 
+// glance is a cheap substitute for a step that no event has caused. It returns false if a whole step is needed, which is
+// unless the first process is the only child, and nothing is due.
+func (j *job) glance() bool {
+	now := j.kernel.now()
+	isUndisturbed := !j.exited() && !j.stopped() && !j.ending() && !j.killed()
+	wasAlone := j.complete && len(j.children) == 1
+	if !isUndisturbed || !wasAlone || now >= j.nextDeadline() || j.kernel.mayHaveOrphans(j.First) {
+		return false
+	}
+
+	j.now = now
+	j.calmAt = now
+	j.stepCosts = [2]time.Duration{}
+	j.trackGroups()
+	return true
+}
+
 // trackDaemons lists the descendants of the daemons, which remain daemons when they become orphans. It keeps the
 // previous list too, because a process that is orphaned during a step may be missing from both of its listings.
 func (j *job) trackDaemons() {
@@ -203,45 +220,8 @@ func (j *job) classify() (members, daemons []process) {
 		}
 	}
 
-	helpers, others := j.helpers(daemons, mayBeHelpers)
+	helpers, others := j.helpers(daemons, mayBeHelpers, members)
 	return append(members, others...), append(daemons, helpers...)
-}
-
-// helpers divides the candidates into those that read from a daemon or from another helper, and the others.
-func (j *job) helpers(daemons, candidates []process) (helpers, others []process) {
-	if len(daemons) == 0 {
-		return nil, candidates
-	}
-
-	inputs := make(map[int]fileID)
-	for _, p := range candidates {
-		if input, ok := j.kernel.input(p.pid); ok {
-			inputs[p.pid] = input
-		}
-	}
-
-	writers := slices.Clone(daemons)
-	for i := 0; i < len(writers) && len(writers)-len(daemons) < len(inputs); i++ { // writers grows meanwhile
-		outputs := j.outputsOfTree(writers[i])
-		candidates = slices.DeleteFunc(candidates, func(p process) bool {
-			input, hasInput := inputs[p.pid]
-			isHelper := hasInput && slices.Contains(outputs, input)
-			if isHelper {
-				writers = append(writers, p)
-			}
-			return isHelper
-		})
-	}
-	return writers[len(daemons):], candidates
-}
-
-// outputsOfTree returns the files that root and its descendants are known to have open for writing.
-func (j *job) outputsOfTree(root process) (all []fileID) {
-	for _, p := range j.tree.all(root) {
-		outputs, _ := j.kernel.outputs(p.pid)
-		all = append(all, outputs...)
-	}
-	return all
 }
 
 // isBound reports whether p is a member whatever it does to detach itself.

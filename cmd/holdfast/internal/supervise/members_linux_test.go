@@ -246,7 +246,7 @@ func asInit(t *testing.T) func(*exec.Cmd) {
 // /proc hides another user's process from a supervisor without CAP_SYS_PTRACE, unless it is in the mount's group.
 func TestHiddenDaemonFreesTheKey(t *testing.T) {
 	t.Parallel()
-	if !newHost(0).hasChildrenFile {
+	if !newHost(0).hasChildrenFile() {
 		t.Skip("only the children file lists a hidden process")
 	}
 	const hide = `mount -t proc -o hidepid=2,gid=1 proc /proc && exec setpriv --bounding-set -sys_ptrace "$@"`
@@ -256,6 +256,34 @@ func TestHiddenDaemonFreesTheKey(t *testing.T) {
 	tr.proceed()
 	tr.expectResult(Result{})
 	tr.expectLog("these daemons go on without the lock: [") // it has no name
+}
+
+// Without CAP_SYS_PTRACE, the supervisor cannot list the files of another user's daemon.
+func TestReaderBesideADaemonOfAnotherUser(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can start another user's process")
+	}
+	const daemon = "setpriv --reuid 65534 setsid -f sleep 600"
+	reader := inShell(`echo $$; exec cat`)
+	type job struct {
+		script   string
+		isHelper bool
+	}
+	each(t, map[string]job{
+		"daemon's logger":   {daemon + " | " + reader + " &", true},
+		"holdfast's input":  {daemon + "; exec 3<&0; " + reader + " <&3 &", false},
+		"named pipe":        {daemon + "; mkfifo pipe; " + reader + " <>pipe &", false},
+		"work that is busy": {daemon + " | " + inShell(`echo $$; exec sleep 600`) + " &", false},
+	}, func(t *testing.T, j job) {
+		tr := start(t, setup{}, j.script, within("setpriv", "--bounding-set", "-sys_ptrace"))
+		pid := tr.pid()
+		if !j.isHelper {
+			tr.expectLog("the key stays held for its other processes: ", fmt.Sprintf("[%d]", pid))
+			return
+		}
+		tr.expectResult(Result{})
+		tr.expectLog(fmt.Sprintf("cat[%d]", pid))
+	})
 }
 
 func TestOrphansAreReapedInAContainer(t *testing.T) {

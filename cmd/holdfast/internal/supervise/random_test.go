@@ -26,8 +26,9 @@ func randomScenario(r *rand.Rand) scenario {
 	}}
 	modes := []KillMode{KillAuto, KillAuto, KillMixed, KillGroup}
 	return scenario{
-		plan:   plan{Mode: modes[r.IntN(len(modes))], KillAfter: time.Second},
-		ending: endings[r.IntN(len(endings))],
+		plan:     plan{Mode: modes[r.IntN(len(modes))], KillAfter: time.Second},
+		ending:   endings[r.IntN(len(endings))],
+		inGVisor: r.IntN(8) == 0,
 		job: func(p *proc) {
 			for range r.IntN(3) {
 				p.detach("daemon", randomDaemon(r))

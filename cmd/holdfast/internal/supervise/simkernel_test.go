@@ -19,12 +19,15 @@ type simKernel struct {
 	cpuCost time.Duration // of a listing
 	delay   time.Duration // of each signal, as on a busy machine
 
+	isGVisor bool // it shows no handlers, and does not tell a fork from another child
+
 	watchdog *proc
 	procs    []*proc // those that have not been reaped, in order of birth
 	everyone []*proc
 	isSlow   bool          // in this step, the processes seldom act between two calls
 	snapshot map[int][]int // the children as of refresh, or nil if the kernel has a children file
 	sigchld  bool
+	listings int
 }
 
 // find returns nil if no process has the PID.
@@ -88,7 +91,13 @@ func (k *simKernel) now() time.Duration {
 
 func (k *simKernel) cpuTime() time.Duration { return k.cpu }
 
+func (k *simKernel) mayHaveOrphans(first int) bool {
+	k.interleave()
+	return k.snapshot != nil || slices.ContainsFunc(k.procs, func(p *proc) bool { return p.parent == k.watchdog.pid && p.pid != first })
+}
+
 func (k *simKernel) refresh() {
+	k.listings++
 	k.cpu += k.cpuCost
 	if k.snapshot == nil {
 		return
@@ -128,8 +137,16 @@ func (k *simKernel) process(pid int) (process, bool) {
 	if p.isHidden {
 		return process{pid: pid, session: p.session}, false
 	}
-	return p.process, true
+	shown := p.process
+	if k.isGVisor {
+		shown.caught = 0
+		shown.ignored = 0
+		shown.forked = false
+	}
+	return shown, true
 }
+
+func (k *simKernel) showsHandlers() bool { return !k.isGVisor }
 
 func (k *simKernel) isShell(pid int) bool {
 	k.interleave()
@@ -160,6 +177,15 @@ func (k *simKernel) outputs(pid int) ([]fileID, bool) {
 		return nil, false
 	}
 	return p.writes, true
+}
+
+func (k *simKernel) awaitsJobsPipe(pid int) bool {
+	k.interleave()
+	p := k.find(pid)
+	if p == nil || p.exited || !p.isReading {
+		return false
+	}
+	return slices.ContainsFunc(k.procs, func(writer *proc) bool { return !writer.exited && slices.Contains(writer.writes, p.reads) })
 }
 
 func (k *simKernel) reap(report func(int, unix.WaitStatus)) bool {

@@ -22,6 +22,7 @@ type proc struct {
 	isDaemon  bool // what the job ought to conclude
 	isHidden  bool // by hidepid
 	isPrivate bool // its files cannot be read
+	isReading bool // it does nothing but read its input
 	reads     fileID
 	writes    []fileID
 

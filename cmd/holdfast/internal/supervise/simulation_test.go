@@ -22,6 +22,8 @@ type scenario struct {
 	ending func(*simulation)
 	want   func(*simulation) bool // apart from the invariants
 
+	inGVisor bool
+
 	remains bool // a member outlasts its SIGKILL
 	leaves  bool // a member is left running
 }
@@ -56,7 +58,7 @@ func killFirst(s *simulation) { _ = s.k.post(s.First, unix.SIGKILL) }
 
 func newSimulation(c scenario, seed uint64) *simulation {
 	const session, group = 10, 30
-	k := &simKernel{random: rand.New(rand.NewPCG(seed, 0)), clock: time.Hour}
+	k := &simKernel{random: rand.New(rand.NewPCG(seed, 0)), clock: time.Hour, isGVisor: c.inGVisor}
 	if seed%2 == 1 {
 		k.snapshot = make(map[int][]int)
 	}
@@ -88,6 +90,9 @@ func (s *simulation) run(until time.Duration) {
 		s.k.sleep(min(s.k.clock+s.nextStep(), deadline), hasEvent)
 		if s.k.clock >= deadline {
 			return
+		}
+		if !hasEvent() && s.glance() {
+			continue
 		}
 		s.k.sigchld = false
 

@@ -48,6 +48,16 @@ var stopRules = map[string]scenario{
 		job: parentOf(func(p *proc) *proc { return p.start("step", lasts(3*time.Second)) }), ending: sigterm, want: stepGot(),
 	},
 
+	"guessesHandlers/step of a trapping shell": {inGVisor: true, job: task, ending: sigterm, want: stepGot(unix.SIGTERM)},
+	"guessesHandlers/worker of a pool": {
+		inGVisor: true, ending: sigterm, want: stepGot(),
+		job: parentOf(func(p *proc) *proc { return p.start("step", lasts(3*time.Second)) }),
+	},
+	"guessesHandlers/step that ignores SIGTERM": {
+		inGVisor: true, ending: sigterm, want: stepGot(unix.SIGTERM, unix.SIGKILL),
+		job: func(p *proc) { p.wait(p.start("step", slowToDie(0))) },
+	},
+
 	"isLeftToParent/task of a fork": {
 		job:    parentOf(func(p *proc) *proc { return p.fork(func(p *proc) { p.wait(p.start("sh", task)) }) }),
 		ending: sigterm, want: stepGot(),

@@ -44,7 +44,7 @@ func (j *job) targets(member process, sig syscall.Signal) []process {
 func (j *job) termTargets(p process, chosen bool) []process {
 	// A shell runs its trap only after the current step, and does not pass the signal on to that step.
 	isShell := j.kernel.isShell(p.pid)
-	traps := isShell && (p.caught | p.ignored).has(unix.SIGTERM)
+	traps := isShell && (j.guessesHandlers || (p.caught | p.ignored).has(unix.SIGTERM))
 
 	var below []process
 	stepIsChosen := false

@@ -147,6 +147,11 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 		case <-exits:
 			w.look()
 		case <-timer.C:
+			if w.glance() {
+				w.report()
+				timer.Reset(w.nextStep())
+				continue
+			}
 			w.look()
 		}
 
