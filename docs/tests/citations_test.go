@@ -165,10 +165,10 @@ func TestGoExamplesAreCopies(t *testing.T) {
 
 // TestOnceExampleIsACopy checks that users copy the function that TestRecipes runs against "holdfast lock --once".
 func TestOnceExampleIsACopy(t *testing.T) {
-	const function = `(?ms)^(func runOnce\(.*?^})`
+	const function = `(?ms)^(func (?:runOnce|watchAbsence)\(.*?^})`
 	example := matches(function, read(t, "client/examples/once/main.go"))
 	tested := matches(function, read(t, "docs/tests/examples_test.go"))
-	if len(example) != 1 || !slices.Equal(example, tested) {
+	if len(example) != 2 || !slices.Equal(example, tested) {
 		t.Errorf("runOnce in client/examples/once differs from the one in examples_test.go:\n%s", example)
 	}
 }

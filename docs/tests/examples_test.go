@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -380,6 +381,10 @@ func runOnce(
 ) (ran bool, err error) {
 	marker := key + ".holdfast-once"
 	done := "once: done, started " + time.Now().UTC().Format(time.RFC3339)
+	waiting, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	missedARun := watchAbsence(waiting, cl, key, period)
+
 	err = cl.Do(ctx, key, func(held context.Context) error {
 		holders, err := cl.Holders(held, marker)
 		if err != nil {
@@ -396,6 +401,10 @@ func runOnce(
 		if err := held.Err(); err != nil {
 			return err
 		}
+		if missedARun(client.Token(held)) {
+			return errors.New("this machine was cut off for a whole period, so another may have completed the job")
+		}
+		stopWatching()
 		ran = true
 		if err := errors.Join(job(held), held.Err()); err != nil {
 			return err
@@ -405,6 +414,46 @@ func runOnce(
 			client.WithValue(done), client.WithAtLeast(period), client.WithWait(time.Hour))
 	}, client.WithWait(time.Hour))
 	return ran, err
+}
+
+// watchAbsence polls key until ctx is done. Once the caller holds the key, the returned function reports whether a
+// success may have been recorded and have expired unseen, because the caller had no leader for a whole period.
+func watchAbsence(ctx context.Context, cl *client.Client, key string, period time.Duration) (missedARun func(token uint64) bool) {
+	var mu sync.Mutex
+	var holder uint64
+	var returnedAt time.Time
+	lastContact := time.Now()
+	recordContact := func(token uint64) time.Time {
+		mu.Lock()
+		defer mu.Unlock()
+		sameRun := token != 0 && token == holder
+		if time.Since(lastContact) >= period && !sameRun {
+			returnedAt = time.Now()
+		}
+		lastContact = time.Now()
+		holder = token
+		return returnedAt
+	}
+
+	go func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(period / 20):
+			}
+			if state, err := cl.Query(ctx, key); err == nil {
+				recordContact(state.Token)
+			}
+		}
+	}()
+
+	// Under a leader that is younger than the period, the whole cluster may have been away, and no machine would run the
+	// job. A token shows when its leader took office; see "Tokens" in the protocol.
+	return func(token uint64) bool {
+		tookOffice := time.Date(2024, 1, 1, 0, 0, int(token>>22), 0, time.UTC)
+		return recordContact(0).Sub(tookOffice) >= period
+	}
 }
 
 type Resource struct {

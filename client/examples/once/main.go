@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -15,8 +16,7 @@ import (
 // runOnce runs job unless it has succeeded within the last period, and returns whether it ran. It records a success in
 // a second key, the marker. A port to another language needs the same suffix and values to work with the command.
 //
-// Use one key per job, and do not take that key again inside job. Unlike the command, runOnce repeats a completed job
-// if it is cut off while it waits, until the period is over.
+// Use one key per job, and do not take that key again inside job.
 //
 // If period exceeds --max-lease or a quota, runOnce runs the job and then fails to record it. After a long outage it
 // may return client.ErrNotHeld although it has recorded the success. To take over from a job that hangs, add
@@ -26,6 +26,10 @@ func runOnce(
 ) (ran bool, err error) {
 	marker := key + ".holdfast-once"
 	done := "once: done, started " + time.Now().UTC().Format(time.RFC3339)
+	waiting, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	missedARun := watchAbsence(waiting, cl, key, period)
+
 	err = cl.Do(ctx, key, func(held context.Context) error {
 		holders, err := cl.Holders(held, marker)
 		if err != nil {
@@ -42,6 +46,10 @@ func runOnce(
 		if err := held.Err(); err != nil {
 			return err
 		}
+		if missedARun(client.Token(held)) {
+			return errors.New("this machine was cut off for a whole period, so another may have completed the job")
+		}
+		stopWatching()
 		ran = true
 		if err := errors.Join(job(held), held.Err()); err != nil {
 			return err
@@ -51,6 +59,46 @@ func runOnce(
 			client.WithValue(done), client.WithAtLeast(period), client.WithWait(time.Hour))
 	}, client.WithWait(time.Hour))
 	return ran, err
+}
+
+// watchAbsence polls key until ctx is done. Once the caller holds the key, the returned function reports whether a
+// success may have been recorded and have expired unseen, because the caller had no leader for a whole period.
+func watchAbsence(ctx context.Context, cl *client.Client, key string, period time.Duration) (missedARun func(token uint64) bool) {
+	var mu sync.Mutex
+	var holder uint64
+	var returnedAt time.Time
+	lastContact := time.Now()
+	recordContact := func(token uint64) time.Time {
+		mu.Lock()
+		defer mu.Unlock()
+		sameRun := token != 0 && token == holder
+		if time.Since(lastContact) >= period && !sameRun {
+			returnedAt = time.Now()
+		}
+		lastContact = time.Now()
+		holder = token
+		return returnedAt
+	}
+
+	go func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(period / 20):
+			}
+			if state, err := cl.Query(ctx, key); err == nil {
+				recordContact(state.Token)
+			}
+		}
+	}()
+
+	// Under a leader that is younger than the period, the whole cluster may have been away, and no machine would run the
+	// job. A token shows when its leader took office; see "Tokens" in the protocol.
+	return func(token uint64) bool {
+		tookOffice := time.Date(2024, 1, 1, 0, 0, int(token>>22), 0, time.UTC)
+		return recordContact(0).Sub(tookOffice) >= period
+	}
 }
 
 func main() {
