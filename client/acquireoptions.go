@@ -99,7 +99,7 @@ func WithAtLeast(d time.Duration) AcquireOption {
 }
 
 // WithAtMost limits how long the lock is held after the grant, so that a job that hangs cannot keep its key. The
-// default, 0, sets no limit. Any other d must be at least the time given to [WithAtLeast].
+// default, 0, sets no limit. Any other d must be at least a millisecond, and the time given to [WithAtLeast].
 //
 // At the limit the lock is lost, with an error that matches [ErrLost] and names the limit. Renewal ends, even for a
 // function under [Client.Do] and after [Client.Close]. The key passes on when the lock is released, or else when the
@@ -189,6 +189,8 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 		err = fmt.Errorf("minimum hold %s is below a millisecond, give it a unit, as in %d*time.Second", a.atLeast, a.atLeast)
 	case a.atMost < 0:
 		err = fmt.Errorf("maximum hold time %s is negative, use 0 for no limit", a.atMost)
+	case belowMillisecond(a.atMost):
+		err = fmt.Errorf("maximum hold time %s is below a millisecond, give it a unit, as in %d*time.Second", a.atMost, a.atMost)
 	case a.atMost > 0 && a.atMost < a.atLeast:
 		err = fmt.Errorf("maximum hold time %s is below the minimum hold, use %s or more", a.atMost, a.atLeast)
 	case a.value != "":
@@ -224,8 +226,8 @@ func checkLease(lease time.Duration) error {
 }
 
 func checkDelay(d time.Duration) error {
-	if d < 0 || d > MaxExtendedLease {
-		return fmt.Errorf("delayed release: delay %s is out of range, use 0 to 24h", d)
+	if d > MaxExtendedLease {
+		return fmt.Errorf("delayed release: delay %s is out of range, use at most 24h", d)
 	}
 	return nil
 }

@@ -193,17 +193,19 @@ func TestDelayedRelease(t *testing.T) {
 		held    time.Duration
 		delayMS uint32
 	}{
-		"Release":           {func(_ *Client, l *Lock) error { return l.Release(ctx) }, 4 * time.Second, 6000},
-		"late Release":      {func(_ *Client, l *Lock) error { return l.Release(ctx) }, 10 * time.Second, 0},
-		"ReleaseAfter":      {func(_ *Client, l *Lock) error { return l.ReleaseAfter(ctx, time.Hour) }, 0, 3_600_000},
-		"ReleaseAfter 0":    {func(_ *Client, l *Lock) error { return l.ReleaseAfter(ctx, 0) }, 0, 0},
-		"ReleaseTokenAfter": {func(cl *Client, _ *Lock) error { return cl.ReleaseTokenAfter(ctx, "k", 7, time.Second) }, 0, 1000},
-		"Close":             {func(cl *Client, _ *Lock) error { cl.Close(); return nil }, time.Second, 9000},
+		"Release":                   {func(_ *Client, l *Lock) error { return l.Release(ctx) }, 4 * time.Second, 6000},
+		"late Release":              {func(_ *Client, l *Lock) error { return l.Release(ctx) }, 10 * time.Second, 0},
+		"ReleaseAfter":              {func(_ *Client, l *Lock) error { return l.ReleaseAfter(ctx, time.Hour) }, 0, 3_600_000},
+		"ReleaseAfter 0":            {func(_ *Client, l *Lock) error { return l.ReleaseAfter(ctx, 0) }, 0, 0},
+		"ReleaseAfter, passed":      {func(_ *Client, l *Lock) error { return l.ReleaseAfter(ctx, time.Until(time.Time{})) }, 0, 0},
+		"ReleaseTokenAfter, passed": {func(cl *Client, _ *Lock) error { return cl.ReleaseTokenAfter(ctx, "k", 7, -time.Second) }, 0, 0},
+		"ReleaseTokenAfter":         {func(cl *Client, _ *Lock) error { return cl.ReleaseTokenAfter(ctx, "k", 7, time.Second) }, 0, 1000},
+		"Close":                     {func(cl *Client, _ *Lock) error { cl.Close(); return nil }, time.Second, 9000},
 	} {
 		bubble(t, func(t *testing.T) {
 			cl, p, _ := openExact(t, WithReleaseOnClose())
 			lock := p.mustAcquire(cl, "k", 7, WithAtLeast(10*time.Second), WithLease(time.Minute), WithWait(0))
-			wantErr(t, lock.ReleaseAfter(ctx, -1), ErrRefused)
+			wantErr(t, lock.ReleaseAfter(ctx, 25*time.Hour), ErrRefused)
 			p.expectQuiet(c.held)
 			done := background(func() error { return c.release(cl, lock) })
 			op := wire.OpReleaseAfter

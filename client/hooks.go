@@ -26,8 +26,8 @@ type Hooks struct {
 	// Safe is called when a lock that was in jeopardy has been renewed.
 	Safe func(l *Lock)
 	// Lost is called when a lock can no longer be relied on. why matches [ErrLost] and includes the reason,
-	// or is [ErrClosed]. It is also called if only [Lock.Release] reveals the loss. With this hook, the program
-	// counts as told of every loss; see [Lock].
+	// or is [ErrClosed]. It is also called if only [Lock.Release] reveals the loss. The hook does not end the
+	// renewals of a lost lock, so a program that stops its work from here must also release the lock.
 	Lost func(l *Lock, why error)
 
 	// Connected and Disconnected are called when a session with the leader starts and ends.

@@ -26,7 +26,7 @@ const (
 // A grant can outlive an outage in which its lock was lost. The client then goes on renewing the grant, so that no other
 // holder starts beside the work, until the lock is released, the client is closed, or the program has been told of the
 // loss. The program has been told once [Lock.Err] or [Lock.Keep] has reported the loss, or if it has called [Lock.Lost],
-// [Lock.Context] or [Lock.Expires], or has set [Hooks.Lost]. It must then stop its work; see also [WithRenewalUntilRelease].
+// [Lock.Context] or [Lock.Expires]. It must then stop its work; see also [WithRenewalUntilRelease].
 type Lock struct {
 	c          *Client
 	key        string
@@ -88,7 +88,7 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 func (k *acquisition) newLock() *Lock {
 	l := &Lock{
 		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, slot: uint16(k.reply.Slot), generation: k.generation,
-		lease: k.keepLease, renews: k.renew, guardsJob: k.guardsJob, told: k.c.cfg.hooks.Lost != nil,
+		lease: k.keepLease, renews: k.renew, guardsJob: k.guardsJob,
 		validUntil: k.validUntil, nextRenewal: k.leaseStart + renewalInterval(seconds(k.keepLease)),
 	}
 	if k.atLeast > 0 {
@@ -345,23 +345,42 @@ func (l *Lock) Release(ctx context.Context) error {
 	return err
 }
 
-// ReleaseAfter is like [Lock.Release], but the key stays taken for d, from 0 to 24 h. It does not wait for that
+// ReleaseAfter is like [Lock.Release], but the key stays taken for d, up to 24 h. It does not wait for that
 // time: the token stops working at once, and the cluster frees the key later. d replaces [WithAtLeast], so 0
-// frees the key immediately.
+// frees the key immediately. So does a negative d, such as the time until a moment that has passed.
 //
-// If d is out of range, the error is [ErrRefused] and the lock is still held. If the cluster refuses the delay
-// (ErrRefused, see also [ErrUnsupported]), the client does not release the key early instead. The lock is no
-// longer renewed, and the key is free when its lease ends or after [Client.ReleaseToken].
+// If d is too long for the client or the cluster, the error is [ErrRefused] (see also [ErrUnsupported]), and the client
+// does not release the key early instead. The lock is no longer renewed, and the key is free when its lease ends or after
+// [Client.ReleaseToken].
 func (l *Lock) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	start := l.c.now()
 	err := checkDelay(d)
 	if err != nil {
+		l.leaveToExpire()
 		err = newError("release", l.key, ErrRefused, err)
 	} else {
-		err = l.release(ctx, start, start+d)
+		err = l.release(ctx, start, start+max(d, 0))
 	}
 	l.c.reportDone(wire.OpRelease, l.key, start, err)
 	return err
+}
+
+// leaveToExpire ends the renewals of a lock whose release was refused. A deferred release is never repeated, so nothing
+// else would end the lock.
+func (l *Lock) leaveToExpire() {
+	l.c.lock()
+	defer l.c.unlock()
+
+	l.renews = false
+	l.minimumDue = false
+	l.guardsJob = false
+	if l.renewCall != nil {
+		l.c.dropCall(l.renewCall, ErrNotHeld) // it may be waiting for a leader, and would then start a whole new lease
+	}
+	if l.state == lost {
+		l.forget()
+		l.c.signalIfIdle()
+	}
 }
 
 // release ends the lock, and waits for a release that keeps the key taken until holdUntil.

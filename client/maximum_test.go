@@ -106,3 +106,12 @@ func TestCloseDoesNotWaitForAJobLongPastItsMaximum(t *testing.T) {
 		}
 	})
 }
+
+func TestMaximumHoldNeedsAUnit(t *testing.T) {
+	for limit, isValid := range map[time.Duration]bool{0: true, 3600: false, time.Millisecond - 1: false, time.Millisecond: true} {
+		_, err := newAcquireConfig("k", []AcquireOption{WithAtMost(limit)})
+		if (err == nil) != isValid || (err != nil && !strings.Contains(err.Error(), "*time.Second")) {
+			t.Errorf("%d: %v", limit, err)
+		}
+	}
+}

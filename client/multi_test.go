@@ -146,6 +146,35 @@ func TestAcquireAllIsIndeterminateIfAReleaseIsUnconfirmed(t *testing.T) {
 	})
 }
 
+// The first key is granted around the end of the wait.
+func TestAcquireAllTriesEachKeyOnce(t *testing.T) {
+	const wait = 300 * time.Millisecond
+	for _, delay := range []time.Duration{wait - 2*time.Millisecond, wait - 1, wait, wait + 20*time.Millisecond, wait + time.Second} {
+		for _, isFree := range []bool{true, false} {
+			bubble(t, func(t *testing.T) {
+				cl, p := newNetwork(t, "a:1").open()
+				result := acquiringAll(t.Context(), cl, "a b", WithWait(wait))
+				first := p.expect(wire.OpAcquire)
+				p.expectQuiet(delay)
+				p.grant(first, 1)
+
+				second := p.expect(wire.OpAcquire)
+				if isFree {
+					p.grant(second, 2)
+					if _, err := result(); err != nil {
+						t.Errorf("after %v: %v", delay, err)
+					}
+					return
+				}
+				p.reply(wire.Reply{Op: wire.OpTimeout, Owner: second.Owner})
+				p.releaseTogether(1)
+				_, err := result()
+				wantErr(t, err, ErrTimeout)
+			})
+		}
+	}
+}
+
 func TestAcquireAllHasOneDeadline(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cl, p := newNetwork(t, "a:1").open()

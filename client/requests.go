@@ -55,25 +55,23 @@ func (c *Client) ReleaseTokenAfter(ctx context.Context, key string, token uint64
 		c.markEnded(key, token, errReleasedByToken) // otherwise its holder would keep working
 	}
 
-	k := &call{op: wire.OpRelease, key: key, token: token, holdUntil: c.now() + d, attemptTimeout: maxAttemptTimeout}
+	k := &call{op: wire.OpRelease, key: key, token: token, holdUntil: c.now() + max(d, 0), attemptTimeout: maxAttemptTimeout}
 	return c.request(ctx, k, argErr)
 }
 
 // KeepToken renews the grant identified by key and token once, for callers that have no [Lock]. The lease
 // restarts with the given length (1 s to 24 h, rounded up to whole seconds), but a longer remaining lease is
-// never shortened. KeepToken waits up to 5 s and returns the same errors as [Lock.Keep].
+// never shortened. A length of 0 stands for the grant's own: that of its acquire or its last renewal. KeepToken waits
+// up to 5 s and returns the same errors as [Lock.Keep].
 //
 // The result is the time at which the caller must consider the lock lost. As with [Lock.Expires], it does
 // not account for system suspend. If this client has a Lock for the grant, that Lock is extended to the
 // same time.
 func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease time.Duration) (time.Time, error) {
-	argErr := checkLease(lease)
-	if argErr == nil {
-		argErr = wire.ValidKey(key)
-	}
-
-	k := &call{op: wire.OpKeep, key: key, token: token, lease: wholeSeconds(lease), attemptTimeout: attemptTimeoutFor(lease)}
-	if err := c.request(ctx, k, argErr); err != nil {
+	start := c.now()
+	k, err := c.keepToken(ctx, key, token, lease, start)
+	c.reportDone(wire.OpKeep, key, start, err)
+	if err != nil {
 		if errors.Is(err, ErrNotHeld) {
 			c.markEnded(key, token, errNotHolder)
 		}
@@ -92,6 +90,39 @@ func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease 
 		}
 	}
 	return time.Now().Add(end - c.now()), nil
+}
+
+// keepToken sends the requests of KeepToken, and returns the renewal.
+func (c *Client) keepToken(ctx context.Context, key string, token uint64, lease, start time.Duration) (k *call, err error) {
+	if lease == 0 {
+		lease, err = c.ownLease(ctx, key, token, start)
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	k = &call{op: wire.OpKeep, key: key, token: token, lease: wholeSeconds(lease), attemptTimeout: attemptTimeoutFor(lease), start: start}
+	return k, c.roundTrip(ctx, k, cmp.Or(checkLease(lease), wire.ValidKey(key)))
+}
+
+// ownLease returns the lease of a grant, or DefaultLease if the leader does not list it. A listing may be stale, so only
+// the renewal can show that the grant has ended. This is the rule own-lease in wire/PROTOCOL.md.
+func (c *Client) ownLease(ctx context.Context, key string, token uint64, start time.Duration) (time.Duration, error) {
+	k := &call{op: wire.OpHolders, key: key, selector: selector{after: token - 1}, attemptTimeout: maxAttemptTimeout, start: start}
+	err := c.roundTrip(ctx, k, wire.ValidKey(key))
+	if e, ok := errors.AsType[*Error](err); ok {
+		e.Op = opName(wire.OpKeep)
+	}
+	if err != nil {
+		return 0, err
+	}
+
+	page, _ := wire.ParsePage(k.reply.Text) // an invalid page lists nothing
+	isListed := len(page) > 0 && page[0].Token == token && !page[0].Released
+	if !isListed || page[0].LeaseMS == 0 {
+		return DefaultLease, nil
+	}
+	return max(milliseconds(page[0].LeaseMS), MinLease), nil
 }
 
 // request submits a retryable call and waits for its outcome. If argErr is not nil, the arguments are

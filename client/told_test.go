@@ -119,3 +119,50 @@ func TestLostLockIsRenewedUntilTheProgramIsTold(t *testing.T) {
 		}
 	}
 }
+
+func TestHookDoesNotTell(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const lease = 3 * time.Second
+		var reported atomic.Bool
+		w := newNetwork(t, "a:1")
+		cl, p := w.open(WithLogger(slog.New(slog.DiscardHandler)), WithHooks(Hooks{Lost: func(*Lock, error) { reported.Store(true) }}))
+		defer p.mustAcquire(cl, "a", 7, WithLease(lease)).Release(t.Context())
+		w.remove("a:1")
+		_ = p.conn.Close()
+
+		time.Sleep(10 * lease)
+		if renewed := w.renewsAfterOutage(lease); !renewed || !reported.Load() {
+			t.Errorf("renewed: %v, reported: %v", renewed, reported.Load())
+		}
+	})
+}
+
+func TestRefusedReleaseEndsTheRenewals(t *testing.T) {
+	const lease = 3 * time.Second
+	for name, c := range map[string]struct {
+		option AcquireOption
+		outage time.Duration // before the release
+	}{
+		"held":                {},
+		"renewal in flight":   {outage: lease / 2},
+		"lost":                {outage: 10 * lease},
+		"held, until release": {option: WithRenewalUntilRelease()},
+		"lost, until release": {option: WithRenewalUntilRelease(), outage: 10 * lease},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				w := newNetwork(t, "a:1")
+				cl, p := w.open(WithLogger(slog.New(slog.DiscardHandler)))
+				lock := p.mustAcquire(cl, "a", 7, WithLease(lease), c.option)
+				w.remove("a:1")
+				_ = p.conn.Close()
+				time.Sleep(c.outage)
+
+				wantErr(t, lock.ReleaseAfter(t.Context(), 25*time.Hour), ErrRefused)
+				if w.renewsAfterOutage(10 * lease) {
+					t.Error("the lock is still renewed")
+				}
+			})
+		})
+	}
+}

@@ -12,7 +12,8 @@ type Holder struct {
 	Slot        uint32 `json:"slot"`
 	Limit       uint32 `json:"limit"` // 1 to MaxLimit, or Unlimited
 	RemainingMS uint32 `json:"remaining_ms"`
-	Released    bool   `json:"released"` // released with a delay: the token no longer works
+	LeaseMS     uint32 `json:"lease_ms,omitempty"` // a leader of release 0.18 omits it
+	Released    bool   `json:"released"`           // released with a delay: the token no longer works
 	Label       string `json:"label"`
 	Value       string `json:"value"`
 	// LeaseVersion changes with every renewal. It is 0 for a shared grant.

@@ -60,7 +60,7 @@ func TestParsePage(t *testing.T) {
 
 func TestDocumentPage(t *testing.T) {
 	var page []map[string]any
-	full := Holder{Token: 1, LeaseVersion: 1, NeverRenewed: true, Regrantable: true, AgeMS: 1, AgeExact: true}
+	full := Holder{Token: 1, LeaseMS: 1, LeaseVersion: 1, NeverRenewed: true, Regrantable: true, AgeMS: 1, AgeExact: true}
 	if err := json.Unmarshal(pageOf(full), &page); err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -104,6 +105,40 @@ var featureCases = []testCase{
 		settle()
 		c.require(!slices.ContainsFunc(n.Requests("R"), func(r *script.Request) bool { return r.DelayMS == 0 }), "a refused D was replaced by R")
 	}},
+	{"delayed-release:passed", func(c *trial) {
+		n := c.connected()
+		a, _ := c.hold(n, "k", long, 7)
+		a.release(-1000).succeeds()
+		c.released(n, "k", 7)
+		c.require(n.Requests("R")[0].DelayMS == 0, "the release has a delay")
+	}},
+	{"delayed-release:invalid", func(c *trial) {
+		n := c.connected()
+		a, _ := c.hold(n, "k", 3000, 7)
+		a.release(wire.MaxLeaseMS + 1000).fails(adapter.Refused)
+		settle()
+		c.skipKeeps(n)
+		time.Sleep(3 * time.Second)
+		c.require(c.poll(n, "K") == nil, "the lock is still renewed after its release was refused")
+		c.none(n, "R", "the key was released before the end of the delay")
+	}},
+	{"delayed-release:corrected", func(c *trial) {
+		n := c.connected()
+		a, _ := c.hold(n, "k", long, 7)
+		a.release(wire.MaxLeaseMS + 1000).fails(adapter.Refused)
+		a.release(0).succeeds()
+		c.released(n, "k", 7)
+	}},
+	{"several-keys:free-after-the-wait", func(c *trial) {
+		a, second := c.keyAfterTheWait()
+		second.Grant(2)
+		a.succeeds()
+	}},
+	{"several-keys:taken-after-the-wait", func(c *trial) {
+		a, second := c.keyAfterTheWait()
+		second.Answer(wire.OpTimeout)
+		a.fails(adapter.Timeout)
+	}},
 	{"several-keys:order-and-rollback", func(c *trial) {
 		n := c.connected()
 		// In UTF-16, the last two keys have the opposite order.
@@ -180,6 +215,20 @@ var featureCases = []testCase{
 	}},
 }
 
+// keyAfterTheWait grants the first of two keys well after the call's wait, and returns the request for the second.
+func (c *trial) keyAfterTheWait() (a *call, second *script.Request) {
+	const wait = 2000
+	n := c.connected()
+	a = c.acquireAll(n, command{WaitMS: wait, LeaseMS: long}, "a", "b")
+	first := c.sent(n, a)
+	sleepUntil(first.At.Add(millis(wait + 500)))
+	first.Grant(1)
+
+	second = c.sent(n, a)
+	c.require(second.Key == "b" && second.WaitTime() == 0, "want one attempt for the second key, got %v", second)
+	return a, second
+}
+
 // lists requires the watch's next reply to list exactly these tokens.
 func (a *call) lists(want ...uint64) {
 	var got []uint64
@@ -191,7 +240,8 @@ func (a *call) lists(want ...uint64) {
 
 // acquireAll starts to acquire several keys, or skips the case if the client cannot.
 func (c *trial) acquireAll(n *script.Node, cmd command, keys ...string) *call {
-	cmd.Keys, cmd.WaitMS = keys, long
+	cmd.Keys = keys
+	cmd.WaitMS = cmp.Or(cmd.WaitMS, long)
 	a := c.send("acquire_all", cmd)
 	c.await("an acquire", func() bool { return a.done() || len(n.Requests("A")) > 0 })
 	if a.done() {

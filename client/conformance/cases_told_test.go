@@ -86,12 +86,13 @@ var toldCases = []testCase{
 		c.loseInOutage(n, a)
 		c.noMoreKeeps(n)
 	}},
-	{"renew-until-told:not-with-a-hook", func(c *trial) {
+	{"renew-until-told:despite-a-hook", func(c *trial) {
 		n := c.node()
 		c.open(command{Hooks: true}, n)
 		c.holdUnwatched(n, command{})
 		c.outlastLease(n)
-		c.noMoreKeeps(n)
+		n.Announce(leader)
+		c.renewedAfter(n, time.Now().Add(millis(outageLease)))
 	}},
 }
 

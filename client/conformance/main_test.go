@@ -99,7 +99,7 @@ func (tc testCase) rule() string {
 func allCases() []testCase {
 	return slices.Concat(dnsCases, clusterCases, fleetCases, failoverCases, overdueCases, leaseCases, minimumCases, lifecycleCases,
 		outageCases, toldCases, jobCases, maximumCases, deadlineCases, outcomeCases, attemptCases, memberCases, connectCases, identityCases,
-		featureCases, enclosingCases, fileCases, frameCases)
+		featureCases, tokenCases, enclosingCases, fileCases, frameCases)
 }
 
 // caseSlots limits the number of adapters that run at once. Cases mostly wait, so -parallel would be too low.

@@ -126,7 +126,8 @@ func (q *sequencer) buildPage(page pageID) wire.Reply {
 		g := &h.Grants[i]
 		age, exact := q.replicated.GrantAge(g.Token)
 		list[i] = wire.Holder{Token: g.Token, Owner: g.Owner, Slot: g.Slot, Limit: g.Limit,
-			RemainingMS: q.remainingMS(g), Released: g.Released, Label: g.Label, Value: g.Value,
+			RemainingMS: q.remainingMS(g), LeaseMS: uint32(g.Lease.Milliseconds()),
+			Released: g.Released, Label: g.Label, Value: g.Value,
 			LeaseVersion: leaseVersion(g), NeverRenewed: neverRenewed(g), Regrantable: regrantable(g),
 			AgeMS: age.Milliseconds(), AgeExact: exact}
 	}

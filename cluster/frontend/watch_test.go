@@ -36,7 +36,7 @@ func TestWatch(t *testing.T) {
 		p.send(req)
 		token := p.next(wire.OpGranted, 1).Token
 		held, holders := watcher.nextPage(2)
-		if want := (wire.Holder{Token: token, Owner: 1, Limit: 1, RemainingMS: 60_000, Label: "web", Value: "db1:5432",
+		if want := (wire.Holder{Token: token, Owner: 1, Limit: 1, RemainingMS: 60_000, LeaseMS: 60_000, Label: "web", Value: "db1:5432",
 			LeaseVersion: holders[0].LeaseVersion}); len(holders) != 1 || holders[0] != want {
 			t.Fatalf("got %+v, want %+v", holders, want)
 		}

@@ -39,6 +39,7 @@ type Command struct {
 	Forget    bool     `json:"forget,omitempty"`
 	Unwatched bool     `json:"unwatched,omitempty"`
 	Target    int      `json:"target,omitempty"`
+	Token     uint64   `json:"token,string,omitempty"`
 	DelayMS   int      `json:"delay_ms,omitempty"`
 	Fail      bool     `json:"fail,omitempty"`
 	Threads   int      `json:"threads,omitempty"`

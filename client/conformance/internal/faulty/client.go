@@ -95,7 +95,7 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 		if cmd.Forget && c.has("ends-when-collected") {
 			l.end()
 		}
-		toldByHook := c.config.Hooks && !c.has("hook-tells-nothing")
+		toldByHook := c.config.Hooks && c.has("hook-tells")
 		l.unaware.Store(cmd.Unwatched && !toldByHook && !c.has("unwatched-lock-expires"))
 		c.locks.Store(cmd.ID, []*lock{l})
 		go l.monitor(func() {
@@ -113,6 +113,10 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 	case "check":
 		return adapter.Reply{Held: c.check(target)}
 	case "release":
+		if cmd.DelayMS > wire.MaxLeaseMS || (cmd.DelayMS < 0 && c.has("refuse-passed-delay")) {
+			target[0].manual.Store(!c.has("renew-after-refusal"))
+			return adapter.Reply{Error: adapter.Refused}
+		}
 		var kind string
 		for _, l := range target {
 			lostUnnoticed := l.unaware.Load() && !l.held()
@@ -126,6 +130,8 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 			}
 		}
 		return adapter.Reply{Error: kind}
+	case "renew_token":
+		return adapter.Reply{Error: c.renewToken(cmd)}
 	case "campaign":
 		return adapter.Reply{Error: c.campaign(ctx, cmd, emit)}
 	case "finish":
@@ -197,6 +203,9 @@ func (c *Client) acquireAll(ctx context.Context, cmd adapter.Command) string {
 	}
 	var locks []*lock
 	for _, cmd.Key = range keys {
+		if time.Since(start) >= millis(cmd.WaitMS) && !c.has("drop-late-keys") {
+			cmd.WaitMS = 0
+		}
 		l, kind := c.acquire(ctx, cmd, start)
 		if l == nil {
 			c.events.Done("acquire", cmd.Key, false)

@@ -1,6 +1,7 @@
 package faulty
 
 import (
+	"cmp"
 	"log"
 	"sync"
 	"sync/atomic"
@@ -150,4 +151,28 @@ func (l *lock) release(delay time.Duration) string {
 		go l.release(delay - time.Since(start))
 	}
 	return kind
+}
+
+// renewToken returns the kind of error.
+func (c *Client) renewToken(cmd adapter.Command) string {
+	l := &lock{c: c, session: c.current.Load(), key: cmd.Key, token: cmd.Token, lease: cmp.Or(millis(cmd.LeaseMS), 15*time.Second)}
+	if cmd.LeaseMS != 0 || c.has("renew-for-the-default") {
+		return l.keepFor(l.lease)
+	}
+
+	reply, _, kind := c.request(l.session.name, time.Now().Add(transport), func() wire.Request {
+		return wire.Request{Op: wire.OpHolders, Token: cmd.Token - 1, Text: []byte(cmd.Key)}
+	})
+	if kind != "" {
+		return kind
+	}
+	page, _ := wire.ParsePage(reply.Text)
+	isListed := len(page) > 0 && page[0].Token == cmd.Token
+	if !isListed && c.has("trust-the-listing") {
+		return adapter.NotHeld
+	}
+	if isListed {
+		l.lease = cmp.Or(millis(int(page[0].LeaseMS)), l.lease)
+	}
+	return l.keepFor(l.lease)
 }

@@ -70,10 +70,13 @@ func (a *Adapter) Handle(ctx context.Context, cmd adapter.Command, emit func(ada
 	case "check":
 		return adapter.Reply{Held: target.(held).Err() == nil}
 	case "release":
-		if cmd.DelayMS > 0 {
+		if cmd.DelayMS != 0 {
 			return result(target.(*client.Lock).ReleaseAfter(ctx, millis(cmd.DelayMS)))
 		}
 		return result(target.(held).Release(ctx))
+	case "renew_token":
+		_, err := a.client.KeepToken(ctx, cmd.Key, cmd.Token, millis(cmd.LeaseMS))
+		return result(err)
 	case "watch":
 		for holders, err := range a.client.Watch(ctx, cmd.Key) {
 			if err != nil {

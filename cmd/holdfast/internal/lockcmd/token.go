@@ -148,25 +148,25 @@ func parseToken(text string) (uint64, error) {
 }
 
 func newKeep(env *cli.Env) *cobra.Command {
-	lease := 15 * time.Second
+	var lease time.Duration // 0 is the grant's own
 	cmd := &cobra.Command{
 		Use:     "keep KEY TOKEN",
 		Aliases: []string{"renew"},
 		Short:   "Renew a lock's lease by its token",
-		Long: `Renew the lease on KEY for --lease from now. A renewal never shortens a lease:
-if more time remains on the current one, the key may stay locked for that long.
-The printed time is therefore a lower bound; "holdfast query" shows what remains.
-The exit code is 1 if TOKEN is not the key's active grant. "holdfast renew" is
-an alias.`,
+		Long: `Renew the lease on KEY from now, for as long as it was last acquired or renewed,
+or for --lease. A renewal never shortens a lease: if more time remains on the
+current one, the key may stay locked for that long. The printed time is
+therefore a lower bound; "holdfast query" shows what remains. The exit code is 1
+if TOKEN is not the key's active grant. "holdfast renew" is an alias.`,
 		Args: cli.ExactArgs("KEY", "TOKEN"),
 	}
 
 	dialer := connect.ClientFlags(env, cmd)
-	env.Flags(cmd).WholeSeconds(&lease, "lease", "New lease duration, counted from now; 1s to 24h, rounded up to whole seconds")
+	env.Flags(cmd).WholeSeconds(&lease, "lease", "New lease duration, counted from now; 1s to 24h, rounded up to whole seconds; defaults to the grant's own")
 	out := cli.OutputFlag(env, cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkLease(lease); err != nil {
+		if err := checkLease(lease); err != nil && cmd.Flags().Changed("lease") {
 			return err
 		}
 		if err := checkFlagVariables(env, cmd); err != nil {
