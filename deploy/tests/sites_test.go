@@ -111,9 +111,8 @@ func imageSite(t *testing.T, v version) *site {
 	return &site{t: t, network: prefix + "net", nodes: []string{prefix + "n1"}, hosts: hosts[:1]}
 }
 
-// hostSite runs three nodes as the systemd unit does, each with dir/HOST as its /etc/holdfast. With the working tree's
-// deployment files, the nodes also get the variables in upgradeEnv.
-func hostSite(t *testing.T, v version, dir string, upgradeEnv ...string) *site {
+// hostSite runs three nodes as the systemd unit does, each with dir/HOST as its /etc/holdfast, and with these variables.
+func hostSite(t *testing.T, v version, dir string, variables ...string) *site {
 	prefix := newNetwork(t)
 	shell(t, `chmod -R a+rX "$0"`, dir)
 	s := &site{t: t, network: prefix + "net", hosts: hosts, lockEnv: []string{"HOLDFAST_ENDPOINTS=n1,n2,n3"}}
@@ -127,9 +126,7 @@ func hostSite(t *testing.T, v version, dir string, upgradeEnv ...string) *site {
 		for name := range envMap(imageEnv(t)) {
 			env = append(env, name+"=") // a host has only its file
 		}
-		if v.dir == "." {
-			env = append(env, upgradeEnv...)
-		}
+		env = append(env, variables...)
 		docker(t, slices.Concat([]string{
 			"run", "-d", "--name", prefix + host, "--network", s.network, "--hostname", host, "--network-alias", host, "--no-healthcheck",
 			"--volume", prefix + host + ":/var/lib/holdfast", "--volume", filepath.Join(dir, host) + ":/etc/holdfast:ro",
