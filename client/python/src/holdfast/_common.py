@@ -116,6 +116,7 @@ class Call(Acquire):
                  campaigning: bool = False) -> None:
         self.network = network
         self.given_up = False  # by the holder itself, which is told of a loss once
+        self.block_ended = False  # the key stays taken only for work that has outlived its asyncio block
         self.resign = CancelToken()  # tells a leader to stop, while its lock stays held
         given = given.copy()  # a scope passes the same options to every call
         self.on_lost = given.pop("on_lost", None)
@@ -220,6 +221,8 @@ class BaseSignal:
         call.mark_told()
 
     def is_set(self) -> bool:
+        if self._call.block_ended:  # or work that polls a signal would never stop, and would keep the key
+            return True
         if self._early:
             return self._call.expiring() or self._call.resign.cancelled
         return self._call.failure() is not None
@@ -255,12 +258,13 @@ class BaseLock:
         if self._call.failure():
             self._call.mark_told()
             return False
-        return not self._call.leases[0].released
+        return not self._call.leases[0].released and not self._call.block_ended
 
     def check(self) -> None:
         """Raise LockLost unless the lock is valid at this instant."""
         if not self.held:
-            raise self._call.failure() or LockLost("the lock was released")
+            reason = "the lock's block has ended" if self._call.block_ended else "the lock was released"
+            raise self._call.failure() or LockLost(reason)
 
     def _deposed(self) -> bool:
         """Report whether a term ended because of the lock. A forked child does not take over the campaign."""

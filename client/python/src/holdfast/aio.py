@@ -14,18 +14,21 @@ from . import _common as common
 from . import _lazy as lazy
 from ._aio_scope import AsyncScope, ScopedLock
 from ._aio_select import SelectThread
-from ._aio_threads import AbandonedThreads
+from ._aio_work import BlockWork, ExecutorCall, Work
 from ._common import LockOptions
 from ._core import options as valid
 from ._core.holders import Holders, list_holders, next_change
 from ._core.options import Duration
-from ._core.scheduler import Task, log
+from ._core.scheduler import Steps, Task, log
 from ._network import Network, Timer
 from ._runtime import Action, real_lock
 from ._settings import Settings
 from .errors import Closed, Error, LockLost
 
 __all__ = ["Client", "Lock", "MultiLock", "Signal"]
+
+WORK_POLL = 0.05  # between the checks of a subprocess that keeps a key
+MAX_NAMED_WORK = 3  # in the warning about the work that keeps a key
 
 
 class _Network(Network):
@@ -137,11 +140,14 @@ class Signal(common.BaseSignal):
 
 class _Lock(ScopedLock):
     _call: Call
-    _threads: AbandonedThreads  # set for the lock of a block
+    _work: BlockWork  # set for the lock of a block
 
     @property
     def lost(self) -> Signal:
-        """Set when the lock is lost, which is before the server can grant the key again."""
+        """Set when the lock is lost, which is before the server can grant the key again.
+
+        Both signals are also set when a block ends and leaves work that keeps its key.
+        """
         return Signal(self._call, early=False)
 
     @property
@@ -164,13 +170,13 @@ class _Lock(ScopedLock):
                 await _wait(self._call.network, Task(steps))
 
     def _abandon(self) -> None:
-        self._threads.is_open = False  # a result that has taken the lock over ends it without _leave
+        self._work.is_open = False  # a result that has taken the lock over ends it without _leave
         super()._abandon()
 
     async def _leave(self, raised: BaseException | None) -> None:
-        threads_remain = self._threads.close(on_end=self._abandon)
-        if threads_remain and not self._call.given_up:
-            log.warning("%r stays taken until a thread has ended for which its block no longer waits", self)
+        unfinished = self._work.close(failed=raised is not None)
+        if unfinished and not self._call.given_up:
+            self._keep_key_for(unfinished)
             loss = self._call.failure()
             if loss:
                 self._failed_to_leave(loss, raised)
@@ -183,6 +189,32 @@ class _Lock(ScopedLock):
             await self.release()
         except Error as error:
             self._failed_to_leave(error, raised)
+
+    def _keep_key_for(self, unfinished: list[Work]) -> None:
+        """Tell the work of an ended block to stop, and release the key in the background once it has."""
+        call = self._call
+        call.block_ended = True
+        task = Task(self._release_after(unfinished), daemon=True)
+        call.network.post(partial(call.engine.start, task))
+
+        # A poll would come too late at the end of asyncio.run, which closes the loop right after its last thread.
+        for each in unfinished:
+            if isinstance(each, ExecutorCall):
+                each.execution.add_done_callback(lambda _: call.network.post(partial(call.engine.wake, task)))
+
+        names = ", ".join(map(str, unfinished[:MAX_NAMED_WORK]))
+        if len(unfinished) > MAX_NAMED_WORK:
+            names += f" and {len(unfinished) - MAX_NAMED_WORK} more"
+        log.warning("the block of %r has ended, but its key stays taken until the end of %s", self, names)
+
+    def _release_after(self, unfinished: list[Work]) -> Steps[None]:
+        engine = self._call.engine
+        for each in unfinished:
+            while each.is_running():
+                if engine.task.cancelled:  # the client has disconnected, because no key is left to release
+                    return
+                yield engine.now() + WORK_POLL
+        self._call.abandon()
 
 
 class Lock(_Lock, common.OneKey):
@@ -315,7 +347,7 @@ class Client(common.BaseClient):
             call.notify_loss(partial(_report_loss, call.on_lost))
         lock = kind(self, call)
         if scoped:
-            lock._threads = AbandonedThreads()
+            lock._work = BlockWork()
         call.attach_hooks(lock)
         return lock
 
