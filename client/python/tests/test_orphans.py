@@ -1,5 +1,6 @@
 """Grants that no caller uses, on the fake clock and network."""
 
+import json
 from collections.abc import Callable
 
 import pytest
@@ -37,6 +38,14 @@ class Leader(World):
     def grant(self, token: int) -> None:
         self.grants[self.owners[-1]] = token
         self.answer(self.owners[-1], "G", token, 0, 0)
+
+    def list_holders(self, holders: list[dict[str, int]]) -> None:
+        """Answer the latest request with a page. Each holder has a token, and any other members that matter."""
+        defaults = {"owner": 1, "slot": 0, "limit": 1, "remaining_ms": 1, "released": False, "label": "", "value": ""}
+        page = json.dumps([defaults | holder for holder in holders]).encode()
+        header = wire._REPLIES[ord("O")].header.pack(list(self.session.pending)[-1], 1, len(holders), 0, 0)
+        self.session.received(b"O" + header + page + b"\n")
+        self.advance()
 
     def serve(self, seconds: float) -> None:
         end = self.time + seconds

@@ -79,20 +79,53 @@ def test_an_immediate_attempt_that_was_never_sent_is_no_timeout():
     assert type(error_after_stall(connected(), wait=0, stall=6)) is holdfast.Unavailable
 
 
-@pytest.mark.parametrize("fails", [False, True])
-def test_a_later_key_without_any_wait_left(fails):
+def grant_first_key(after, keys=(b"a", b"b")):
+    """Return a call with a wait of 0.3 s, whose first key is granted after that many seconds."""
     leader = Leader()
-    call = Acquire(leader.engine, [b"a", b"b"], Spec(wait=1, limit=2))
+    call = Acquire(leader.engine, list(keys), Spec(wait=0.3, limit=2))
     leader.engine.start(call.task)
-    leader.advance(1)
+    leader.advance(after)
     leader.grant(7)
-    if fails:
+    return leader, call
+
+
+@pytest.mark.parametrize("after", [0.3, 0.32, 0.6, 4])
+@pytest.mark.parametrize("reconnects", [False, True])
+@pytest.mark.parametrize("free", [False, True])
+def test_each_key_after_the_end_of_the_wait_gets_one_attempt(after, reconnects, free):
+    leader, call = grant_first_key(after, [b"a", b"b", b"c"])
+    if reconnects:
         leader.hang_up()
-    leader.advance()
-    if fails:
-        assert type(call.task.error) is holdfast.Unavailable and len(leader.owners) == 1
+    leader.advance(0.3)
+    leader.grant(8)
+    leader.advance(0.3)
+    if free:
+        leader.grant(9)
     else:
-        assert call.task.error is None and len(leader.owners) == 2
+        leader.answer(leader.owners[-1], "T")
+    leader.serve(0.1)
+
+    assert [header[0] for op, header in leader.requests if op == "X"] == [300, 0, 0]  # the waits
+    assert call.task.done and type(call.task.error) is (type(None) if free else holdfast.Timeout)
+    assert len(leader.grants) == (3 if free else 0)
+
+
+def test_a_key_after_the_end_of_the_wait_is_checked_against_enclosing_locks():
+    leader, call = grant_first_key(0.32)
+    call.enclosing = {b"b": {3: 4}}
+    leader.advance()
+    leader.list_holders([])
+    leader.grant(8)
+    leader.advance()
+    assert call.task.done and call.task.error is None
+
+
+def test_a_later_key_without_a_leader_is_unavailable_by_the_deadline_of_the_call():
+    leader, call = grant_first_key(0.32)
+    leader.down = True
+    leader.hang_up()
+    leader.advance(5)
+    assert type(call.task.error) is holdfast.Unavailable and len(leader.owners) == 1
 
 
 @pytest.mark.parametrize("wait", [0.05, 2])

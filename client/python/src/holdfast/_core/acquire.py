@@ -177,14 +177,23 @@ class Acquire:
             orphans.detach()
 
     def _drop_wait(self) -> bool:
-        """Turn a wait that earlier keys or a busy process have just used up into 0, if a leader can answer at once."""
-        leader = self.engine.sessions.leader()
+        """Turn a wait that has ended before a key's first attempt into 0, and report whether that was allowed.
+
+        A later key always gets its attempt (rule several-keys). The first key gets one only if a busy process has just
+        used up the wait, and a leader can answer at once (rule no-late-send).
+        """
         lateness = self.engine.now() - self.send_until
-        if self.wait == 0 or lateness < 0 or not leader or leader.congested or leader.suspected():
+        if self.wait == 0 or lateness < 0:
             return False
-        if lateness > MAX_LATENESS:
-            raise Unavailable(f"the wait of {self.wait:g} s ended before the request was sent; "
-                              "lengthen it, or use wait=0") from None
+
+        is_first_key = not self.leases
+        if is_first_key:
+            leader = self.engine.sessions.leader()
+            if not leader or leader.congested or leader.suspected():
+                return False
+            if lateness > MAX_LATENESS:
+                raise Unavailable(f"the wait of {self.wait:g} s ended before the request was sent; "
+                                  "lengthen it, or use wait=0") from None
 
         self.wait = 0
         self.send_until = self.deadline
@@ -198,8 +207,9 @@ class Acquire:
         def build(_: Session, owner: int) -> bytes:
             return wire.encode_holders(owner, key, wait_ms=0, holders_version=0, after=min(owners) - 1)
 
+        until = self.deadline if self.leases else self.send_until  # earlier keys may have used up the wait
         try:
-            outcome = yield from self.engine.call(build, self.send_until)
+            outcome = yield from self.engine.call(build, until)
         except Refused:  # the acquire reports its own outcome
             return
 
