@@ -1,5 +1,6 @@
 """A lock from acquire is renewed after a loss until the program is told, on the fake clock and network."""
 
+import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from types import SimpleNamespace
@@ -10,20 +11,24 @@ from test_orphans import Leader
 from test_outage import renewed
 
 import holdfast
+from holdfast import aio
 from holdfast._common import Call
 
 
-def acquire(hooks: holdfast.Hooks | None = None, **options: Any) -> tuple[Leader, holdfast.MultiLock]:
-    """Return a lock on two keys, with the tokens 1 and 2."""
+def acquire(hooks: holdfast.Hooks | None = None, kind: type = holdfast.MultiLock, job: object = None,
+            **options: Any) -> tuple[Leader, Any]:
+    """Return a lock on two keys, with the tokens 1 and 2. A blocking wait for its signals advances the clock."""
     leader = Leader()
-    network: Any = SimpleNamespace(engine=leader.engine, hooks=hooks or holdfast.Hooks(), post=lambda action: action())
-    call: Any = Call(network, [b"a", b"b"], {"limit": 2, "lease": 3, **options})  # type: ignore[typeddict-item]
+    gate = SimpleNamespace(open=lambda: None, wait=lambda seconds: leader.advance(max(seconds, 0.001)))
+    network: Any = SimpleNamespace(engine=leader.engine, hooks=hooks or holdfast.Hooks(), post=lambda action: action(),
+                                   events=SimpleNamespace(gate=lambda: gate), require=lambda: None)
+    call: Any = Call(network, [b"a", b"b"], {"limit": 2, "lease": 3, **options}, job)  # type: ignore[typeddict-item]
     leader.engine.start(call.task)
     for token in 1, 2:
         leader.advance()
         leader.grant(token)
     leader.advance()
-    return leader, holdfast.MultiLock(None, call)  # type: ignore[arg-type]
+    return leader, kind(None, call)
 
 
 def outage(leader: Leader) -> None:
@@ -48,8 +53,12 @@ def renew(lock: holdfast.MultiLock) -> None:
     (lambda lock: lock.held, False, True),
     (check, False, True),
     (renew, False, True),
-    (lambda lock: lock.lost, True, True),
-    (lambda lock: lock.expiring, True, True),
+    (lambda lock: lock.lost, False, False),
+    (lambda lock: lock.expiring, False, False),
+    (lambda lock: lock.lost.is_set(), False, True),
+    (lambda lock: lock.expiring.is_set(), False, True),
+    (lambda lock: bool(lock.lost), False, True),
+    (lambda lock: lock.lost.wait(0), False, True),
 ])
 def test_renewed_until_told(use: Callable[[holdfast.MultiLock], object], tells_before: bool, tells_after: bool,
                             after_loss: bool) -> None:
@@ -66,10 +75,37 @@ def test_renewed_until_told(use: Callable[[holdfast.MultiLock], object], tells_b
 
 @pytest.mark.parametrize(("options", "tokens"), [
     ({"on_lost": print}, set()),
-    ({"hooks": holdfast.Hooks(lost=print)}, set()),
+    ({"hooks": holdfast.Hooks(lost=print)}, {1, 2}),
     ({"hooks": holdfast.Hooks(done=print, jeopardy=print)}, {1, 2}),
 ])
-def test_only_callbacks_for_a_loss_tell(options: dict[str, Any], tokens: set[int]) -> None:
+def test_only_the_locks_own_callback_tells(options: dict[str, Any], tokens: set[int]) -> None:
     leader, _ = acquire(**options)
     outage(leader)
     assert renewed(leader) == tokens
+
+
+@pytest.mark.parametrize("signal", ["lost", "expiring"])
+@pytest.mark.parametrize(("timeout", "tells"), [(None, True), (60, True), (1, False)])
+def test_a_wait_tells_unless_it_has_timed_out(signal: str, timeout: float | None, tells: bool) -> None:
+    leader, lock = acquire()
+    leader.fail()
+    assert getattr(lock, signal).wait(timeout) == tells
+    leader.advance(60)
+    assert renewed(leader) == (set() if tells else {1, 2})
+
+
+@pytest.mark.parametrize("signal", ["lost", "expiring"])
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_an_asyncio_wait_tells_unless_it_was_cancelled(signal: str, cancelled: bool) -> None:
+    leader, lock = acquire(kind=aio.MultiLock)
+
+    async def main() -> None:
+        waiter = asyncio.create_task(getattr(lock, signal).wait())
+        await asyncio.sleep(0)
+        if cancelled:
+            waiter.cancel()
+        outage(leader)
+        await asyncio.wait([waiter])
+
+    asyncio.run(main())
+    assert renewed(leader) == ({1, 2} if cancelled else set())

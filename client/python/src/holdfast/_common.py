@@ -130,10 +130,10 @@ class Call(Acquire):
         self.enclosing = enclosing_grants(keys)
         self.group.job = job
         self.group.campaigning = campaigning
-        self.group.unaware = not (job or self.on_lost or network.hooks.lost)
+        self.group.unaware = not (job or self.on_lost)
 
     def mark_told(self) -> None:
-        """Record that the program knows of a loss, or has the means to learn of one (rule renew-until-told)."""
+        """Record that the program knows of a loss, or that it has to stop before one (rule renew-until-told)."""
         if not self.group.unaware:
             return
 
@@ -218,9 +218,14 @@ class BaseSignal:
     def __init__(self, call: Call, early: bool) -> None:
         self._call = call
         self._early = early  # it is `expiring`, as opposed to `lost`
-        call.mark_told()
 
     def is_set(self) -> bool:
+        is_set = self._has_happened()
+        if is_set:  # every wait ends with this poll, so one that the event has ended tells the program too
+            self._call.mark_told()
+        return is_set
+
+    def _has_happened(self) -> bool:
         if self._call.block_ended:  # or work that polls a signal would never stop, and would keep the key
             return True
         if self._early:
