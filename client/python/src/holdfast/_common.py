@@ -5,8 +5,8 @@ import os
 import ssl
 import sys
 import weakref
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Generator, Iterable, Mapping
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, NoReturn, Self, TypedDict, Unpack
 
@@ -140,6 +140,16 @@ class Call(Acquire):
         self.group.unaware = False
         if self.failure():  # the core handles a later loss by itself
             self.network.post(self.group.end_renewals_if_lost)
+
+    @contextmanager
+    def expire_if_refused(self) -> Generator[None]:
+        """Let the lock expire if its release is refused for its arguments, since nothing else may ever end it."""
+        try:
+            yield
+        except TypeError, ValueError:
+            if not self.group.job:  # a block releases its lock by itself
+                self.network.post(self.group.let_expire)
+            raise
 
     def observe(self, op: str) -> Observed:
         return Observed(self.network.hooks, op, self.keys)
@@ -298,7 +308,7 @@ class BaseLock:
     def _release(self, delay: Duration) -> Steps[None] | None:
         """Give the lock up. Return the steps of its release, or None if there is nothing to wait for."""
         call = self._call
-        hold_until = call.engine.now() + options.seconds("delay", delay)
+        hold_until = call.engine.now() + options.delay_seconds(delay)
         if call.engine.forked or call.given_up:
             return None
 
@@ -442,7 +452,7 @@ class Campaign:
 
 def release_token(engine: Engine, key: str, token: int | str, delay: Duration) -> Steps[None]:
     """Validate the arguments in the caller's thread, and return the steps for the core."""
-    hold_until = engine.now() + options.seconds("delay", delay)
+    hold_until = engine.now() + options.delay_seconds(delay)
     grant = Grant(engine, options.key(key), options.token(token), engine.generation)
 
     def steps() -> Steps[None]:

@@ -6,8 +6,8 @@ import time
 import weakref
 from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager, suppress
-from functools import partial
-from typing import Self, Unpack
+from functools import partial, wraps
+from typing import Any, Self, Unpack, cast
 
 from . import _common as common
 from . import _lazy as lazy
@@ -51,6 +51,16 @@ class Signal(common.BaseSignal):
         return self.is_set()
 
 
+def _expires_if_refused[F: Callable[..., None]](release: F) -> F:
+    """Guard a release from the outside, because Python refuses an unknown argument before the method runs."""
+    @wraps(release)
+    def guarded(self: _Lock, *args: Any, **kwargs: Any) -> None:
+        with self._call.expire_if_refused():
+            release(self, *args, **kwargs)
+
+    return cast(F, guarded)
+
+
 class _Lock(common.BaseLock):
     _call: Call
 
@@ -69,8 +79,12 @@ class _Lock(common.BaseLock):
         with self._call.observe("keep"):
             self._call.network.wait(Task(self._renewal(lease)))
 
+    @_expires_if_refused
     def release(self, *, delay: Duration = 0) -> None:
-        """Release the lock, and keep the key taken for the delay. Raise LockLost if it was lost before."""
+        """Release the lock, and keep the key taken for the delay. Raise LockLost if it was lost before.
+
+        A negative delay means now. Invalid arguments end the automatic renewal, unless a block will release the lock.
+        """
         try:
             with self._observe_release():
                 steps = self._release(delay)

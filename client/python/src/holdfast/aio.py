@@ -6,8 +6,8 @@ The core runs on the caller's event loop. A blocked loop renews nothing, and fin
 import asyncio
 import inspect
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
-from functools import partial
-from typing import Self, Unpack
+from functools import partial, wraps
+from typing import Any, Self, Unpack, cast
 
 from . import _aio_timer as real_time
 from . import _common as common
@@ -138,6 +138,16 @@ class Signal(common.BaseSignal):
         return self.is_set()
 
 
+def _expires_if_refused[F: Callable[..., Awaitable[None]]](release: F) -> F:
+    """Guard a release from the outside, because Python refuses an unknown argument before the method runs."""
+    @wraps(release)
+    async def guarded(self: _Lock, *args: Any, **kwargs: Any) -> None:
+        with self._call.expire_if_refused():
+            await release(self, *args, **kwargs)
+
+    return cast(F, guarded)
+
+
 class _Lock(ScopedLock):
     _call: Call
     _work: BlockWork  # set for the lock of a block
@@ -161,8 +171,12 @@ class _Lock(ScopedLock):
         with self._call.observe("keep"):
             await _wait(self._call.network, Task(self._renewal(lease)))
 
+    @_expires_if_refused
     async def release(self, *, delay: Duration = 0) -> None:
-        """Release the lock, and keep the key taken for the delay. Raise LockLost if it was lost before."""
+        """Release the lock, and keep the key taken for the delay. Raise LockLost if it was lost before.
+
+        A negative delay means now. Invalid arguments end the automatic renewal, unless a block will release the lock.
+        """
         self._call.network.require()
         with self._observe_release():
             steps = self._release(delay)

@@ -32,10 +32,17 @@ class Group:
         self.loss_signaled = False  # every lease has been marked as lost
 
     def end_renewals_if_lost(self) -> None:
-        """Follow the end of `unaware`: the program may now drop a lost lock without releasing it."""
+        """Follow the end of `unaware` or `renews`: the program may now drop a lost lock without releasing it."""
         for lease in self.leases:
             if lease.lost_reason:
                 lease.signal_loss(lease.lost_reason)
+
+    def let_expire(self) -> None:
+        """End the automatic renewals, so that the keys are free after a lease. The lock stays valid until then."""
+        self.handle = None  # dropping the lock no longer leaks it
+        for lease in self.leases:
+            lease.renews = False
+        self.end_renewals_if_lost()
 
     def warn_if_leaked(self) -> None:
         """Warn once if no code can release the lock. It stays held, because work may depend on it."""

@@ -88,8 +88,14 @@ def seconds(name: str, value: Duration, low: float = 0, high: float = DAY) -> fl
         value = value.total_seconds()
 
     if not low <= value <= high:  # in this form, it also rejects NaN
-        raise ValueError(f"{name} {value} is out of range, use {low:g} to {high:g} seconds")
+        allowed = f"at most {high:g}" if low == -math.inf else f"{low:g} to {high:g}"
+        raise ValueError(f"{name} {value} is out of range, use {allowed} seconds")
     return value
+
+
+def delay_seconds(delay: Duration) -> float:
+    """Return the delay of a release. A negative one has passed, as when it is computed from a time, and means now."""
+    return max(seconds("delay", delay, -math.inf), 0)
 
 
 def lease_seconds(lease: Duration) -> int:
