@@ -54,6 +54,9 @@ def execute(command: Message) -> None:
                 reply = {"held": locks[command["target"]].held}
             case "release":
                 locks[command["target"]].release(delay=command.get("delay_ms", 0) / 1000)
+            case "renew_token":
+                lease = command["lease_ms"] / 1000 if command.get("lease_ms") else None
+                client.renew(command["key"], command["token"], lease=lease)
             case "watch":
                 for holders in client.watch(command["key"], cancel=cancels[number]):
                     write_holders(command, holders)

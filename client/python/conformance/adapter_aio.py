@@ -57,6 +57,9 @@ async def execute(command: Message) -> None:
                 reply = {"held": locks[command["target"]].held}
             case "release":
                 await locks[command["target"]].release(delay=command.get("delay_ms", 0) / 1000)
+            case "renew_token":
+                lease = command["lease_ms"] / 1000 if command.get("lease_ms") else None
+                await client.renew(command["key"], command["token"], lease=lease)
             case "watch":
                 async for holders in client.watch(command["key"]):
                     write_holders(command, holders)

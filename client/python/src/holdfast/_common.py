@@ -15,6 +15,7 @@ from ._core import options
 from ._core.acquire import Acquire
 from ._core.engine import OUTAGE_WARNING_AFTER, OUTAGE_WARNING_EVERY, TRANSPORT_TIMEOUT, Engine
 from ._core.grant import Grant
+from ._core.holders import own_lease
 from ._core.lease import Lease, release_all
 from ._core.options import Duration
 from ._core.scheduler import Steps, log
@@ -464,6 +465,14 @@ def release_token(engine: Engine, key: str, token: int | str, delay: Duration) -
     return steps()
 
 
-def renew_token(engine: Engine, key: str, token: int | str, lease: Duration) -> Steps[float]:
+def renew_token(engine: Engine, key: str, token: int | str, lease: Duration | None) -> Steps[None]:
+    """Validate the arguments in the caller's thread, and return the steps for the core."""
     grant = Grant(engine, options.key(key), options.token(token), engine.generation)
-    return grant.keep(options.lease_seconds(lease), engine.now() + TRANSPORT_TIMEOUT)
+    named = None if lease is None else options.lease_seconds(lease)
+    until = engine.now() + TRANSPORT_TIMEOUT
+
+    def steps() -> Steps[None]:
+        length = named or (yield from own_lease(engine, grant.key, grant.token))
+        yield from grant.keep(length, until)
+
+    return steps()

@@ -292,8 +292,8 @@ class Client(common.BaseClient):
         with self._observe("release", key):
             network.wait(Task(common.release_token(network.engine, key, token, delay)))
 
-    def renew(self, key: str, token: int | str, *, lease: Duration = 15) -> None:
-        """Renew a grant by its token. The lease counts from before this call."""
+    def renew(self, key: str, token: int | str, *, lease: Duration | None = None) -> None:
+        """Renew a grant by its token, for its own lease unless one is given. The lease counts from before this call."""
         network = self._network()
         with self._observe("keep", key):
             network.wait(Task(common.renew_token(network.engine, key, token, lease)))

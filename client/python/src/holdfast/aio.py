@@ -398,8 +398,8 @@ class Client(common.BaseClient):
         with self._observe("release", key):
             await _wait(network, Task(common.release_token(network.engine, key, token, delay)))
 
-    async def renew(self, key: str, token: int | str, *, lease: Duration = 15) -> None:
-        """Renew a grant by its token. The lease counts from before this call."""
+    async def renew(self, key: str, token: int | str, *, lease: Duration | None = None) -> None:
+        """Renew a grant by its token, for its own lease unless one is given. The lease counts from before this call."""
         network = self._network()
         with self._observe("keep", key):
             await _wait(network, Task(common.renew_token(network.engine, key, token, lease)))

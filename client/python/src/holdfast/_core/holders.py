@@ -9,6 +9,7 @@ from logging import DEBUG, WARNING
 from ..errors import Busy, Unavailable, WrongCluster
 from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine
+from .options import DEFAULT_LEASE
 from .scheduler import Steps
 from .session import Session
 
@@ -47,6 +48,16 @@ def _page(engine: Engine, key: bytes, known: int, after: int) -> Steps[wire.Page
     if isinstance(outcome.reply, wire.Busy):
         raise Busy(outcome.reply.cause or "the server has too many watchers, try again later")
     raise Unavailable("the server cancelled the watch")
+
+
+def own_lease(engine: Engine, key: bytes, token: int) -> Steps[int]:
+    """Return the lease of a grant in seconds, or the default if the leader does not list it (rule own-lease).
+
+    A page may be stale, so a missing token does not prove that the grant has ended.
+    """
+    page = yield from _page(engine, key, known=0, after=token - 1)
+    lease_ms = page.lease_ms.get(token, 0)
+    return math.ceil(lease_ms / 1000) if lease_ms > 0 else DEFAULT_LEASE
 
 
 def list_holders(engine: Engine, key: bytes, known: int = 0) -> Steps[Holders]:

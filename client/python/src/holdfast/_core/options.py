@@ -14,6 +14,7 @@ Duration = float | timedelta
 DEFAULT_PORT = 7420
 DAY = 86400
 DEFAULT_WAIT = 30
+DEFAULT_LEASE = 15
 CONNECT_TIMEOUT = 1.0  # for each step: connecting, TLS, the hello, and the rest of the handshake
 _HOST = re.compile(r"(\w[\w-]{0,62}\.)*\w[\w-]{0,62}\.?", re.ASCII)
 # In an address, a secret may follow the start of a query, of a fragment or of such an option, or its own prefix.
@@ -40,7 +41,7 @@ class Spec:
 
     __slots__ = ("wait", "lease", "limit", "value", "at_least", "at_most", "grace", "renew", "retry")
 
-    def __init__(self, *, wait: Duration | EllipsisType = ..., lease: Duration = 15, limit: int = 1,
+    def __init__(self, *, wait: Duration | EllipsisType = ..., lease: Duration = DEFAULT_LEASE, limit: int = 1,
                  shared: bool = False, value: str = "", at_least: Duration = 0, at_most: Duration = 0,
                  grace: Duration | None = None, renew: bool = True, retry: bool = True) -> None:
         if not isinstance(limit, int) or not 1 <= limit <= 65535:

@@ -157,6 +157,7 @@ class Page(Reply):
     waiters: int
     next: int  # the token after which the next page starts, or 0
     holders: tuple[Holder, ...]
+    lease_ms: dict[int, int]  # of each holder, by its token. It is 0 from a leader of release 0.18
 
     def is_valid(self) -> bool:
         return self.holders_version != 0
@@ -388,7 +389,7 @@ class Decoder:
 
             fields = header.unpack_from(data, start + 1)
             if max_text:
-                fields += (_parse_text(kind, data[text_start:end]),)
+                fields += _parse_text(kind, data[text_start:end])
             reply = kind(*fields)
             if not reply.is_valid():
                 raise ProtocolError(f"invalid field in reply {kind.op}")
@@ -397,14 +398,15 @@ class Decoder:
         self._rest = data[start:]
 
 
-def _parse_text(kind: type[Reply], text: bytes) -> str | tuple[Holder, ...]:
+def _parse_text(kind: type[Reply], text: bytes) -> tuple[object, ...]:
+    """Return the fields that the text of a reply stands for."""
     try:
-        return _parse_page(text.decode()) if kind is Page else text.decode()
+        return _parse_page(text.decode()) if kind is Page else (text.decode(),)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise ProtocolError(f"invalid text in reply {kind.op}: {error}") from None
 
 
-def _parse_page(text: str) -> tuple[Holder, ...]:
+def _parse_page(text: str) -> tuple[tuple[Holder, ...], dict[int, int]]:
     page = json.loads(text)
     if not isinstance(page, list):
         raise ValueError("the page is not an array")
@@ -412,7 +414,8 @@ def _parse_page(text: str) -> tuple[Holder, ...]:
     holders = tuple(_parse_holder(entry) for entry in page)
     if not all(0 < holder.token < 1 << 64 for holder in holders):
         raise ValueError("a token is out of range")
-    return holders
+    lease_ms = {int(entry["token"]): int(entry.get("lease_ms", 0)) for entry in page}
+    return holders, lease_ms
 
 
 def _parse_holder(entry: dict[str, Any]) -> Holder:
