@@ -52,6 +52,64 @@ def test_a_reload_starts_no_second_job(tmp_path, cluster, client, key):
     project.assert_jobs(2)
 
 
+ORM_SITE = """
+import django.core.asgi, holdfast.aio, work
+from django.conf import settings
+from django.db import connection, models
+from django.http import HttpResponse
+from django.urls import path
+
+def sync_only(get_response):
+    return lambda request: get_response(request)
+
+settings.configure(ROOT_URLCONF=__name__, SECRET_KEY="test", ALLOWED_HOSTS=["*"], MIDDLEWARE={middleware},
+                   DATABASES=dict(default=dict(ENGINE="django.db.backends.sqlite3", NAME="db")))
+asgi = django.core.asgi.get_asgi_application()
+locks = holdfast.aio.Client.from_env()
+
+class Report(models.Model):
+    class Meta:
+        app_label = "reports"
+
+def create_table():
+    with connection.schema_editor() as editor:
+        editor.create_model(Report)
+
+models.signals.pre_save.connect(lambda **_: work.run(), weak=False)  # runs in the ORM's thread
+
+async def create(request, name):
+    try:
+        async with locks.lock(name, wait=0):
+            await Report.objects.acreate()
+    except holdfast.Timeout:
+        return HttpResponse(status=409)
+    except BaseException as error:
+        work.record(type(error).__name__)
+        raise
+    return HttpResponse("created")
+
+urlpatterns = [path("<name>", create)]
+"""
+
+
+@pytest.mark.parametrize("middleware", [[], ["web.sync_only"]], ids=["async", "behind-sync-middleware"])
+def test_a_cancelled_view_keeps_its_key_for_the_orms_thread(tmp_path, cluster, client, key, middleware):
+    project = Project(tmp_path, cluster)
+    project.write("web.py", ORM_SITE.format(middleware=middleware))
+    project.run("-c", "import web; web.create_table()")
+    with project.serving(ASGI) as server:
+        with project.blocked():
+            first = server.send(f"GET /{key}")
+            project.await_job()
+            first.close()
+            until(lambda: "CancelledError" in project.events())
+            assert client.holders(key)
+            assert server.fetch(f"GET /{key}") == "409"
+        await_release(client, key)
+        assert server.fetch(f"GET /{key}") == "created"
+    project.assert_jobs(2)
+
+
 def test_the_timeout_of_an_inner_lock_is_no_conflict(tmp_path, cluster, client, key):
     project = site(tmp_path, cluster, job="locks.acquire(name, wait=0)")
     program = f"""
