@@ -44,7 +44,7 @@ var superviseMutants = []mutant{
 		"./cmd/holdfast/internal/supervise", "TestDaemonIsNamedAndLeftAlone"},
 	// Work that reads from a member gets no signal, and runs on after the release.
 	{"member's reader is a daemon's helper", "cmd/holdfast/internal/supervise/helpers.go",
-		"!slices.Contains(outputs, input) && j.kernel", "!slices.Contains(outputs[:0], input) && j.kernel",
+		"!slices.Contains(outputs, pipe)", "!slices.Contains(outputs[:0], pipe)",
 		"./cmd/holdfast/internal/supervise", "TestRules/awaitsADaemon"},
 	// The same for work that reads holdfast's own input.
 	{"inherited pipe is a daemon's", "cmd/holdfast/internal/supervise/files.go",

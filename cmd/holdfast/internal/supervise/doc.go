@@ -32,8 +32,8 @@
 //   - isDetached: an orphan is a daemon if it has left the session, or ignores SIGHUP although the first process does not.
 //   - descendsFromDaemon: a daemon's descendant is a daemon.
 //   - helpers: so is an orphan that reads from a pipe or a socket of a daemon or its descendants.
-//   - awaitsADaemon: if a daemon's files cannot be listed, it is enough that the orphan sleeps in a read of a pipe that
-//     the job has created, and that no member has open for writing.
+//   - awaitsADaemon: if a daemon's files cannot be listed, a pipe counts as that daemon's if the job has created it, a
+//     member sleeps in a read of it, and no member has it open for writing.
 //   - isBound: a process stays a member if it was one at a stop, or the SIGKILL of the first process has orphaned it.
 //   - bindLateOrphans: so does a process that Ctrl-C orphans while the job is listed.
 //   - belongsToDaemon: Ctrl-C binds neither a daemon's descendant nor the watchdog of an inner lock.

@@ -65,18 +65,24 @@ func (*host) outputs(pid int) (ids []fileID, ok bool) {
 	return ids, err == nil
 }
 
-func (*host) awaitsJobsPipe(pid int) bool {
-	pipe, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/0", pid))
+func (*host) awaitedPipe(pid int) (fileID, bool) {
+	path := fmt.Sprintf("/proc/%d/fd/0", pid)
+	before, _, _ := identify(path)
+	pipe, _ := os.Readlink(path)
 	isInherited := slices.ContainsFunc(listIDs("/proc/self/fd"), func(fd int) bool {
 		own, _ := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd))
 		return own == pipe
 	})
 	if !strings.HasPrefix(pipe, "pipe:") || isInherited {
-		return false
+		return fileID{}, false
 	}
 
 	// The file has the number and the arguments of the call in which the process is blocked or suspended.
 	call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid))
 	p, _ := readProcess(pid)
-	return strings.HasPrefix(string(call), fmt.Sprintf("%d 0x0 ", unix.SYS_READ)) && !p.suspended
+	isReading := strings.HasPrefix(string(call), fmt.Sprintf("%d 0x0 ", unix.SYS_READ)) && !p.suspended
+
+	// A shell replaces its standard input for a redirected command, so the read may be of another file.
+	after, _, err := identify(path)
+	return after, isReading && err == nil && after == before
 }

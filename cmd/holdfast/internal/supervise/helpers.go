@@ -21,14 +21,13 @@ func (j *job) helpers(daemons, candidates, bound []process) (helpers, others []p
 	writers := slices.Clone(daemons)
 	for i := 0; i < len(writers) && len(writers)-len(daemons) < len(inputs); i++ { // writers grows meanwhile
 		outputs, isKnown := j.outputsOfTrees(writers[i])
-		var inferred map[int]bool
 		if !isKnown {
-			inferred = j.awaitsADaemon(slices.Concat(bound, candidates), inputs)
+			outputs = append(outputs, j.awaitsADaemon(slices.Concat(bound, candidates))...)
 		}
 
 		candidates = slices.DeleteFunc(candidates, func(p process) bool {
 			input, hasInput := inputs[p.pid]
-			isHelper := hasInput && (slices.Contains(outputs, input) || inferred[p.pid])
+			isHelper := hasInput && slices.Contains(outputs, input)
 			if isHelper {
 				writers = append(writers, p)
 			}
@@ -38,20 +37,22 @@ func (j *job) helpers(daemons, candidates, bound []process) (helpers, others []p
 	return writers[len(daemons):], candidates
 }
 
-// awaitsADaemon returns the PIDs of those members that must be reading from a daemon, whose files cannot be listed. A
+// awaitsADaemon returns the pipes that a daemon must have open for writing, although its files cannot be listed. A
 // process sleeps in a read of a pipe only while a writer exists, and if the job has created the pipe and no member
 // writes to it, only a daemon is left.
-func (j *job) awaitsADaemon(members []process, inputs map[int]fileID) map[int]bool {
+func (j *job) awaitsADaemon(members []process) (pipes []fileID) {
 	outputs, isKnown := j.outputsOfTrees(members...)
 	if !isKnown {
 		return nil
 	}
 
-	readers := make(map[int]bool)
-	for pid, input := range inputs {
-		readers[pid] = !slices.Contains(outputs, input) && j.kernel.awaitsJobsPipe(pid)
+	for _, p := range j.tree.all(members...) { // the subshell of a pipeline leaves the reading to its child
+		pipe, isAwaited := j.kernel.awaitedPipe(p.pid)
+		if isAwaited && !slices.Contains(outputs, pipe) {
+			pipes = append(pipes, pipe)
+		}
 	}
-	return readers
+	return pipes
 }
 
 // outputsOfTrees returns the files that the roots and their descendants have open for writing, and whether that is

@@ -38,9 +38,9 @@ type kernel interface {
 	// outputs returns the files that the process has open for writing. It returns false if the list may be incomplete,
 	// because the process is exiting or may not be inspected.
 	outputs(pid int) ([]fileID, bool)
-	// awaitsJobsPipe reports whether the process sleeps in a read of its standard input, and that is a pipe without a
-	// name which the job has not inherited.
-	awaitsJobsPipe(pid int) bool
+	// awaitedPipe returns the process's standard input if it sleeps in a read of that, and it is a pipe without a name
+	// which the job has not inherited.
+	awaitedPipe(pid int) (fileID, bool)
 
 	// reap reports each child that has exited or stopped, without blocking. It returns whether any child remains.
 	reap(report func(pid int, status unix.WaitStatus)) (hasChildren bool)

@@ -98,6 +98,43 @@ func withReader(daemon program, isHelper bool) program {
 	}
 }
 
+// withPipeline leaves a private daemon behind, and a subshell that waits for its reader, as ">(tee log | logger)" does.
+func withPipeline(isHelper bool) program {
+	return func(p *proc) {
+		if isHelper {
+			p.detach("daemon", private(writing(serves, pipe)))
+		} else {
+			p.detach("daemon", private(serves))
+			p.start("step", writing(lasts(time.Hour), pipe))
+		}
+
+		p.detach("sh", func(p *proc) {
+			p.isDaemon = isHelper
+			p.reads = pipe
+			p.wait(p.start("tee", func(p *proc) {
+				p.isReading = true
+				p.sleep(forever)
+			}))
+		})
+	}
+}
+
+// switchesInput leaves a private daemon behind, and a step whose input has ended. The step sometimes reads from its own
+// child instead, as "read line < <(COMMAND)" does.
+func switchesInput(p *proc) {
+	p.detach("daemon", private(serves))
+	p.start("step", func(p *proc) {
+		p.start("writer", writing(lasts(2*time.Second), otherPipe))
+		p.isReading = true
+		for range 1000 {
+			p.reads = pipe
+			p.sleep(time.Millisecond)
+			p.reads = otherPipe
+			p.sleep(time.Millisecond)
+		}
+	})
+}
+
 func readerWasStopped(s *simulation) bool {
 	return s.got("tee", unix.SIGTERM) && s.lasted() < s.plan.KillAfter
 }
@@ -157,6 +194,9 @@ var memberRules = map[string]scenario{
 	"awaitsADaemon/reader of a member":           {job: besidePrivateDaemon(lasts(time.Hour)), ending: sigterm, want: readerWasStopped},
 	"awaitsADaemon/reader of a private member":   {job: besidePrivateDaemon(private(lasts(time.Hour))), ending: sigterm, want: readerWasStopped},
 	"awaitsADaemon/reader after its input's end": {job: besidePrivateDaemon(lasts(time.Second))},
+	"awaitsADaemon/pipeline of loggers":          {job: withPipeline(true)},
+	"awaitsADaemon/pipeline behind a member":     {job: withPipeline(false), ending: sigterm, want: readerWasStopped},
+	"awaitsADaemon/step that switches its input": {job: switchesInput},
 
 	"isBound/step that becomes hidden": {ending: sigterm, job: func(p *proc) {
 		p.wait(p.start("step", inSession(func(p *proc) {

@@ -270,10 +270,11 @@ func TestReaderBesideADaemonOfAnotherUser(t *testing.T) {
 		isHelper bool
 	}
 	each(t, map[string]job{
-		"daemon's logger":   {daemon + " | " + reader + " &", true},
-		"holdfast's input":  {daemon + "; exec 3<&0; " + reader + " <&3 &", false},
-		"named pipe":        {daemon + "; mkfifo pipe; " + reader + " <>pipe &", false},
-		"work that is busy": {daemon + " | " + inShell(`echo $$; exec sleep 600`) + " &", false},
+		"daemon's logger":     {daemon + " | " + reader + " &", true},
+		"pipeline of loggers": {daemon + " | (" + reader + " | cat) &", true},
+		"holdfast's input":    {daemon + "; exec 3<&0; " + reader + " <&3 &", false},
+		"named pipe":          {daemon + "; mkfifo pipe; " + reader + " <>pipe &", false},
+		"work that is busy":   {daemon + " | " + inShell(`echo $$; exec sleep 600`) + " &", false},
 	}, func(t *testing.T, j job) {
 		tr := start(t, setup{}, j.script, within("setpriv", "--bounding-set", "-sys_ptrace"))
 		pid := tr.pid()
@@ -282,7 +283,9 @@ func TestReaderBesideADaemonOfAnotherUser(t *testing.T) {
 			return
 		}
 		tr.expectResult(Result{})
-		tr.expectLog(fmt.Sprintf("cat[%d]", pid))
+		if err := unix.Kill(pid, 0); err != nil {
+			t.Errorf("the logger is gone: %v", err)
+		}
 	})
 }
 

@@ -179,13 +179,13 @@ func (k *simKernel) outputs(pid int) ([]fileID, bool) {
 	return p.writes, true
 }
 
-func (k *simKernel) awaitsJobsPipe(pid int) bool {
+func (k *simKernel) awaitedPipe(pid int) (fileID, bool) {
 	k.interleave()
 	p := k.find(pid)
 	if p == nil || p.exited || !p.isReading {
-		return false
+		return fileID{}, false
 	}
-	return slices.ContainsFunc(k.procs, func(writer *proc) bool { return !writer.exited && slices.Contains(writer.writes, p.reads) })
+	return p.reads, slices.ContainsFunc(k.procs, func(writer *proc) bool { return !writer.exited && slices.Contains(writer.writes, p.reads) })
 }
 
 func (k *simKernel) reap(report func(int, unix.WaitStatus)) bool {
