@@ -84,6 +84,7 @@
 // # Job control
 //
 // While the command has the terminal, the supervisor passes each Ctrl-C on to its own group, which includes its caller.
+// When the job is over, the watchdog gives the terminal back to that group, so that no Ctrl-C is lost in between.
 //
 // Ctrl-Z stops the command first and then the supervisor, so the command never keeps running while
 // renewals are stopped. After "fg" the supervisor checks the lease before it continues the command.

@@ -143,6 +143,20 @@ func TestCtrlCReachesTheCallerAtOnce(t *testing.T) {
 	s.expect("code 3")
 }
 
+// The job is over, and the supervisor has not learned of that yet.
+func TestCtrlCAfterTheJobReachesTheCaller(t *testing.T) {
+	t.Parallel()
+	s := startSession(t, setup{}, "reporter terminal", `echo watchdog $PPID; read line`)
+	watchdog, _ := readProcess(pidIn(t, s.await("watchdog ")))
+	must(unix.Kill(watchdog.parent, unix.SIGSTOP))
+	defer unix.Kill(watchdog.parent, unix.SIGCONT)
+
+	s.press("\n")
+	awaitExit(t, watchdog.pid)
+	s.press(ctrlC)
+	s.await("caller SIGINT")
+}
+
 // The script's background step ignores Ctrl-C.
 func TestStepEndsBeforeTheRunAfterCtrlC(t *testing.T) {
 	t.Parallel()

@@ -167,8 +167,35 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 			_, daemons := w.classify()
 			w.Shelters = len(daemons) > 0 && isNested()
 		}
+		if w.Over && w.onTerminal {
+			w.returnTerminal()
+		}
 		w.report()
 		timer.Reset(w.nextStep())
+	}
+}
+
+// returnTerminal gives the foreground back to the supervisor's group, and then counts a Ctrl-C that has come since the
+// last step. If only the supervisor took the foreground back, nobody would learn of a Ctrl-C until then, and the calling
+// script would go on.
+func (w *watchdog) returnTerminal() {
+	file, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		return
+	}
+	tty := &terminal{file: file}
+	defer tty.close()
+	if tty.foreground() != unix.Getpgrp() {
+		return
+	}
+	_ = unix.IoctlSetPointerInt(int(file.Fd()), unix.TIOCSPGRP, w.kernel.groupOf(os.Getppid()))
+
+	flushSignals()
+	for len(w.signals) > 0 {
+		sig := <-w.signals
+		if sig == unix.SIGINT && !w.isRepeat(unix.SIGINT, w.now) {
+			w.CtrlCs++
+		}
 	}
 }
 
