@@ -34,6 +34,10 @@ var superviseMutants = []mutant{
 	{"worker with the job's output is a daemon", "cmd/holdfast/internal/supervise/members.go",
 		"slices.Contains(j.plan.Outputs, id)", "false",
 		"./cmd/holdfast/internal/supervise", "TestRules/isWorker"},
+	// The same, if the worker also logs elsewhere.
+	{"worker in its own session is a daemon", "cmd/holdfast/internal/supervise/members.go",
+		"if p.session == p.pid {", "if false {",
+		"./cmd/holdfast/internal/supervise", "TestRules/isWorker"},
 	// A server that forks slowly is killed although it was started with "setsid -f".
 	{"daemon's fork is a worker", "cmd/holdfast/internal/supervise/members.go",
 		"case j.descendsFromDaemon(p):", "case false:",

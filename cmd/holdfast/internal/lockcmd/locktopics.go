@@ -102,9 +102,8 @@ Daemons:
     Nor does it if the command itself ignores SIGHUP.
   - A program's own fork counts as its worker if the program stays for over half
     a second. It is then terminated after a failure, even if it has detached
-    itself, if the exit code is 129 to 254 or the fork still has holdfast's
-    stdout or stderr open. Start such a slow server with "setsid -f", and let a
-    script pass on the exit code of a server that runs in the foreground.
+    itself, if the exit code is 129 to 254, the fork leads a session, or it has
+    holdfast's stdout or stderr open. Start such a slow server with "setsid -f".
 
 A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT to holdfast. Before the command
 has started, it prevents the start. --kill-mode selects the processes that get
@@ -136,6 +135,8 @@ Signals:
   - In a systemd unit, set KillMode=mixed. Otherwise systemd also signals the
     command, and some programs abort on a second SIGTERM. Also set
     SuccessExitStatus=143, or "systemctl stop" leaves the unit failed.
+  - dumb-init and "tini -g" signal a script's step themselves, which then gets a
+    second SIGTERM from holdfast. Put them before "holdfast lock".
   - To ignore a signal, do so inside the command:
     -- sh -c 'trap "" TERM; exec ./migrate'
   - "kill -- -$$" fails in a script, because the script does not lead its

@@ -76,6 +76,7 @@ func TestPrograms(t *testing.T) {
 		{name: "PostgreSQL", script: postgresScript, parts: 1, only: forServers, prepare: preparePostgres, isBusy: hasBackend},
 		{name: "PostgreSQL in a script", script: `sh server.sh; exit`, parts: 1, only: forServers, prepare: preparePostgres, isBusy: hasBackend},
 		{name: "PostgreSQL behind exit 1", script: `sh server.sh || exit 1`, parts: 1, only: []ending{masterKilled}, prepare: preparePostgres, isBusy: hasBackend},
+		{name: "PostgreSQL that logs elsewhere", script: `sh server.sh >server.log 2>&1 || exit 1`, parts: 1, only: []ending{masterKilled}, prepare: preparePostgres, isBusy: hasBackend},
 		{name: "server behind tini", script: `exec tini -s -- server`, parts: 1, only: forServers},
 		{name: "supervisord", script: `exec supervisord -c supervisord.conf`, parts: 1, only: []ending{sigterm, sigtermOnce}, slowness: time.Second, prepare: prepareSupervisord},
 		{name: "sshfs", script: sshfsScript, parts: 2, only: []ending{success, failure, sigterm}, prepare: prepareSSHFS},

@@ -38,8 +38,8 @@
 //   - bindLateOrphans: so does a process that Ctrl-C orphans while the job is listed.
 //   - belongsToDaemon: Ctrl-C binds neither a daemon's descendant nor the watchdog of an inner lock.
 //   - isWorker: after a failure, a fork that had stayed with its parent for workerAge is a member, as the backends of
-//     PostgreSQL must be. That takes an exit code of 129 to 254, or that the fork still has the job's output open.
-//     A fork that is adopted after a stop is no worker.
+//     PostgreSQL must be. That takes an exit code of 129 to 254, or that the fork leads a session, or still has the
+//     job's output open. A fork that is adopted after a stop is no worker.
 //
 // # Stops
 //

@@ -27,6 +27,20 @@ func master(fork program, code int) program {
 	}
 }
 
+// forksTwice is a script that starts a server, whose parent stays until it is ready, and then exits with the code.
+func forksTwice(code int) program {
+	return func(p *proc) {
+		p.wait(p.start("server", inSession(master(writing(underNohup), 0))))
+		p.exit(code)
+	}
+}
+
+// ignoresHUP is a worker that looks like a daemon.
+func ignoresHUP(p *proc) {
+	p.ignore(unix.SIGHUP)
+	p.sleep(forever)
+}
+
 // stepInSession is a script whose background step has left the session. It dies at Ctrl-C, and the step does not.
 func stepInSession(p *proc) { p.wait(p.start("step", inSession(lasts(5*time.Second)))) }
 
@@ -234,12 +248,13 @@ var memberRules = map[string]scenario{
 		p.sleep(forever)
 	}},
 
-	"isWorker/failure":                      {job: master(inSession(lasts(forever)), 137)},
-	"isWorker/signal, without the output":   {job: master(writing(inSession(lasts(forever))), 137)},
-	"isWorker/exit 1, with the output":      {job: master(inSession(lasts(forever)), 1)},
-	"isWorker/exit 1, without the output":   {job: master(writing(serves), 1)},
-	"isWorker/exit 255, without the output": {job: master(writing(serves), 255)},
-	"isWorker/exit 1, files unknown":        {job: master(private(inSession(lasts(forever))), 1)},
+	"isWorker/failure":                           {job: master(inSession(lasts(forever)), 137)},
+	"isWorker/signal, without the output":        {job: master(writing(ignoresHUP), 137)},
+	"isWorker/exit 1, with the output":           {job: master(ignoresHUP, 1)},
+	"isWorker/exit 1, in its own session":        {job: master(writing(inSession(lasts(forever))), 1)},
+	"isWorker/exit 1, files unknown":             {job: master(private(ignoresHUP), 1)},
+	"isWorker/exit 1, server that forks twice":   {job: forksTwice(1)},
+	"isWorker/exit 255, server that forks twice": {job: forksTwice(255)},
 	"isWorker/slow server after a stop": {ending: sigterm, job: func(p *proc) {
 		drains(p)
 		master(serves, 143)(p)

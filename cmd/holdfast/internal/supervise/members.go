@@ -239,7 +239,12 @@ func (j *job) isWorker(p process) bool {
 		return true
 	}
 
-	// A server that is slow to detach itself gives up the job's output, and a worker keeps it.
+	// Each backend of PostgreSQL leads a session. A server that detaches itself by two forks, as mongod does, leads none.
+	if p.session == p.pid {
+		return true
+	}
+
+	// Such a server also gives up the job's output, and a worker keeps it.
 	outputs, isKnown := j.kernel.outputs(p.pid)
 	return !isKnown || slices.ContainsFunc(outputs, func(id fileID) bool { return slices.Contains(j.plan.Outputs, id) })
 }
