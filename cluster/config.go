@@ -58,6 +58,8 @@ type Config struct {
 
 	// JoinOnly keeps the node from taking part in a bootstrap. With an empty DataDir it waits to join an existing cluster.
 	JoinOnly bool
+	// AwaitInit does the same, except while a call of Node.Init is open on this node or a peer.
+	AwaitInit bool
 
 	HeartbeatTimeout   time.Duration // time without leader contact before a follower campaigns; 20 ms..1 min
 	ElectionTimeout    time.Duration // >= HeartbeatTimeout; 0 = the same

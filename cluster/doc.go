@@ -115,8 +115,9 @@
 // would let it bootstrap a second cluster. Members call a missing member at least once per heartbeat
 // timeout, so a fresh node listens first (see bootstrapDelay) and takes part in no bootstrap once it has
 // been called. This does not help if all other members are down; only a list with at least two nodes does.
-// Once all nodes are empty, only Config.JoinOnly keeps the cluster from forming again, or a data directory inside
-// a node's own, where a recovery puts it. One such node blocks the bootstrap for all.
+// Once all nodes are empty, only Config.AwaitInit or Config.JoinOnly keeps the cluster from forming again, or a data
+// directory inside a node's own, where a recovery puts it. One such node blocks the bootstrap for all. The permission of
+// [Node.Init] is stored nowhere: a node reports its open calls in each probe, and the others use only their latest round.
 //
 // In a newly bootstrapped or single-node cluster the first election starts without waiting for a timeout.
 //

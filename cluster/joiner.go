@@ -37,6 +37,9 @@ type joiner struct {
 
 	waiting atomic.Pointer[string] // what the node is waiting for; nil if nothing
 	removed atomic.Bool            // the leader reports that an operator removed this node
+
+	openInits   atomic.Int32 // calls of Node.Init on this node
+	peerHasInit atomic.Bool  // a peer had one in the latest round of probes
 }
 
 // maintainMembership runs until ctx ends. Until the node is a voter, it bootstraps the cluster with its
@@ -134,12 +137,13 @@ func (j *joiner) bootstrapOrJoin(ctx context.Context, isMember bool) string {
 
 	// A fresh node joins if any peer has state, and otherwise waits for the bootstrap. See "Bootstrap" in doc.go.
 	if !isMember && j.isFresh() {
+		j.peerHasInit.Store(slices.ContainsFunc(probes, func(p probeResult) bool { return p.Err == nil && p.Resp.Init }))
 		allFresh, missing := j.canBootstrap(probes)
 		bootstrapper := n.cfg.initialMembers()[0]
 		blocker := j.bootstrapBlocker()
 		clusterExists := anyPeerHasState(probes)
 
-		if j.whyJoinOnly() != "" && !clusterExists {
+		if (j.whyJoinOnly() != "" || j.awaitsInit()) && !clusterExists {
 			return blocker
 		}
 		if allFresh && bootstrapper == n.cfg.NodeID {
@@ -180,11 +184,20 @@ func (j *joiner) bootstrapBlocker() string {
 	if why := j.whyJoinOnly(); why != "" {
 		return why
 	}
+	if j.awaitsInit() {
+		return `an operator: nodes that have had data need their volumes, and no init, so mount them and restart; ` +
+			`if the data is lost, see "Lost quorum" in the manual; only for a new cluster, run "holdfast init" once`
+	}
 
 	if delay := j.bootstrapDelay(); time.Since(n.started) < delay {
 		return fmt.Sprintf("calls from an existing cluster, until %v after startup", delay)
 	}
 	return ""
+}
+
+// awaitsInit reports whether this node needs an operator's permission for a bootstrap, and lacks it.
+func (j *joiner) awaitsInit() bool {
+	return j.n.cfg.AwaitInit && j.openInits.Load() == 0 && !j.peerHasInit.Load()
 }
 
 // whyJoinOnly returns why this node may join a cluster but not form one, whatever its peers say, or "".
@@ -201,7 +214,7 @@ func (j *joiner) whyJoinOnly() string {
 	if n.cfg.JoinOnly {
 		return fmt.Sprintf(`an existing cluster, because --join-only keeps %s from forming a new one: `+
 			`if the nodes should have data, mount it and restart them; if it is lost, see "Lost quorum" in the manual; `+
-			`for the first start of a cluster, set --join-only to false`, n.cfg.NodeID)
+			`for the first start of a cluster, remove --join-only, restart, and run "holdfast init"`, n.cfg.NodeID)
 	}
 	return ""
 }

@@ -40,6 +40,7 @@ func (h peerHandler) Probe() transport.ProbeResponse {
 	resp.Fresh = n.joiner.isFresh()
 	if resp.Fresh {
 		resp.Claimed = n.joiner.bootstrapBlocker()
+		resp.Init = n.joiner.openInits.Load() > 0
 	}
 
 	// Read Crashed before LastIndex. Once the leader has crashed the log no longer grows, so peers that compare logs to

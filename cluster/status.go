@@ -38,7 +38,8 @@ type Status struct {
 	LongestLease                         time.Duration // longest lease or delayed release granted so far; 255 s at least
 	LastContact                          time.Duration // since the leader was heard; 0 on the leader, -1 never
 	Members                              []Member
-	Waiting                              string // what bootstrap or join is waiting for; empty if nothing
+	ListedPeers                          []string // the peer addresses in Config.Peers
+	Waiting                              string   // what bootstrap or join is waiting for; empty if nothing
 
 	// Replaying is set until the node has caught up with a leader for the first time since it started. Its lock table
 	// is incomplete meanwhile, and LongestLease is the longest that any cluster allows.
@@ -71,6 +72,9 @@ func (n *Node) Status() Status {
 		LastContact: neverContacted, HTTPAddr: n.cfg.AdvertiseHTTPAddr,
 		Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(), Origin: n.origin.Get(),
 		LastOutage: outage.Length, LastOutageEnd: outage.End,
+	}
+	for _, p := range n.cfg.Peers {
+		s.ListedPeers = append(s.ListedPeers, p.Addr)
 	}
 	if replaying {
 		s.Replaying = true

@@ -44,6 +44,7 @@ func (h *handler) changes() map[string]changeFunc {
 		"/v1/members/replace": h.replace,
 		"/v1/members/promote": member("promoted member %s to voter", func(ctx context.Context, c adminapi.Change) error { return n.PromoteMember(ctx, c.Node) }),
 		"/v1/members/remove":  member("removed member %s", func(ctx context.Context, c adminapi.Change) error { return n.RemoveMember(ctx, c.Node) }),
+		initPath:              h.initCluster,
 		transferPath:          h.transfer,
 		pausePath:             h.pause,
 		breakPath:             h.breakLock,

@@ -51,6 +51,7 @@ func TestChangesReachTheNode(t *testing.T) {
 		{"/v1/members/promote", `{"node":"n4"}`, "promote n4", "promoted member n4 to voter"},
 		{"/v1/members/remove", `{"node":"n4"}`, "remove n4", "removed member n4"},
 		{"/v1/leader/transfer", `{}`, "transfer ", "transferred leadership to n1"},
+		{"/v1/init", `{}`, "init ", "the cluster has formed, and its leader is n1"},
 		{"/v1/locks/break", `{"key":"k","token":"7"}`, "k 7", "broke lock k held by web at 10.1.1.1:4000, token 7"},
 	} {
 		s.node.asked, s.clients.broken = nil, nil
@@ -64,7 +65,7 @@ func TestChangesReachTheNode(t *testing.T) {
 		}
 	}
 	_, events := s.srv.h.eventLog.read(nil)
-	if len(events) != 6 || !strings.Contains(events[0].Text, "by ann@desk from "+here) || events[0].Token != "7" {
+	if len(events) != 7 || !strings.Contains(events[0].Text, "by ann@desk from "+here) || events[0].Token != "7" {
 		t.Errorf("events: %+v", events)
 	}
 }

@@ -62,6 +62,7 @@ func (n *fakeNode) PromoteMember(_ context.Context, node string) error {
 func (n *fakeNode) RemoveMember(_ context.Context, node string) error {
 	return n.change("remove", node)
 }
+func (n *fakeNode) Init(context.Context) (string, error) { return "n1", n.change("init", "") }
 func (n *fakeNode) HandOver(_ context.Context, node string) error {
 	return n.change("transfer", node)
 }

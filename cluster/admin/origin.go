@@ -74,9 +74,18 @@ func (h *handler) countsAsLocal(r *http.Request) bool {
 		return false
 	}
 
+	status := h.cfg.Node.Status()
+	var addrs []string
+	for _, m := range status.Members {
+		addrs = append(addrs, m.PeerAddr)
+	}
+	if len(addrs) == 0 { // an empty node knows no members yet
+		addrs = status.ListedPeers
+	}
+
 	var hosts []string
-	for _, m := range h.cfg.Node.Status().Members {
-		host, _, _ := net.SplitHostPort(m.PeerAddr)
+	for _, addr := range addrs {
+		host, _, _ := net.SplitHostPort(addr)
 		hosts = append(hosts, host)
 	}
 	return h.cfg.Issuers.IsMember(r.TLS, hosts)
@@ -114,8 +123,9 @@ func withTLS(r *http.Request) *http.Request {
 	return &secured
 }
 
-// isLocal reports whether a request comes from this machine: over loopback, or with the same IP address
-// at both ends, as when a command runs on a node whose --admin-addr is not loopback.
+// isLocal reports whether a request comes from this machine: with loopback addresses or the same IP address
+// at both ends, as when a command runs on a node whose --admin-addr is not loopback. A loopback source is not enough,
+// because Istio's sidecar forwards the whole mesh from 127.0.0.6 to the pod's address.
 func isLocal(r *http.Request) bool {
 	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"} {
 		// An empty header counts too: a caller can send one ahead of the line that the proxy adds.
@@ -131,6 +141,8 @@ func isLocal(r *http.Request) bool {
 	}
 
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	sameAddress := local != nil && local.IP.Equal(ip)
-	return ip.IsLoopback() || sameAddress
+	if local != nil && !local.IP.IsLoopback() {
+		return local.IP.Equal(ip)
+	}
+	return ip.IsLoopback()
 }

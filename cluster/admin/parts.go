@@ -30,6 +30,8 @@ type Node interface {
 	History() *history.Recorder // nil if the node keeps none
 	FsyncLatency() cluster.FsyncLatency
 
+	Init(ctx context.Context) (leader string, err error) // see cluster.Node.Init
+
 	// The following methods fail with cluster.ErrNotLeader or cluster.ErrRefused. They are idempotent,
 	// so a call that fails with any other error can be retried.
 	AddMember(ctx context.Context, node, addr string) error

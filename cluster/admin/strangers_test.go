@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"crypto/tls"
 	"encoding/json"
 	"io"
@@ -175,6 +176,34 @@ func (l remoteListener) Accept() (net.Conn, error) {
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 9), Port: 999} }
 
+func TestBothEndsDecideWhoIsLocal(t *testing.T) {
+	for name, c := range map[string]struct {
+		from, to string
+		isLocal  bool
+	}{
+		"loopback":               {"127.0.0.1", "127.0.0.1", true},
+		"Debian's own host name": {"127.0.0.1", "127.0.1.1", true},
+		"IPv6 loopback":          {"::1", "::1", true},
+		"own address":            {"10.0.0.1", "10.0.0.1", true},
+		"sidecar":                {"127.0.0.6", "10.0.0.1", false},
+		"sidecar, mapped":        {"::ffff:127.0.0.6", "::ffff:10.0.0.1", false},
+		"sidecar with IPv6":      {"::6", "fd00::1", false},
+		"another machine":        {"10.0.0.2", "10.0.0.1", false},
+	} {
+		s := newSite(t)
+		for path, isOpen := range map[string]bool{"/v1/locks": c.isLocal, "/v1/snapshot": c.isLocal, "/v1/status": true, "/livez": true} {
+			ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.to), Port: 7422})
+			r := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost"+path, nil)
+			r.RemoteAddr = net.JoinHostPort(c.from, "999")
+			w := httptest.NewRecorder()
+			s.srv.Handler.ServeHTTP(w, r)
+			if (w.Code == http.StatusOK) != isOpen {
+				t.Errorf("%s: %s returns %d", name, path, w.Code)
+			}
+		}
+	}
+}
+
 func TestCertificatesOnAPortWithoutCA(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	ours, theirs := certtest.New(t, log), certtest.New(t, log)
@@ -217,8 +246,13 @@ func TestCertificatesOnAPortWithoutCA(t *testing.T) {
 		"revoked client":       {client("fired"), none, none},
 		"client named as node": {client("10.0.0.2"), none, none},
 	}
-	for _, setup := range []struct{ ownTLS, rules bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+	for _, setup := range []struct{ ownTLS, rules, empty bool }{{}, {rules: true}, {ownTLS: true}, {ownTLS: true, rules: true}, {empty: true}} {
 		s := newSite(t)
+		s.node.status.ListedPeers = []string{"10.0.0.2:7421", "10.0.0.9:7421"} // a node that has left is still listed
+		if setup.empty {
+			s.node.status.Members = nil
+			s.node.status.ListedPeers = s.node.status.ListedPeers[:1]
+		}
 		cfg := &s.srv.h.cfg
 		cfg.Issuers = secure.Issuers{Peer: port("peer", own), Client: port("client", own)}
 		if setup.ownTLS {

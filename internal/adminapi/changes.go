@@ -17,6 +17,9 @@ type Change struct {
 	PauseMS *int64 `json:"pause_ms,omitempty"`
 }
 
+// AlreadyFormed is Changed.Done for an init that has found a cluster.
+const AlreadyFormed = "the cluster has formed already; nothing was changed"
+
 // Changed is the response to a change that was applied or was already in effect.
 type Changed struct {
 	Done    string   `json:"done"` // what was done, for display

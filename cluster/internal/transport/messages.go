@@ -48,6 +48,7 @@ type ProbeResponse struct {
 	Run        uint64       `json:"run,omitempty"`     // random ID of the process
 	Fresh      bool         `json:"fresh"`             // it has no Raft state and no cluster ID
 	Claimed    string       `json:"claimed,omitempty"` // what it waits for before it takes part in a bootstrap
+	Init       bool         `json:"init,omitempty"`    // an operator's init is open on it
 	Founders   []string     `json:"founders"`          // node IDs of the initial members by its peer list, sorted
 	LeaderID   string       `json:"leader,omitempty"`  // Raft server ID; empty = unknown
 	LeaderAddr string       `json:"leader_addr,omitempty"`

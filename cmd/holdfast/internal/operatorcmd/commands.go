@@ -20,6 +20,7 @@ func Commands(env *cli.Env) []*cobra.Command {
 		newHistory(env),
 		newClients(env),
 		newContention(env),
+		newInit(env),
 		newMember(env),
 		newLeader(env),
 		newBreak(env),

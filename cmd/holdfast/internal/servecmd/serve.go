@@ -31,9 +31,9 @@ func newServe(env *cli.Env) *cobra.Command {
 		Long: `Run one node of a cluster until SIGINT or SIGTERM.
 
 Give every node the same --peers. A client, HTTP or peer port beyond loopback
-needs authentication, which "holdfast setup" configures, or --insecure. See
-"holdfast help configuration" for environment variables and the configuration
-file.`,
+needs authentication, which "holdfast setup" configures, or --insecure. Such
+nodes form their cluster when you run "holdfast init" once. See "holdfast help
+configuration" for environment variables and the configuration file.`,
 		Example: `  holdfast serve --config /etc/holdfast/holdfast.yaml
   holdfast serve --insecure --node-id n1 --data-dir /var/lib/holdfast \
     --client-addr 10.0.0.1:7420 --peer-addr 10.0.0.1:7421 \
@@ -98,6 +98,7 @@ file.`,
 		if cfg.security.profiles {
 			runtime.MemProfileRate = 512 << 10 // Go's default
 		}
+		cfg.node.AwaitInit = cfg.needsInit(cmd.Context(), net.DefaultResolver.LookupIP)
 		cfg.node.Version = env.Version
 		cfg.node.Logger = plain // the node adds its own ID to log lines
 		cfg.frontend.Logger = logger

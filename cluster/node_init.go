@@ -1,0 +1,37 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-lock/holdfast/internal/sleep"
+)
+
+// Init permits the bootstrap that Config.AwaitInit holds back, for as long as the call lasts. It returns the leader's ID
+// once there is one, or "" if a cluster had formed before. If ctx ends first, the error says what is missing.
+func (n *Node) Init(ctx context.Context) (leader string, err error) {
+	if n.replica.Raft() == nil {
+		return "", errors.New("the node is not running")
+	}
+	if !n.joiner.isFresh() || anyPeerHasState(n.discovery.probeAll(ctx)) {
+		return "", nil
+	}
+	if why := n.joiner.whyJoinOnly(); why != "" {
+		return "", fmt.Errorf("%w: the node waits for %s", ErrRefused, why)
+	}
+
+	n.joiner.openInits.Add(1)
+	defer n.joiner.openInits.Add(-1)
+	for {
+		// The cluster ID is committed with the first leader's first entries, so that leader has a quorum.
+		s := n.Status()
+		if s.LeaderID != "" && s.ClusterID != "" {
+			return s.LeaderID, nil
+		}
+		if !sleep.For(ctx, joinPollInterval/4) {
+			return "", fmt.Errorf("no cluster has formed: %s is waiting for %s", n.cfg.NodeID, cmp.Or(s.Waiting, "a leader"))
+		}
+	}
+}

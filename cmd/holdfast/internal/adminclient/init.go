@@ -1,0 +1,70 @@
+package adminclient
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
+)
+
+// Init lets empty nodes form a cluster, and waits for its leader. It retries while a node is missing, until the timeout.
+func (c *Client) Init(ctx context.Context) (adminapi.Changed, error) {
+	end := time.Now().Add(c.Timeout)
+	for {
+		done, err := c.initOnce(ctx)
+		if !errors.Is(err, ErrUnavailable) || time.Now().After(end) || !sleep.For(ctx, RetryInterval) {
+			return done, err
+		}
+	}
+}
+
+// initOnce asks the first node that accepts changes from here, which by default is only that of this machine.
+func (c *Client) initOnce(ctx context.Context) (done adminapi.Changed, err error) {
+	nodes, err := c.UsableNodes(ctx)
+	if err != nil {
+		return done, err
+	}
+	for _, node := range nodes {
+		if node.ClusterID != "" { // a script that always runs init must also pass on nodes of 0.18, which lack the route
+			return adminapi.Changed{Done: adminapi.AlreadyFormed, Cluster: node.Cluster, ClusterID: node.ClusterID}, nil
+		}
+	}
+
+	for _, node := range nodes {
+		done, err = c.initAt(ctx, node.Endpoint)
+		if !errors.Is(err, ErrForbidden) {
+			break
+		}
+	}
+	return done, err
+}
+
+func (c *Client) initAt(ctx context.Context, addr string) (done adminapi.Changed, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // longer than the node's own timeout
+	defer cancel()
+	header := c.header()
+	header.Set("Content-Type", "application/json")
+	header.Set("Holdfast-Operator", escape.Text(c.Operator))
+
+	code, body, err := c.roundTrip(ctx, http.MethodPost, addr, "/v1/init", strings.NewReader("{}"), header)
+	if err == nil {
+		err = refusalOf(code, body)
+	}
+	switch {
+	case err != nil:
+		return done, nodeError(addr, err)
+	case code == http.StatusOK:
+		return done, json.Unmarshal(body, &done)
+	case code == http.StatusNotFound:
+		return done, nodeError(addr, errors.New("the node does not know init: one of release 0.18 forms its cluster by itself"))
+	case code == http.StatusServiceUnavailable:
+		return done, Errorf(ErrUnavailable, "%s", errorText(body))
+	}
+	return done, Errorf(ErrRefused, "%s", errorText(body))
+}

@@ -1,0 +1,164 @@
+package operatorcmd
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+const (
+	formed        = "has formed, and its leader is n"
+	formedAlready = "formed already; nothing was changed"
+)
+
+// beforeInit runs a test on empty nodes that have not been started, and that wait for an init.
+func beforeInit(t *testing.T, nodes int, test func(all operator, c *virtual.Cluster)) {
+	t.Parallel()
+	config := virtual.Config{Nodes: nodes, Stopped: true, Tune: func(cfg *node.Config) { cfg.Cluster.AwaitInit = true }}
+	virtual.Run(t, config, func(t *testing.T, c *virtual.Cluster) {
+		all := operator{t: t, c: c}
+		for _, n := range c.Nodes {
+			all.admins = append(all.admins, n.Admin)
+		}
+		test(all, c)
+	})
+}
+
+func start(nodes ...*virtual.Node) {
+	for _, n := range nodes {
+		n.Start()
+	}
+}
+
+func startEmpty(nodes ...*virtual.Node) {
+	for _, n := range nodes {
+		n.Kill()
+		n.WipeDisk()
+	}
+	start(nodes...)
+}
+
+// wantNoCluster lets a long time pass, and checks that the nodes still wait for an init, and say so.
+func (o operator) wantNoCluster() {
+	o.t.Helper()
+	time.Sleep(time.Minute)
+	const advice = `need their volumes, and no init.*run "holdfast init"`
+	for _, n := range o.c.Nodes {
+		_, ready := n.Get("/readyz?verbose")
+		if n.Status().ClusterID != "" || !strings.Contains(ready, `"holdfast init"`) || !strings.Contains(n.Log(), "holdfast init") {
+			o.t.Fatalf("%s is %s: %s", n.ID, n.Status().Role, ready)
+		}
+	}
+	o.exits(exit.Unavailable, "status", advice)
+}
+
+func TestEachEmptyStartNeedsInit(t *testing.T) {
+	for name, nodes := range map[string]int{"one node": 1, "three nodes": 3} {
+		t.Run(name, func(t *testing.T) {
+			beforeInit(t, nodes, func(all operator, c *virtual.Cluster) {
+				start(c.Nodes...)
+				for _, n := range c.Nodes {
+					all.wantNoCluster()
+					all.at(n).exits(0, "init", formed)
+					all.wantPaused(false)
+
+					c.WaitReady()
+					all.at(n).exits(0, "init", formedAlready)
+					startEmpty(c.Nodes...)
+				}
+			})
+		})
+	}
+}
+
+func TestInitWaitsForEveryInitialMember(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		all.exits(exit.Unavailable, "init --timeout 1s")
+		start(c.Nodes[:2]...)
+		for _, n := range c.Nodes[:2] {
+			all.at(n).exits(exit.Unavailable, "init --timeout 10s", "no cluster has formed: .* n3 at ")
+		}
+
+		start(c.Nodes[2])
+		all.wantNoCluster() // the commands that gave up have left nothing behind
+
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		var command sync.WaitGroup
+		command.Go(func() { all.exits(0, "init", formed) })
+		for _, n := range c.Nodes {
+			time.Sleep(10 * time.Second)
+			n.Start()
+		}
+		command.Wait()
+	})
+}
+
+func TestKilledInitLeavesNothingBehind(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		start(c.Nodes[:2]...)
+		time.Sleep(time.Minute)
+		ctx, cancel := context.WithTimeout(all.t.Context(), time.Second)
+		defer cancel()
+		request, _ := http.NewRequestWithContext(ctx, http.MethodPost, c.URL(c.Nodes[1].Admin, "/v1/init"), strings.NewReader("{}"))
+		request.Header.Set("Content-Type", "application/json")
+		if response, err := c.HTTPClient().Do(request); err == nil {
+			response.Body.Close()
+			all.t.Fatalf("the request has ended with %s", response.Status)
+		}
+
+		start(c.Nodes[2])
+		all.wantNoCluster()
+	})
+}
+
+func TestInitOnAllNodesAtOnce(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		start(c.Nodes...)
+		var commands sync.WaitGroup
+		for _, n := range c.Nodes {
+			commands.Go(func() { all.at(n).exits(0, "init", "has formed") })
+		}
+		commands.Wait()
+		c.WaitReady()
+		c.WaitAgreement()
+	})
+}
+
+func TestInitFormsNothingBesideANodeWithData(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		start(c.Nodes...)
+		all.exits(0, "init", formed)
+		id := c.WaitReady().Status().ClusterID
+
+		startEmpty(c.Nodes[0])
+		c.WaitReady() // it rejoins without a command
+
+		startEmpty(c.Nodes[:2]...)
+		all.at(c.Nodes[0]).exits(0, "init", formedAlready)
+		c.Nodes[2].Kill()
+		all.exits(exit.Unavailable, "init", " n3 at ")
+		for _, n := range c.Nodes[:2] {
+			if got := n.Status().ClusterID; got != "" && got != id {
+				all.t.Errorf("%s is in a second cluster", n.ID)
+			}
+		}
+	})
+}
+
+func TestJoinOnlyRefusesInit(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		c.Nodes[1].Config.Cluster.JoinOnly = true
+		start(c.Nodes...)
+		all.at(c.Nodes[1]).exits(exit.Refused, "init", "--join-only")
+		all.at(c.Nodes[0]).exits(exit.Unavailable, "init", "n2 .*--join-only")
+	})
+}
