@@ -41,9 +41,10 @@ Manage the hosts of cluster $cluster over ssh.
 Without names, a command applies to all. It stops at the first failure, and is
 safe to repeat.
 
-Once push, start or restart has seen a ready node, the hosts get join-only, so
-that nodes without their data form no second cluster. To form a new one on
-purpose, set join-only to false in cluster.yaml until it has formed.
+start runs "holdfast init" for a new cluster. Once push, start or restart has
+seen a ready node, the hosts get join-only, and start never does so again. To
+form a new cluster on purpose, set join-only to false in cluster.yaml until it
+has formed.
 
 Flags of push:
   --host [USER@]HOST  Push one client to this host, and add it to client-hosts
@@ -200,6 +201,13 @@ try_join_only() {
 	done
 }
 
+# is_recorded succeeds if the file formed names this cluster, or names none.
+is_recorded() {
+	[ -e "$dir/formed" ] || return 1
+	recorded=$(sed -n 's/.*cluster: //p' "$dir/formed" | tr -d '\r')
+	[ -z "$recorded" ] || contains "$cluster" "$recorded"
+}
+
 # record_formation READY-NODE... notes that the cluster has formed, unless these hosts run another cluster.
 record_formation() {
 	for witness; do
@@ -209,8 +217,8 @@ record_formation() {
 
 		formed=yes
 		say "cluster $cluster has formed"
-		say 'While this file exists, cluster.sh gives join-only to each node for which cluster.yaml does not set it.' \
-			>"$dir/formed" || warn "warning: cannot record that in $dir/formed"
+		printf '%s\ncluster: %s\n' 'cluster.sh runs no init for this cluster, and gives its nodes join-only:' "$cluster" \
+			>>"$dir/formed" || warn "warning: cannot record that in $dir/formed"
 		# shellcheck disable=SC2086 # a list of words
 		try_join_only $node_ids
 	done
@@ -315,6 +323,23 @@ start_node() {
 	say "$1 is running"
 }
 
+# any_host_has_join_only skips a host that it cannot read. If that host has the setting, its node blocks an init by itself.
+any_host_has_join_only() {
+	for asked in $node_ids; do
+		read_installed "$asked" 2>/dev/null || continue
+		if say "$installed" | settings | grep -Eiq '^join[-_]*only:(t|1|y|on)'; then return 0; fi
+	done
+	return 1
+}
+
+# init_cluster ID SECONDS runs on the node's host, with the node's certificate.
+init_cluster() {
+	find_node "$1"
+	# shellcheck disable=SC2016 # the host expands it
+	load='$sudo sh -c ". /etc/holdfast/holdfast.env && exec \"\$@\"" sh "$program"'
+	remote "$node_host" "$locate $load init --timeout $2s" </dev/null
+}
+
 # await_formation ID follows the start of a node. It does not fail, because the other nodes may be started later.
 await_formation() {
 	probe_nodes 2>/dev/null
@@ -328,6 +353,9 @@ await_formation() {
 		seconds=$quorum_seconds
 		[ "$up" != "$total" ] || seconds=$forming_seconds
 		say "waiting up to $seconds seconds for $1 to become ready"
+		if ! any_host_has_join_only; then
+			init_cluster "$1" "$seconds" || [ $? != 69 ] || seconds=0 # 69 means that init has used up the time
+		fi
 		if becomes_ready "$1" "$seconds"; then record_formation "$1"; fi
 	fi
 
@@ -654,7 +682,7 @@ dir=$(dirname -- "$self")
 setup="\"holdfast setup $dir\""
 node_ids=$(say "$nodes" | awk 'NF { printf "%s ", $1 }')
 names='' new_host='' owner='' install_flags='' formed=''
-[ ! -e "$dir/formed" ] || formed=yes
+if is_recorded; then formed=yes; fi
 
 for word; do
 	[ "$1" != on ] || break # the flags belong to the host's command

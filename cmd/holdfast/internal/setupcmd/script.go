@@ -88,6 +88,9 @@ func writeScript(dir string, p plan) (wrote bool, err error) {
 		sources = append(sources, raw...)
 	}
 	next := renderScript(p, sources)
+	if err := nameFormedCluster(dir); err != nil {
+		return false, err
+	}
 
 	path := filepath.Join(dir, scriptFile)
 	pending := path + pendingSuffix
