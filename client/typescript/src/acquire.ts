@@ -36,8 +36,10 @@ export interface Grant extends GrantRef {
 
 export class Acquisition {
   readonly #start = now();
+  /** That of the settings, or 0 for the attempt of runInTurn after the wait. */
+  #waitMs: number;
   /** No request is written from then on (rule no-late-send). */
-  readonly #sendDeadline: number;
+  #sendDeadline: number;
   /** The total deadline, until which a reply is awaited (rule one-deadline). */
   readonly #deadline: number;
   #orphans?: Orphans;
@@ -56,6 +58,7 @@ export class Acquisition {
     since: number,
     private readonly leaseMs: number,
   ) {
+    this.#waitMs = settings.waitMs;
     this.#deadline = since + settings.waitMs + TRANSPORT_TIMEOUT_MS;
     this.#sendDeadline = settings.waitMs > 0 ? since + settings.waitMs : this.#deadline;
   }
@@ -85,11 +88,27 @@ export class Acquisition {
     }
   }
 
+  /**
+   * Like run, for a key whose turn comes after others, which may have used up the wait. If no leader has taken its
+   * request by the end of the wait, it gets one attempt as with a wait of 0 (rule several-keys).
+   */
+  async runInTurn(): Promise<Grant> {
+    try {
+      return await this.run();
+    } catch (error) {
+      const waitEnded = this.#waitMs > 0 && now() >= this.#sendDeadline;
+      if (!waitEnded || !(error instanceof UnavailableError)) throw error;
+    }
+
+    this.#waitMs = 0;
+    this.#sendDeadline = this.#deadline;
+    return this.run();
+  }
+
   /** Reports whether an indeterminate attempt may be followed by one with another owner (rule new-attempt). */
   #mayRetry(): boolean {
-    const { retry, waitMs } = this.settings;
-    const stillWaiting = waitMs > 0 && !aborted(this.signals) && now() < this.#sendDeadline;
-    return retry && stillWaiting;
+    const stillWaiting = this.#waitMs > 0 && !aborted(this.signals) && now() < this.#sendDeadline;
+    return this.settings.retry && stillWaiting;
   }
 
   get #name(): string {
@@ -180,7 +199,7 @@ export class Acquisition {
     const { limit, value } = settings;
 
     // The server gets only what is left of the wait, and 0 stays 0 (rules wire-wait and wait-zero).
-    const waitMs = Math.min(Math.ceil(this.#sendDeadline - time), settings.waitMs);
+    const waitMs = Math.min(Math.ceil(this.#sendDeadline - time), this.#waitMs);
     const waitSeconds = Math.ceil(waitMs / 1000);
 
     // A late request says how long its call has waited, to take its place in the queue (rule keep-place).
@@ -190,7 +209,7 @@ export class Acquisition {
 
     // A whole number of seconds leaves a fraction once earlier keys have used a part of it.
     const fractional = waitSeconds * 1000 - waitMs >= NOTICEABLE_DELAY_MS;
-    const needsMilliseconds = fractional || !isShort(leaseMs) || !isShort(settings.waitMs);
+    const needsMilliseconds = fractional || !isShort(leaseMs) || !isShort(this.#waitMs);
     const needsMoreFields = late || limit !== 1 || value !== "";
     if (needsMilliseconds || needsMoreFields) {
       const queuedMs = late ? Math.floor(elapsed) : 0;
@@ -203,7 +222,7 @@ export class Acquisition {
   async #awaitLateReply(exchange: Exchange): Promise<void> {
     const { session } = exchange;
     if (!aborted(this.signals)) {
-      if (this.settings.waitMs > MAX_SHORT_MS) session.cancel(exchange); // the server's clock may have drifted
+      if (this.#waitMs > MAX_SHORT_MS) session.cancel(exchange); // the server's clock may have drifted
       await until(exchange.settled, this.#deadline, this.signals);
     }
 

@@ -63,6 +63,7 @@ export async function acquireAll(
   signals: Signals,
 ): Promise<HeldLockSet> {
   const since = now();
+  let firstTurn = true;
   for (;;) {
     const locks: HeldLock[] = [];
     const loss = new AbortController();
@@ -72,7 +73,10 @@ export async function acquireAll(
       for (const key of keys) {
         // A caller that dies while it waits for a later key has done no work, so only the last needs the long lease.
         const leaseMs = key === keys.at(-1) ? coveringLease(settings) : settings.leaseMs;
-        const acquire = () => new Acquisition(runtime, key, settings, allSignals, since, leaseMs).run();
+        const acquisition = new Acquisition(runtime, key, settings, allSignals, since, leaseMs);
+        const acquire = firstTurn ? () => acquisition.run() : () => acquisition.runInTurn();
+        firstTurn = false;
+
         const grant = await runtime.observer.time("acquire", key, acquire);
         const lock = new HeldLock(runtime, grant, settings);
         lock.onLoss((error) => loss.abort(error));
