@@ -1,6 +1,6 @@
 // TLS settings from files that may be rotated. This is the rule last-valid-files in wire/PROTOCOL.md.
 
-import type { KeyObject } from "node:crypto";
+import type { KeyObject, X509Certificate } from "node:crypto";
 import { configureTls } from "./config";
 import type { Security } from "./config";
 import { messageOf } from "./errors";
@@ -11,6 +11,7 @@ import { readText } from "./textfile";
 const BEGIN = "-----BEGIN";
 /** Also matches a block without its END line, which then fails to parse. */
 const CERTIFICATE_BLOCK = /^-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*(-----END [A-Z0-9 ]*CERTIFICATE-----)?/gm;
+const KEY_BLOCK = /^-----BEGIN ([A-Z0-9 ]*PRIVATE KEY)-----.*?-----END \1-----/ms;
 const NOT_PEM = "is not PEM text; save it as UTF-8 or, if it is DER, convert it with "
   + '"openssl x509 -inform DER -in FILE -out COPY" (for a key, "openssl pkey")';
 
@@ -27,41 +28,46 @@ function isCutOff(pem: string): boolean {
   return cutInBeginLine || !/^-----END .*-----/m.test(lastBlock);
 }
 
-/** Reports whether the first certificate in the text can be parsed. */
-function hasCertificate(pem: string): boolean {
+/** Returns the first block of a kind. Deno's parsers, unlike its TLS, do not skip other blocks or surrounding text. */
+function firstBlock(pem: string, kind: RegExp): string {
+  return pem.match(kind)?.[0] ?? "";
+}
+
+/** Returns the first certificate in the text, if that can be parsed. */
+function parseCertificate(pem: string): X509Certificate | undefined {
   try {
-    new crypto.X509Certificate(pem);
-    return true;
+    return new crypto.X509Certificate(firstBlock(pem, CERTIFICATE_BLOCK));
   } catch {
-    return false;
+    return undefined;
   }
 }
 
 /** Node does not report such damage in a CA file: it uses the certificates before it, and drops the rest. */
 function isDamaged(pem: string): boolean {
   const certificates = pem.match(CERTIFICATE_BLOCK) ?? [];
-  return isCutOff(pem) || !certificates.every(hasCertificate);
+  return isCutOff(pem) || !certificates.every(parseCertificate);
 }
 
 function checkCa(ca: string): void {
-  if (!hasCertificate(ca)) throw new Error("it has no valid certificate");
+  if (!parseCertificate(ca)) throw new Error("it has no valid certificate");
 }
 
 function parseKey(key: string): KeyObject {
   try {
     // A TLS context tries the empty passphrase on an encrypted key, so this check must too.
-    return crypto.createPrivateKey({ key, passphrase: "" });
+    return crypto.createPrivateKey({ key: firstBlock(key, KEY_BLOCK), passphrase: "" });
   } catch (cause) {
     throw new Error("the second file has no valid, unencrypted private key", { cause });
   }
 }
 
 function checkKeyPair(cert: string, key: string): void {
-  if (!hasCertificate(cert)) throw new Error("the first file has no valid certificate");
+  const certificate = parseCertificate(cert);
+  if (!certificate) throw new Error("the first file has no valid certificate");
   const privateKey = parseKey(key);
 
   // A TLS context compares the two only if they are of the same algorithm.
-  const matches = new crypto.X509Certificate(cert).checkPrivateKey(privateKey);
+  const matches = certificate.checkPrivateKey(privateKey);
   if (!matches) throw new Error("the certificate does not match the key");
   configureTls({ cert, key }); // throws for a malformed chain or a weak key
 }
