@@ -34,9 +34,9 @@ function isObservable(result: unknown): boolean {
   return has("subscribe") && has("forEach") && !isSubject && !(Symbol.iterator in result);
 }
 
-/** Such as the result of `items.map(async ...)`. */
-function isPromiseArray(result: unknown): result is Promise<unknown>[] {
-  return Array.isArray(result) && result.every((item) => Object.prototype.toString.call(item) === "[object Promise]");
+/** A thenable does not count, because it may be a query that runs each time it is awaited. */
+function isPromise(item: unknown): item is Promise<unknown> {
+  return Object.prototype.toString.call(item) === "[object Promise]";
 }
 
 /**
@@ -55,12 +55,13 @@ export async function finishWork<T>(result: T): Promise<() => T> {
       + "return lastValueFrom(observable), or await the work in the function");
   }
 
-  if (isPromiseArray(result)) {
-    const outcomes = await Promise.allSettled([...result]);
+  // Such as the result of `items.map(async ...)`, or of a callback that returns a promise for only some items.
+  if (Array.isArray(result) && result.some(isPromise)) {
+    const outcomes = await Promise.allSettled([...result].filter(isPromise));
     const failed = outcomes.some(({ status }) => status === "rejected");
     // Waiting has marked the rejections as handled. With new promises, Node still reports those that the caller
     // ignores.
-    if (failed) return () => result.map((promise) => promise.then()) as T;
+    if (failed) return () => result.map((item: unknown) => (isPromise(item) ? item.then() : item)) as T;
   }
   return () => result;
 }
