@@ -117,6 +117,7 @@ const commands = {
   events: () => ({ events }),
   check: ({ target }) => ({ held: locks.get(target).held }),
   release: ({ target, delay_ms: delayMs }) => locks.get(target).release({ delayMs }),
+  renew_token: ({ key, token, lease_ms: leaseMs }) => client.renew(key, token, { leaseMs: leaseMs || undefined }),
   async watch({ id, key }) {
     for await (const { holders } of client.watch(key, { signal: signalFor(id) })) {
       print({ id, holders: holders.map(({ token, value }) => ({ token, value })) });

@@ -101,7 +101,7 @@ export interface LockOptions extends CallOptions {
 }
 
 export interface ReleaseOptions {
-  /** Ends the lock now, but keeps the key taken for this long. */
+  /** Ends the lock now, but keeps the key taken for this long, up to 24 hours. A negative delay counts as 0. */
   delayMs?: number;
 }
 
@@ -116,7 +116,10 @@ export interface Held {
   readonly signal: AbortSignal;
   /** Renews the lease now. It rejects with NotHeldError if the lock has ended. */
   renew(): Promise<void>;
-  /** Releases the lock. It rejects with LockLostError if the lock had been lost. Releasing twice is harmless. */
+  /**
+   * Releases the lock. It rejects with LockLostError if the lock had been lost. Releasing twice is harmless. If the
+   * options are refused, a lock that no function or block will release is no longer renewed, and ends with its lease.
+   */
   release(options?: ReleaseOptions): Promise<void>;
 }
 

@@ -12,8 +12,10 @@ import type { Disposes } from "./dispose";
 import { readEnv } from "./env";
 import { UnavailableError } from "./errors";
 import { LockHandle, LockSetHandle } from "./handle";
-import { listHolders } from "./holders";
-import { checkCallback, checkDuration, checkKey, checkKeys, checkLockOptions, checkOptions, checkToken } from "./input";
+import { listHolders, readLease } from "./holders";
+import {
+  checkCallback, checkDelay, checkDuration, checkKey, checkKeys, checkLockOptions, checkOptions, checkToken,
+} from "./input";
 import type { Callback, LockSettings } from "./input";
 import { JobRunner } from "./job";
 import type { HeldLock } from "./lock";
@@ -182,7 +184,7 @@ export class Client {
     checkOptions(options, ["delayMs", "signal"]);
     const runtime = this.#runtime;
     const grant = this.#grantRef(key, token);
-    const delayMs = checkDuration("delayMs", options.delayMs ?? 0);
+    const delayMs = checkDelay(options.delayMs);
     const signals = runtime.signals(options.signal);
     aborted(signals)?.throwIfAborted();
 
@@ -197,15 +199,21 @@ export class Client {
   }
 
   /** Renews a lock by its token. The new lease counts from no earlier than this call. */
-  async renew(key: string, token: bigint | string, options: { leaseMs: number } & CallOptions): Promise<void> {
+  renew(key: string, token: bigint | string, options: { leaseMs: number } & CallOptions): Promise<void>;
+  /** Without `leaseMs`, it renews for as long as the lock was last acquired or renewed. */
+  renew(key: string, token: bigint | string, options?: { leaseMs?: number } & CallOptions): Promise<void>;
+  async renew(key: string, token: bigint | string, options: { leaseMs?: number } & CallOptions = {}): Promise<void> {
     checkOptions(options, ["leaseMs", "signal"]);
     const runtime = this.#runtime;
     const grant = this.#grantRef(key, token);
-    const leaseMs = checkDuration("leaseMs", options.leaseMs, 1000);
+    const namedMs = options.leaseMs === undefined ? undefined : checkDuration("leaseMs", options.leaseMs, 1000);
 
     const deadline = now() + TRANSPORT_TIMEOUT_MS;
     const signals = runtime.signals(options.signal);
-    await runtime.perform("renew", key, () => keep(runtime.connector, grant, leaseMs, deadline, signals));
+    await runtime.perform("renew", key, async () => {
+      const leaseMs = namedMs ?? await readLease(runtime.connector, grant, deadline, signals);
+      await keep(runtime.connector, grant, leaseMs, deadline, signals);
+    });
   }
 
   /**

@@ -1,9 +1,11 @@
-// Listing the holders of a key, page by page.
+// Listing the holders of a key, page by page, and looking up the lease of one of them.
 
 import type { KeyState } from "./api";
 import { call, MAX_ATTEMPT_TIMEOUT_MS, TRANSPORT_TIMEOUT_MS } from "./call";
 import type { Connector } from "./connector";
 import { quote, UnavailableError } from "./errors";
+import { DEFAULT_LEASE_MS } from "./input";
+import type { GrantRef } from "./requests";
 import { now } from "./time";
 import type { Signals } from "./time";
 import { ReplyOp, RequestOp } from "./wire";
@@ -60,6 +62,27 @@ export async function listHolders(
     }
     if (!startOver) return serializable(state);
   }
+}
+
+/**
+ * Returns the lease for a renewal that names none: the grant's own, in whole seconds (rule own-lease). A page may be
+ * stale, and that of an old leader has no leases. The default then applies, so only the keep can say "not held".
+ */
+export async function readLease(
+  connector: Connector,
+  { key, token }: GrantRef,
+  deadline: number,
+  signals: Signals,
+): Promise<number> {
+  const { reply } = await call(connector, {
+    name: () => `renew ${quote(key)}`,
+    signals,
+    deadline,
+    build: () => ({ op: RequestOp.Holders, waitMs: 0, version: 0n, after: token - 1n, key }),
+  });
+
+  const leaseMs = reply.op === ReplyOp.Page ? reply.leasesMs.get(token) : undefined;
+  return leaseMs ? Math.ceil(leaseMs / 1000) * 1000 : DEFAULT_LEASE_MS;
 }
 
 async function readPage(connector: Connector, { key, version, after }: Selector, signals: Signals): Promise<PageReply> {

@@ -54,6 +54,12 @@ export function checkDuration(name: string, ms: unknown, min = 0): number {
   return Math.ceil(ms);
 }
 
+/** Checks the delay of a release. A negative one has passed, as in `end - Date.now()`, and means now. */
+export function checkDelay(ms: unknown): number {
+  const passed = typeof ms === "number" && ms < 0;
+  return passed ? 0 : checkDuration("delayMs", ms ?? 0);
+}
+
 /** Accepts a decimal string too, which is how a token travels in JSON and in the environment. */
 export function checkToken(token: unknown): bigint {
   const isDecimal = typeof token === "string" && /^\s*\d+\s*$/.test(token);
@@ -126,6 +132,7 @@ const LOCK_OPTIONS = [
 ];
 
 const DEFAULT_WAIT_MS = 30_000;
+export const DEFAULT_LEASE_MS = 15_000;
 
 /** Returns a wait that cannot outlast another machine's minimum hold, after which the job would run again. */
 function defaultWait(atLeastMs: number): number {
@@ -142,7 +149,7 @@ export function coveringLease({ leaseMs, atLeastMs }: LockSettings): number {
 export function checkLockOptions(options: LockOptions): LockSettings {
   checkOptions(options, LOCK_OPTIONS);
   const {
-    leaseMs = 15_000,
+    leaseMs = DEFAULT_LEASE_MS,
     limit = 1,
     shared = false,
     value = "",

@@ -11,7 +11,7 @@ import type { Lock, LockSet, ReleaseOptions } from "./api";
 import { TRANSPORT_TIMEOUT_MS } from "./call";
 import { onDispose } from "./dispose";
 import { LockLostError, messageOf, NotHeldError, quote, RefusedError, UnavailableError } from "./errors";
-import { checkDuration, checkOptions } from "./input";
+import { checkDelay, checkOptions } from "./input";
 import type { LockSettings } from "./input";
 import { leaseDeadline, renewalAttemptTimeout, renewalInterval, renewalRetryPause, warningLead } from "./lease";
 import { monotonic } from "./realtime";
@@ -62,7 +62,7 @@ export class HeldLock implements Lock {
   /** How long before the deadline the signal aborts. */
   #warningLeadMs = 0;
   #guardsJob = false;
-  #told: boolean;
+  #told = false;
   #lost?: LockLostError;
   #onLoss?: (error: LockLostError) => void;
   #ended = false;
@@ -81,7 +81,6 @@ export class HeldLock implements Lock {
     this.#runtime = runtime;
     this.#grant = grant;
     this.#settings = settings;
-    this.#told = runtime.observer.hasLostHook;
     this.#validUntil = leaseDeadline(grant.leaseStart, grant.leaseMs);
     this.#nextRenewal = grant.leaseStart + renewalInterval(settings.leaseMs);
 
@@ -110,8 +109,15 @@ export class HeldLock implements Lock {
   }
 
   async release(options: ReleaseOptions = {}): Promise<void> {
-    checkOptions(options, ["delayMs"]);
-    const delayMs = checkDuration("delayMs", options.delayMs ?? 0);
+    let delayMs: number;
+    try {
+      checkOptions(options, ["delayMs"]);
+      delayMs = checkDelay(options.delayMs);
+    } catch (error) {
+      this.#letExpire();
+      throw error;
+    }
+
     this.#releasing ??= this.#runtime.perform("release", this.key, () => this.#release(delayMs));
     await this.#releasing;
   }
@@ -252,6 +258,16 @@ export class HeldLock implements Lock {
 
     const renewed = this.#autoRenew && now() < this.#maximumHoldEnd;
     if (renewed) this.#stillRenewed.warnIfDue(this.#runtime.observer);
+  }
+
+  /**
+   * Ends the renewals after a release was refused for its arguments, because the program may never ask again. The end
+   * of a job releases its lock anyway (rule delayed-release).
+   */
+  #letExpire(): void {
+    if (this.#guardsJob) return;
+    this.#autoRenew = false;
+    if (this.#ended) this.#finish();
   }
 
   #warnWhileRenewed(): void {

@@ -15,7 +15,6 @@ const debug = debuglog("holdfast");
 export class Observer {
   /** Whether anything receives log records or events. Otherwise they need not be prepared. */
   readonly active: boolean;
-  readonly hasLostHook: boolean;
   readonly #hooks: Hooks;
   readonly #logger?: Logger;
   readonly #onWarning?: (message: string) => void;
@@ -31,7 +30,6 @@ export class Observer {
       throw new RefusedError("the logger must have the methods debug, info and warn, as console does");
     }
 
-    this.hasLostHook = hooks.lost !== undefined;
     this.#hooks = hooks;
     this.#logger = logger;
     this.#onWarning = onWarning;

@@ -123,6 +123,8 @@ export interface PageReply {
   /** What to send as `after` for the next page, or 0 on the last one. */
   next: bigint;
   holders: Holder[];
+  /** The lease of each token's acquire or last renewal. An old leader does not report it. */
+  leasesMs: Map<bigint, number>;
 }
 
 export type Reply = { owner: bigint } & (
@@ -345,17 +347,25 @@ function parse(op: ReplyOp, header: DataView, text: string): Reply {
         count: u32(17),
         waiters: u32(21),
         next: u64(25),
-        holders: parsePage(text),
+        ...parsePage(text),
       };
     default:
       return { op, owner: u64(1) };
   }
 }
 
-function parsePage(text: string): Holder[] {
+function parsePage(text: string): Pick<PageReply, "holders" | "leasesMs"> {
   const page: unknown = JSON.parse(text);
   expect(Array.isArray(page), "a page of holders is not an array");
-  return page.map(parseHolder);
+
+  const holders: Holder[] = [];
+  const leasesMs = new Map<bigint, number>();
+  for (const entry of page as Record<string, unknown>[]) {
+    const holder = parseHolder(entry);
+    holders.push(holder);
+    if (typeof entry.lease_ms === "number") leasesMs.set(holder.token, entry.lease_ms);
+  }
+  return { holders, leasesMs };
 }
 
 function isDecimal(value: unknown): value is string {

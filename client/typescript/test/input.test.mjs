@@ -66,7 +66,8 @@ test("bad arguments are refused before anything is sent", async () => {
     [() => client.withLock("k", {}), /\(key, options, fn\)/],
     [() => client.release("k", 5), /bigint/],
     [() => client.release("k", 1n << 64n), /64-bit/],
-    [() => client.renew("k", 1n, {}), /leaseMs/],
+    [() => client.renew("k", 1n, { leaseMs: 0 }), /leaseMs/],
+    [() => client.release("k", 1n, { delayMs: NaN }), /delayMs/],
   ];
   for (const [call, pattern] of cases) await assert.rejects(call, refused(pattern), String(call));
 });

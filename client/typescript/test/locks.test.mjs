@@ -167,6 +167,48 @@ test("an array of promises keeps the lock until all have settled, and hides no f
   await assert.rejects(runScript(cluster, careless), /RangeError: ignored/);
 });
 
+test("a promise among other values keeps the lock too, and the values are returned as they are", async (t) => {
+  const client = cluster.client(t);
+  const query = { then: () => assert.fail("a thenable was awaited") };
+  const stillHeld = (lock) => client.ping().then(() => lock.held);
+  const [none, held, same] = await client.withLock("mixed", (lock) => [undefined, stillHeld(lock), query]);
+  assert.deepEqual([none, await held, same], [undefined, true, query]);
+
+  const [failed, ...rest] = await client.withLock("mixed", () => [Promise.reject(new Error("failed")), null, query]);
+  await assert.rejects(failed, /failed/);
+  assert.deepEqual(rest, [null, query]);
+
+  const data = [1, query, { pending: new Promise(() => undefined) }];
+  assert.equal(await client.withLock("mixed", () => data), data);
+});
+
+test("a negative delay releases at once", async (t) => {
+  const client = cluster.client(t);
+  const options = { leaseMs: 600_000, waitMs: 0 };
+  await (await client.acquire("passed", options)).release({ delayMs: -1 });
+  await (await client.acquireAll(["passed"], options)).release({ delayMs: -Infinity });
+  await client.release("passed", (await client.acquire("passed", options)).token, { delayMs: -1 });
+
+  await (await client.acquire("passed", { ...options, atLeastMs: 600_000 })).release({ delayMs: -1 });
+  assert.ok((await client.holders("passed")).holders[0].released, "the minimum hold was cut short");
+});
+
+test("a renewal by token that names no lease renews for the grant's own", async (t) => {
+  const client = cluster.client(t);
+  const remainingMs = async ({ token }) => (await client.holders("own")).holders.find((each) => each.token === token).remainingMs;
+  await client.acquire("own", { shared: true, leaseMs: 3_600_000 });
+  const lock = await client.acquire("own", { shared: true, leaseMs: 600_000, autoRenew: false });
+  await sleep(50);
+
+  const start = performance.now();
+  await client.renew("own", lock.token);
+  const leaseMs = await remainingMs(lock);
+  assert.ok(leaseMs <= 600_000 && leaseMs + (performance.now() - start) >= 599_990, `${leaseMs} ms are left`);
+
+  await lock.release();
+  await assert.rejects(client.renew("own", lock.token), NotHeldError);
+});
+
 test("a campaign reports why it cannot run", async (t) => {
   const controller = new AbortController();
   const client = cluster.client(t, { clusterName: "other", onWarning: (message) => controller.abort(new Error(message)) });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client, LockLostError } from "../dist/index.js";
+import { Client, LockLostError, RefusedError } from "../dist/index.js";
 import { eventually, run, runScript } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
 
@@ -103,9 +103,12 @@ describe("a lock that its caller releases", { concurrency: true }, () => {
       held: (lock) => assert.ok(!lock.held),
       signal: (lock) => assert.ok(lock.signal.aborted),
       renew: (lock) => assert.rejects(lock.renew(), LockLostError),
+      "a refused release": (lock) => assert.rejects(lock.release({ delayMs: NaN }), RefusedError),
     })) {
-      it(`the lock of ${form} is renewed until ${sign} reports its loss`, async (t) => {
-        const { leader, client } = await start(t);
+      it(`the lost lock of ${form} is renewed, despite a lost hook, until ${sign}`, async (t) => {
+        const { leader } = await start(t);
+        const client = new Client(leader.endpoints, { hooks: { lost: (lock) => JSON.stringify(lock) } });
+        t.after(() => client.close());
         const lock = await acquire(client);
         await outlast(leader, { get held() { return lock.toJSON().held; }, signal: AbortSignal.abort() });
 
@@ -134,6 +137,44 @@ describe("a lock that its caller releases", { concurrency: true }, () => {
     const before = keeps;
     await sleep(OPTIONS.leaseMs / 2);
     assert.equal(keeps, before);
+  });
+});
+
+describe("after a release that is refused for its options", { concurrency: true }, () => {
+  const refuse = (lock, options = { delayMs: NaN }) => assert.rejects(lock.release(options), RefusedError);
+
+  for (const options of [{ delayMs: 86_400_001 }, { delayMs: "1" }, { delay: 1 }, null]) {
+    it(`locks end with their lease, for ${JSON.stringify(options)}`, async (t) => {
+      const { leader, client } = await start(t);
+      const locks = [await client.acquire("a", OPTIONS), await client.acquireAll(["b", "c"], OPTIONS)];
+      for (const lock of locks) await refuse(lock, options);
+      await eventually(() => locks.every((lock) => !lock.toJSON().held));
+      assert.equal(leader.grants.size, 3);
+    });
+  }
+
+  it("a lock is still held, and a corrected release works", async (t) => {
+    const { leader, client } = await start(t);
+    const lock = await client.acquire("k", { leaseMs: 600_000 });
+    await refuse(lock);
+    assert.ok(lock.held && !lock.signal.aborted);
+    await lock.release();
+    assert.equal(leader.grants.size, 0);
+  });
+
+  it("the locks of a function and of an `await using` block are still renewed", async (t) => {
+    const { leader, client } = await start(t);
+    const declared = await client.acquire("block", OPTIONS);
+    assert.ok(declared[Symbol.asyncDispose]);
+    await client.withLock("function", OPTIONS, async (lock) => {
+      await Promise.all([refuse(declared), refuse(lock)]);
+      const renewed = [];
+      leader.on.L = ({ subject, reply }) => {
+        renewed.push(subject);
+        reply("K");
+      };
+      await eventually(() => [lock, declared].every(({ token }) => renewed.filter((each) => each === token).length >= 2));
+    });
   });
 });
 

@@ -32,13 +32,14 @@ const requests = {
   watch_next: [{ op: "W", waitMs: 0, version: 0n, after: token, key }, 0xa10n],
 };
 
+const leasesMs = new Map(); // these pages report no leases
 const holder = { token, owner, slot: 9, limit: 10, remainingMs: 10000, released: true, label: "web1", value: "db1:5432" };
 const replies = {
   acquired: { op: "A", owner, token, waitedMs: 2570, slot: 0 },
   busy: { op: "B", owner },
   granted: { op: "G", owner, token, waitedMs: 2570, slot: 9 },
-  holders: { op: "O", owner: 0xa10n, version, count: 2, waiters: 10, next: token, holders: [holder] },
-  holders_free: { op: "O", owner: 0xa10n, version, count: 0, waiters: 0, next: 0n, holders: [] },
+  holders: { op: "O", owner: 0xa10n, version, count: 2, waiters: 10, next: token, holders: [holder], leasesMs },
+  holders_free: { op: "O", owner: 0xa10n, version, count: 0, waiters: 0, next: 0n, holders: [], leasesMs },
   kept: { op: "K", owner: 0xa0bn },
   known: { op: "U", owner: 0xa0fn },
   leader: { op: "L", owner: 0x6c65616465720000n, epoch: 2570n, node: owner },
