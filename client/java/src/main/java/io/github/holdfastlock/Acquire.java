@@ -12,7 +12,7 @@ final class Acquire extends Job<Hold> {
     private static final long STALE_AFTER = 100 * MILLI;
 
     final LockOptions options;
-    /** No attempt is sent after this time. */
+    /** No attempt that waits is sent after this time. */
     final long sendUntil;
     /** No reply is awaited, and no grant delivered, after this time. */
     final long deadline;
@@ -75,6 +75,12 @@ final class Acquire extends Job<Hold> {
             throw new IndeterminateException(hold.loss().getMessage() + ", before the call could return it");
         }
 
+        // Earlier keys may have used up the wait, which says nothing about this key or the cluster (several-keys).
+        boolean followsOthers = !hold.grants.isEmpty();
+        if (followsOthers && claim.missedWait()) {
+            startClaim(claim.withoutWait());
+        }
+
         if (claim != null && claim.error != null) {
             failedKey = keys.get(hold.grants.size());
             throw claim.error;
@@ -98,7 +104,10 @@ final class Acquire extends Job<Hold> {
         // A caller that dies while it waits for a later key has done no work, so only the last needs the long lease.
         long leaseSeconds = index == keys.size() - 1 ? options.coveringLeaseSeconds() : options.leaseSeconds();
 
-        var next = new Claim(this, keys.get(index), queuedSince, leaseSeconds);
+        startClaim(new Claim(this, keys.get(index), queuedSince, leaseSeconds));
+    }
+
+    private void startClaim(Claim next) {
         next.start(this::wake);
         claim = next;
     }

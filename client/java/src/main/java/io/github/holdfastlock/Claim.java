@@ -20,6 +20,10 @@ final class Claim extends Job<Grant> {
     private final LockOptions options;
     private final Key key;
     private final long began;
+    /** That of the options, or 0 for the attempt that {@link #withoutWait} makes. */
+    private final long wait;
+    /** No attempt is sent after this time. */
+    private final long sendUntil;
     /** The first lease, which may exceed that of the options to cover the minimum hold. */
     private final long leaseSeconds;
     /** Null unless the grants of the program's wrappers have yet to be checked, which the listing does. */
@@ -46,14 +50,30 @@ final class Claim extends Job<Grant> {
     private Call renewal;
 
     Claim(Acquire call, Key key, long began, long leaseSeconds) {
+        this(call, key, began, leaseSeconds, call.options.waitNanos());
+    }
+
+    private Claim(Acquire call, Key key, long began, long leaseSeconds, long wait) {
         super(call.engine);
         this.call = call;
         this.key = key;
         this.began = began;
         this.leaseSeconds = leaseSeconds;
+        this.wait = wait;
+        sendUntil = wait > 0 ? call.sendUntil : call.deadline;
         options = call.options;
         cleanup = true;
         enclosing = Enclosing.of(key);
+    }
+
+    /** Reports whether it has failed because no leader had taken its request when the wait ended. */
+    boolean missedWait() {
+        return error instanceof UnavailableException && wait > 0 && Clock.now() >= sendUntil;
+    }
+
+    /** Returns a claim for the same key that makes one attempt, as with a wait of 0, by the call's deadline. */
+    Claim withoutWait() {
+        return new Claim(call, key, began, leaseSeconds, 0);
     }
 
     void giveUp() {
@@ -80,7 +100,7 @@ final class Claim extends Job<Grant> {
 
     private void checkEnclosing() {
         if (listing == null) {
-            listing = enclosing.listing(engine, call.sendUntil).started(this::wake);
+            listing = enclosing.listing(engine, sendUntil).started(this::wake);
         }
         if (!listing.done) {
             return;
@@ -115,15 +135,15 @@ final class Claim extends Job<Grant> {
 
         // An attempt without a responsive leader fails when it asks for a session, with the reason for that.
         Session leader = engine.sessions.leader();
-        boolean waitEnded = options.waitNanos() > 0 && now >= call.sendUntil;
+        boolean waitEnded = wait > 0 && now >= sendUntil;
         if (waitEnded && leader != null && !leader.suspected()) {
             call.missedLeader = true;
             throw unsent();
         }
 
         boolean prompt = now - began < Connector.RECENT_CALL;
-        boolean pingFirst = call.sendUntil - now > SHORT_WAIT;
-        Session session = engine.session(this, call.sendUntil, pingFirst, prompt);
+        boolean pingFirst = sendUntil - now > SHORT_WAIT;
+        Session session = engine.session(this, sendUntil, pingFirst, prompt);
         if (session == null) {
             return;
         }
@@ -133,7 +153,7 @@ final class Claim extends Job<Grant> {
             owner = engine.owners.next();
         }
         request = session.send(this, encode(), !prompt);
-        session.flushBy(call.sendUntil);
+        session.flushBy(sendUntil);
 
         generation = engine.generation;
         sentBefore = true;
@@ -144,12 +164,12 @@ final class Claim extends Job<Grant> {
     private Frame encode() {
         long now = Clock.now();
         // Send only the rest of the wait. It stays above 0 unless the caller's wait is 0 (wire-wait, wait-zero).
-        long left = Math.min(Math.max(call.sendUntil - now, 1), options.waitNanos());
+        long left = Math.min(Math.max(sendUntil - now, 1), wait);
 
         // A plain acquire cannot ask for an earlier place (keep-place). It also rounds its wait up to seconds, so a
         // fractional wait would time out late.
         boolean late = left > 0 && (sentBefore || now - began >= KEEP_PLACE_AFTER);
-        boolean fractional = options.waitNanos() % SECOND != 0;
+        boolean fractional = wait % SECOND != 0;
         boolean needsFields = options.holderLimit() != 1 || options.valueBytes().length > 0 || longerThanVersion1();
         if (!late && !fractional && !needsFields) {
             long waitSeconds = Math.ceilDiv(left, SECOND);
@@ -163,7 +183,7 @@ final class Claim extends Job<Grant> {
     }
 
     private boolean longerThanVersion1() {
-        return options.waitNanos() > V1_LIMIT || leaseSeconds > Wire.MAX_SECONDS_V1;
+        return wait > V1_LIMIT || leaseSeconds > Wire.MAX_SECONDS_V1;
     }
 
     private void await() {
@@ -174,7 +194,7 @@ final class Claim extends Job<Grant> {
             return;
         }
 
-        long cancelAt = options.waitNanos() > V1_LIMIT ? call.sendUntil : NEVER; // the server's clock may lag
+        long cancelAt = wait > V1_LIMIT ? sendUntil : NEVER; // the server's clock may lag
         if (!cancelSent && (givenUp || timedOut(cancelAt))) {
             cancelSent = true;
             request.cancel();
@@ -251,14 +271,14 @@ final class Claim extends Job<Grant> {
     }
 
     private LockTimeoutException timeout() {
-        long wait = options.waitNanos();
-        return new LockTimeoutException(wait > 0 ? "not granted within " + Text.duration(wait) : "the key is taken");
+        long total = options.waitNanos();
+        return new LockTimeoutException(total > 0 ? "not granted within " + Text.duration(total) : "the key is taken");
     }
 
     /** This is no timeout, which callers take to mean that the key is held (timeout-means-taken). */
     private UnavailableException unsent() {
         String when = sentBefore ? "during a leader change" : "before the request was sent";
-        return new UnavailableException("the wait of " + Text.duration(options.waitNanos()) + " ended " + when
+        return new UnavailableException("the wait of " + Text.duration(wait) + " ended " + when
                 + "; lengthen it, or use tryLock");
     }
 
@@ -266,7 +286,7 @@ final class Claim extends Job<Grant> {
     @Override
     void fail(HoldfastException cause) {
         long now = Clock.now();
-        boolean expired = now >= call.sendUntil;
+        boolean expired = now >= sendUntil;
         engine.stopWaiting(this);
 
         boolean definite = orphans == null;
@@ -276,7 +296,7 @@ final class Claim extends Job<Grant> {
             return;
         }
 
-        boolean mayRetry = options.retries() && options.waitNanos() > 0 && !expired;
+        boolean mayRetry = options.retries() && wait > 0 && !expired;
         boolean waitEnded = cause instanceof LockTimeoutException || (expired && cause instanceof UnavailableException);
         if (cause instanceof IndeterminateException) {
             if (mayRetry) {
@@ -301,7 +321,7 @@ final class Claim extends Job<Grant> {
 
         long pause = Math.min(FIRST_PAUSE << Math.min(attempts, 4), LAST_PAUSE);
         attempts++;
-        notBefore = Math.min(now + Clock.jitter(pause), call.sendUntil);
+        notBefore = Math.min(now + Clock.jitter(pause), sendUntil);
         wake();
     }
 
