@@ -108,8 +108,8 @@ public final class HoldfastClient implements AutoCloseable {
      *
      * @throws LockTimeoutException if the key stayed taken for the whole wait
      * @throws LockLostException if the lock was lost; an exception of the work has it as a suppressed one instead
-     * @throws IllegalArgumentException if the result is a stream, an iterator, a cold publisher or an unfinished
-     *     future, whose work would run after the release
+     * @throws IllegalArgumentException if the result is a stream, an iterator, a cold publisher or its iterable, or an
+     *     unfinished future, whose work would run after the release
      */
     public <T, E extends Exception> T withLock(String key, LockOptions options, Work<T, E> work)
             throws E, InterruptedException {
@@ -230,8 +230,8 @@ public final class HoldfastClient implements AutoCloseable {
      * <p>An interrupt ends the campaign. Once a callback of the lock has run, as with
      * {@code lock.onExpiring(thread::interrupt)}, an interrupt of the leader ends only that term.
      *
-     * @throws IllegalArgumentException if the leader returns a stream, an iterator, a cold publisher or an unfinished
-     *     future, whose work would run after the release
+     * @throws IllegalArgumentException if the leader returns a stream, an iterator, a cold publisher or its iterable,
+     *     or an unfinished future, whose work would run after the release
      */
     public <T, E extends Exception> T campaign(String key, LockOptions options, Leader<T, E> leader)
             throws E, InterruptedException {

@@ -1,5 +1,7 @@
 package io.github.holdfastlock;
 
+import java.util.Collection;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletionStage;
@@ -47,6 +49,19 @@ final class LazyResults {
             "rx.subjects.Subject",
             "kotlinx.coroutines.flow.SharedFlow");
 
+    /**
+     * How the names begin of the iterables that consume such a type, as those of toIterable() and blockingIterable().
+     * They share no interface but Iterable, which also stands for finished data such as a Path, a page or a tuple.
+     */
+    private static final List<String> LAZY_ITERABLES = List.of(
+            "reactor.core.publisher.",
+            "io.reactivex.internal.operators.",
+            "io.reactivex.rxjava3.internal.operators.",
+            "rx.internal.operators.",
+            "rx.observables.",
+            "io.smallrye.mutiny.helpers.",
+            "kotlin.sequences.");
+
     /** The result of Mono.share(). It is a processor, but its first subscriber starts its source. */
     private static final String SHARED_MONO = "reactor.core.publisher.NextProcessor";
 
@@ -67,7 +82,7 @@ final class LazyResults {
         }
 
         boolean pending = work instanceof Future<?> future && !future.isDone();
-        if (pending || isCold(work) || isPendingLibraryFuture(work)) {
+        if (pending || isCold(work) || isLazyIterable(work) || isPendingLibraryFuture(work)) {
             throw new IllegalArgumentException("the function returned a " + result.getClass().getName()
                     + ", whose work would run without the lock; "
                     + "finish it first, or give withLockAsync a stage that completes when it has finished");
@@ -78,6 +93,13 @@ final class LazyResults {
     private static boolean isCold(Object work) {
         Class<?> type = work.getClass();
         return type.getName().equals(SHARED_MONO) || (find(type, LAZY) != null && find(type, HARMLESS) == null);
+    }
+
+    private static boolean isLazyIterable(Object work) {
+        if (!(work instanceof Iterable) || work instanceof Collection) {
+            return false;
+        }
+        return LAZY_ITERABLES.stream().anyMatch(work.getClass().getName()::startsWith);
     }
 
     private static boolean isPendingLibraryFuture(Object work) {

@@ -24,6 +24,7 @@ import org.junit.jupiter.api.io.TempDir;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 import reactor.core.publisher.Sinks;
+import reactor.util.function.Tuples;
 
 /** Libraries are known by the names of their types. Reactor is real here, and interfaces stand in for the others. */
 class LazyResultsTest extends NodeTestBase {
@@ -64,6 +65,20 @@ class LazyResultsTest extends NodeTestBase {
                 Flux.range(1, 3).doOnNext(runs::addAndGet).then(), Flux.range(1, 3).parallel(),
                 Sinks.<Integer>one().asMono().map(runs::addAndGet), Mono.fromCallable(runs::incrementAndGet).share());
         assertEquals(0, runs.get());
+    }
+
+    @Test
+    void iterablesOfColdWorkAreRefused() throws Exception {
+        var runs = new AtomicInteger();
+        assertRefused(Flux.range(1, 3).doOnNext(runs::addAndGet).toIterable());
+        assertEquals(0, runs.get());
+    }
+
+    @Test
+    void iterablesOfFinishedDataAreReturned() throws Exception {
+        for (Object result : List.of(Flux.range(1, 3).collectList().block(), Tuples.of(1, 2), dir)) {
+            assertReturned(result);
+        }
     }
 
     @Test
