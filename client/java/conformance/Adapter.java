@@ -90,6 +90,7 @@ final class Adapter {
                 return ",\"held\":" + LOCKS.get(number("target")).isHeld();
             }
             case "release" -> LOCKS.get(number("target")).release(millis("delay_ms"));
+            case "renew_token" -> renewToken();
             case "campaign" -> {
                 ENDINGS.put(id, new LinkedBlockingQueue<>());
                 LockOptions term = LockOptions.defaults().withLease(millis("lease_ms")).atMost(millis("at_most_ms"));
@@ -106,6 +107,15 @@ final class Adapter {
             default -> throw new UnsupportedOperationException(text("op"));
         }
         return "";
+    }
+
+    private void renewToken() throws InterruptedException {
+        long token = Long.parseUnsignedLong(text("token"));
+        if (number("lease_ms") == 0) {
+            client.renew(text("key"), token);
+        } else {
+            client.renew(text("key"), token, millis("lease_ms"));
+        }
     }
 
     private void spin() {

@@ -1,6 +1,5 @@
 package io.github.holdfastlock;
 
-import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.Queue;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -11,9 +10,6 @@ import java.util.function.Consumer;
 final class Events {
     private static final int MAX_QUEUED = 1 << 16;
 
-    /** Whether the program's hooks override {@link Hooks#lost}. */
-    final boolean hasLostHook;
-
     private final Hooks hooks;
     private final Workers workers;
     private final Queue<Runnable> queue = new LinkedBlockingQueue<>(MAX_QUEUED);
@@ -22,16 +18,6 @@ final class Events {
     Events(Hooks hooks, Workers workers) {
         this.hooks = hooks;
         this.workers = workers;
-        hasLostHook = hooks != null && overridesLost(hooks);
-    }
-
-    private static boolean overridesLost(Hooks hooks) {
-        try {
-            Method lost = hooks.getClass().getMethod("lost", HeldLock.class, LockLostException.class);
-            return lost.getDeclaringClass() != Hooks.class;
-        } catch (NoSuchMethodException _) { // as in a native image without reflection data
-            return true;
-        }
     }
 
     /** Calls a hook on a worker, after all earlier ones. */

@@ -20,7 +20,7 @@ import java.util.function.Function;
  * <p>A grant can outlive an outage in which its lock was lost. The client then goes on renewing the grant, so that no
  * other holder starts beside the work, until the lock or the client is closed, or the program has been told of the
  * loss. The program has been told once a check or a renewal has reported the loss or {@link #isExpiring}, or if it has
- * set {@link #onLost}, {@link #onExpiring} or {@link Hooks#lost}. It must then stop its work; see also
+ * set {@link #onLost} or {@link #onExpiring}. It must then stop its work; see also
  * {@link LockOptions#withRenewalUntilRelease}.
  */
 public final class HeldLock implements AutoCloseable {
@@ -167,7 +167,12 @@ public final class HeldLock implements AutoCloseable {
         release(Duration.ZERO);
     }
 
-    /** Releases the lock, but keeps its keys taken for the delay. */
+    /**
+     * Releases the lock, but keeps its keys taken for the delay. A negative delay counts as zero.
+     *
+     * @throws IllegalArgumentException if the delay exceeds 24 hours. Unless a function runs under the lock, it is then
+     *     no longer renewed, and ends with its lease or with another release
+     */
     public void release(Duration delay) {
         try {
             Calls.awaitUninterruptibly(new Release(delay));
@@ -296,7 +301,13 @@ public final class HeldLock implements AutoCloseable {
 
         Release(Duration delay) {
             super(hold.engine);
-            long notBefore = Text.nanos("delay", delay, 0) + Clock.monotonic();
+            long notBefore;
+            try {
+                notBefore = Text.delayNanos(delay) + Clock.monotonic();
+            } catch (IllegalArgumentException | NullPointerException e) {
+                hold.letExpire();
+                throw e;
+            }
 
             first = !hold.releaseRequested.getAndSet(true);
             cleanup = true;

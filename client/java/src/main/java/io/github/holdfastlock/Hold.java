@@ -18,7 +18,7 @@ import java.util.stream.Collectors;
  * Keeps and releases the grants of one call. The loss of one is the loss of all, and an end is final.
  *
  * <p>Once the call has returned, its list of grants is fixed, and any thread may use held, expiring, loss, giveUp,
- * markTold and settleCallbacks.
+ * markTold, letExpire and settleCallbacks.
  */
 final class Hold extends Task {
     private static final String RELEASED = "it was released";
@@ -55,6 +55,8 @@ final class Hold extends Task {
 
     // The release.
     final AtomicBoolean releaseRequested = new AtomicBoolean();
+    /** Whether automatic renewal has ended because a release was refused for its delay. */
+    private volatile boolean leftToExpire;
     /** The end of the delay that the holder gave to its release, as a time of Clock.monotonic. */
     volatile long delayedUntil = PAST;
     /** Set by a holder that could not submit its release. See {@link Loop#rescan}. */
@@ -83,7 +85,6 @@ final class Hold extends Task {
         options = call.options;
         warning = new Signal(engine.workers);
         lost = new Signal(engine.workers);
-        told = engine.events.hasLostHook;
     }
 
     void add(Grant grant) {
@@ -172,6 +173,22 @@ final class Hold extends Task {
         if (isLost()) {
             engine.loop.rescan = true; // a renewal may be waiting for a leader, and would then start a whole new lease
         }
+    }
+
+    /**
+     * Ends the renewals after a release was refused for its delay, because the program may never ask again. The end of
+     * a function releases its lock anyway (delayed-release).
+     */
+    void letExpire() {
+        if (!call.scoped()) {
+            leftToExpire = true;
+            engine.loop.rescan = true; // the renewal of a lost lock may be waiting for a leader
+        }
+    }
+
+    /** Reports whether it is renewed automatically. */
+    boolean renews() {
+        return options.renews() && !leftToExpire;
     }
 
     /** Stops considering it held, because its release was requested. */
@@ -280,12 +297,12 @@ final class Hold extends Task {
         boolean released = RELEASED.equals(endReason.get()) || releasing;
         boolean releaseFollows = call.renewsAfterLoss() && !leaked();
         boolean working = call.result != null && !released && (releaseFollows || unaware());
-        return working && mayBeGranted() && !ranOut;
+        return working && renews() && mayBeGranted() && !ranOut;
     }
 
     /** Reports whether the caller's work would go on after a loss, for lack of any sign of it (renew-until-told). */
     private boolean unaware() {
-        return call.releasedByCaller() && options.renews() && !told && !engine.closing();
+        return call.releasedByCaller() && !told && !engine.closing();
     }
 
     /** Starts the warnings once the work is told to stop. That is final, even if a late renewal saves the lock. */
@@ -312,7 +329,7 @@ final class Hold extends Task {
 
     /** Warns once if no code can release the lock. It stays held, because work may depend on it (renew). */
     private void reportLeak() {
-        if (handle == null || leakReported || !options.renews()) {
+        if (handle == null || leakReported || !renews()) {
             return;
         }
 

@@ -258,17 +258,30 @@ public final class HoldfastClient implements AutoCloseable {
         return new Watch(engine, Key.of(key));
     }
 
-    /** Restarts the lease of a grant, which another process may have acquired. A lease is never shortened. */
+    /** Restarts the lease of a grant, which another process may have acquired, with the length that it last had. */
+    public void renew(String key, long token) throws InterruptedException {
+        Calls.await(TokenCall.renew(engine, Key.of(key), token));
+    }
+
+    /** Restarts the lease of such a grant with another length. A lease is never shortened. */
     public void renew(String key, long token, Duration lease) throws InterruptedException {
         Calls.await(TokenCall.renew(engine, Key.of(key), token, lease));
     }
 
-    /** Starts {@link #renew}. */
+    /** Starts {@link #renew(String, long)}. */
+    public CompletableFuture<Void> renewAsync(String key, long token) {
+        return Calls.future(TokenCall.renew(engine, Key.of(key), token), Function.identity());
+    }
+
+    /** Starts {@link #renew(String, long, Duration)}. */
     public CompletableFuture<Void> renewAsync(String key, long token, Duration lease) {
         return Calls.future(TokenCall.renew(engine, Key.of(key), token, lease), Function.identity());
     }
 
-    /** Releases a grant, which another process may have acquired, but keeps its key taken for the delay. */
+    /**
+     * Releases a grant, which another process may have acquired, but keeps its key taken for the delay. A negative
+     * delay counts as zero.
+     */
     public void release(String key, long token, Duration delay) {
         Calls.awaitUninterruptibly(TokenCall.release(engine, Key.of(key), token, delay));
     }

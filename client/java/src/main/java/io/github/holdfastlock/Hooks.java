@@ -25,10 +25,7 @@ public interface Hooks {
     /** Reports that a lock in jeopardy has been renewed. */
     default void safe(HeldLock lock) { }
 
-    /**
-     * Reports that a lock has ended before its release, also if only the release reveals that. A program that overrides
-     * this counts as told of every loss; see {@link HeldLock}.
-     */
+    /** Reports that a lock has ended before its release, also if only the release reveals that. */
     default void lost(HeldLock lock, LockLostException why) { }
 
     /** Reports the start of a session with the leader. */

@@ -12,6 +12,8 @@ import java.util.function.Consumer;
  * except that of {@link #atMost}.
  */
 public final class LockOptions {
+    static final long DEFAULT_LEASE_SECONDS = 15;
+
     private static final long DEFAULT_WAIT = 30 * SECOND;
     private static final LockOptions DEFAULTS = new LockOptions(new Values());
 
@@ -20,7 +22,7 @@ public final class LockOptions {
     private static final class Values {
         /** Negative for the default, which depends on the minimum hold. */
         private long wait = -1;
-        private long leaseSeconds = 15;
+        private long leaseSeconds = DEFAULT_LEASE_SECONDS;
         private int limit = 1;
         private byte[] value = {};
         private long atLeast;

@@ -91,7 +91,7 @@ final class Renewer extends Task {
 
     private boolean wantsRenewal() {
         // Keys that wait for the others are renewed even if the caller has turned renewal off (several-keys).
-        boolean automatic = options.renews() || !hold.hasAllKeys();
+        boolean automatic = hold.renews() || !hold.hasAllKeys();
         boolean canStart = !gone && keep == null;
         return canStart && (automatic || requested);
     }

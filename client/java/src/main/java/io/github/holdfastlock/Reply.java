@@ -1,6 +1,7 @@
 package io.github.holdfastlock;
 
 import java.util.List;
+import java.util.Map;
 
 /**
  * A decoded reply, with the fields that the client uses (PROTOCOL.md, section 5). Tasks tell the types apart with
@@ -32,9 +33,12 @@ sealed interface Reply {
     /** Describes a grant, unless the token is 0. The holder is the owner of its acquire. */
     record State(char op, long owner, long token, long holder) implements Reply { }
 
-    /** One page of a key's holders. The following page starts after next, which is 0 on the last. */
-    record Page(char op, long owner, long version, int waiters, long next, List<Holder> holders, List<Long> owners)
-            implements Reply { }
+    /**
+     * One page of a key's holders. The following page starts after next, which is 0 on the last. leaseMillis has the
+     * lease of each token's acquire or last renewal, which an old leader does not report.
+     */
+    record Page(char op, long owner, long version, int waiters, long next, List<Holder> holders, List<Long> owners,
+            Map<Long, Long> leaseMillis) implements Reply { }
 
     /** The node has accepted the hello. */
     record Welcome(char op, long owner, Identity peer) implements Reply { }

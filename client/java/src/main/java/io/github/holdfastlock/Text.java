@@ -41,6 +41,12 @@ final class Text {
         return Math.ceilDiv(nanos("lease", lease, SECOND), SECOND);
     }
 
+    /** Checks the delay of a release. A negative one has passed, and means now. */
+    static long delayNanos(Duration delay) {
+        boolean passed = Objects.requireNonNull(delay, "delay").isNegative();
+        return passed ? 0 : nanos("delay", delay, 0);
+    }
+
     static long nanos(String name, Duration duration, long shortest) {
         long nanos = TimeUnit.NANOSECONDS.convert(Objects.requireNonNull(duration, name));
         if (nanos < shortest || nanos > MAX_DURATION) {

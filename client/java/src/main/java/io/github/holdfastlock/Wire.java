@@ -9,6 +9,7 @@ import java.nio.charset.CharacterCodingException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HexFormat;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
@@ -218,8 +219,9 @@ final class Wire {
         }
 
         var owners = new ArrayList<Long>();
-        List<Holder> holders = parseHolders(json, owners);
-        return new Reply.Page(PAGE, owner, version, waiters, next, holders, owners);
+        var leaseMillis = new HashMap<Long, Long>();
+        List<Holder> holders = parseHolders(json, owners, leaseMillis);
+        return new Reply.Page(PAGE, owner, version, waiters, next, holders, owners, leaseMillis);
     }
 
     private static int u8(ByteBuffer in) {
@@ -255,8 +257,9 @@ final class Wire {
         return null;
     }
 
-    /** Returns the holders, and adds the owner of each one's acquire to owners. */
-    private static List<Holder> parseHolders(String text, List<Long> owners) throws InvalidReply {
+    /** Returns the holders, and adds the owner of each one's acquire to owners, and its lease to leaseMillis. */
+    private static List<Holder> parseHolders(String text, List<Long> owners, Map<Long, Long> leaseMillis)
+            throws InvalidReply {
         try {
             var holders = new ArrayList<Holder>();
             for (Object element : as(List.class, Json.parse(text))) {
@@ -270,6 +273,9 @@ final class Wire {
                         as(Boolean.class, holder.get("released")),
                         as(String.class, holder.get("label")),
                         as(String.class, holder.get("value"))));
+                if (holder.get("lease_ms") instanceof Double lease && lease > 0) {
+                    leaseMillis.put(holders.getLast().token(), lease.longValue());
+                }
             }
             return holders;
         } catch (IllegalArgumentException e) {

@@ -17,6 +17,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.Lock;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
@@ -98,25 +99,34 @@ class OutageTest {
         HeldLock unaware = client.lock("unaware", SHORT);
         unaware.check(); // a check that finds no loss tells nothing
         assertFalse(unaware.isExpiring());
+        assertFalse(unaware.awaitExpiring(Duration.ofMillis(1)));
         client.lock("onExpiring", SHORT).onExpiring(() -> { });
         HeldLock checked = client.lock("check", SHORT);
         HeldLock polled = client.lock("isExpiring", SHORT);
         HeldLock renewed = client.lock("renew", SHORT);
+        HeldLock refused = client.lock("refused", SHORT.withRenewalUntilRelease());
 
-        var withoutLostHook = HoldfastClient.builder().endpoints(node.endpoint).hooks(new Hooks() { });
-        try (var warnings = new Warnings(); var metered = withoutLostHook.connect()) {
-            HeldLock otherHooks = metered.lock("other hooks", SHORT);
+        var metric = new AtomicInteger();
+        var withLostHook = HoldfastClient.builder().endpoints(node.endpoint).hooks(new Hooks() {
+            @Override
+            public void lost(HeldLock lock, LockLostException why) {
+                metric.incrementAndGet();
+            }
+        });
+        try (var warnings = new Warnings(); var metered = withLostHook.connect()) {
+            HeldLock hooked = metered.lock("hooked", SHORT);
             client.renew("renew", renewed.token(), Duration.ofSeconds(6)); // so that it is the last to expire
             node.kill();
-            Node.eventually(() -> losses(warnings) >= 6);
+            Node.eventually(() -> losses(warnings) >= 7 && metric.get() == 1);
             assertThrows(LockLostException.class, checked::check);
             assertTrue(polled.isExpiring());
             assertThrows(LockLostException.class, renewed::renew);
+            assertThrows(IllegalArgumentException.class, () -> refused.release(Duration.ofDays(2)));
 
             node.start();
-            client.lockAll(List.of("onExpiring", "check", "isExpiring", "renew"), LONG).close();
-            assertTrue(taken("unaware") && taken("other hooks"));
-            assertThrows(LockLostException.class, otherHooks::close);
+            client.lockAll(List.of("onExpiring", "check", "isExpiring", "renew", "refused"), LONG).close();
+            assertTrue(taken("unaware") && taken("hooked"));
+            assertThrows(LockLostException.class, hooked::close);
         }
         assertThrows(LockLostException.class, unaware::close);
     }

@@ -148,7 +148,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
             requireUsable();
             spent = true;
             Duration minimumLeft = job.getLockAtLeastFor().minusNanos(System.nanoTime() - grantedAt);
-            held.releaseQuietly(minimumLeft.isNegative() ? Duration.ZERO : minimumLeft);
+            held.releaseQuietly(minimumLeft);
         }
 
         @Override
