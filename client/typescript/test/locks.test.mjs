@@ -137,7 +137,7 @@ test("a function whose work would run after the release is refused", async (t) =
     await assert.rejects(client.campaign("lazy", {}, fn), refusal);
   }
   const data = [null, "text", [], [1], new Map().keys(), { next: () => 1 }, { [Symbol.iterator]: generator }];
-  const services = [new PassThrough(), new Rx.Subject(), { subscribe: assert.fail }, ["server", new Promise(() => undefined)]];
+  const services = [new PassThrough(), new Rx.Subject(), { subscribe: assert.fail }, { closed: new Promise(() => undefined) }];
   for (const result of [...data, ...services]) {
     assert.equal(await client.withLock("lazy", { waitMs: 0 }, () => result), result);
   }
