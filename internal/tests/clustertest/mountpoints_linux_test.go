@@ -21,9 +21,9 @@ func TestClearMountPoints(t *testing.T) {
 		for _, host := range []string{n1, n2, n3} {
 			h.on(host, 0, "", script+"; systemctl start holdfast")
 		}
-		h.expect(0, "", asOps+"holdfast status --wait 1m --expect-voters 3")
+		h.expect(0, "", asOps+"holdfast init && holdfast status --wait 1m --expect-voters 3")
 	}
-	// The hosts lack join-only, as those of an earlier release may. The second mount keeps the volume's files while it is unmounted.
+	// The hosts lack join-only, and an operator runs init by mistake. The second mount keeps the volume's files while it is unmounted.
 	reboot("sed -i /^join-only/d /etc/holdfast/holdfast.yaml; mkdir /var/lib/disk; mount --bind /var/lib/holdfast /var/lib/disk; umount /var/lib/holdfast")
 	h.expect(0, "", asOps+"holdfast acquire long --lease 15s --wait 0")
 	reboot("mount --bind /var/lib/disk /var/lib/holdfast")
