@@ -429,6 +429,28 @@ def test_subprocesses_that_have_ended_or_never_started_keep_no_key(run: Run, key
     run(test)
 
 
+@pytest.mark.parametrize("ends", [True, False])
+@pytest.mark.parametrize("start", [in_thread, in_subprocess])
+def test_closing_waits_a_moment_for_the_work_of_its_own_task(run: Run, cluster: Cluster, key: str, program: Program,
+                                                             start: Start, ends: bool) -> None:
+    async def test(rival: aio.Client) -> None:
+        with suppress(Failed):
+            async with aio.Client(cluster.endpoints) as client, client.lock(key):
+                work = asyncio.create_task(start(program))
+                await program.start()
+                if ends:  # as a child does just after a kill or Ctrl-C
+                    asyncio.get_running_loop().call_later(0.1, program.end)
+                raise Failed
+
+        is_freed = await is_free(rival, key)
+        program.end()
+        await work
+        await rival.acquire(key, wait=10)
+        assert is_freed == ends
+
+    run(test)
+
+
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
 def test_a_subprocess_that_outlives_its_loop_frees_the_key_at_its_end(cluster: Cluster, key: str,
                                                                       program: Program) -> None:

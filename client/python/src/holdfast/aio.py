@@ -209,6 +209,7 @@ class _Lock(ScopedLock):
         call = self._call
         call.block_ended = True
         task = Task(self._release_after(unfinished), daemon=True)
+        call.group.job = task  # close does not wait for its caller's own job, and the block's task may call it next
         call.network.post(partial(call.engine.start, task))
 
         # A poll would come too late at the end of asyncio.run, which closes the loop right after its last thread.
