@@ -36,7 +36,13 @@ function isObservable(result: unknown): boolean {
 
 /** A thenable does not count, because it may be a query that runs each time it is awaited. */
 function isPromise(item: unknown): item is Promise<unknown> {
-  return Object.prototype.toString.call(item) === "[object Promise]";
+  return typeof item === "object" && Object.prototype.toString.call(item) === "[object Promise]";
+}
+
+/** Copies an array without visiting its holes, and replaces each promise with one that has the same outcome. */
+function withNewPromises(items: unknown[]): unknown[] {
+  const entries = Object.entries(items).map(([index, item]) => [index, isPromise(item) ? item.then() : item] as const);
+  return Object.assign(new Array<unknown>(items.length), Object.fromEntries(entries));
 }
 
 /**
@@ -56,12 +62,13 @@ export async function finishWork<T>(result: T): Promise<() => T> {
   }
 
   // Such as the result of `items.map(async ...)`, or of a callback that returns a promise for only some items.
-  if (Array.isArray(result) && result.some(isPromise)) {
-    const outcomes = await Promise.allSettled([...result].filter(isPromise));
+  if (Array.isArray(result)) {
+    // The methods of an array visit every hole, which blocks the renewals for seconds if its indexes are IDs.
+    const outcomes = await Promise.allSettled(Object.values(result).filter(isPromise));
     const failed = outcomes.some(({ status }) => status === "rejected");
     // Waiting has marked the rejections as handled. With new promises, Node still reports those that the caller
     // ignores.
-    if (failed) return () => result.map((item: unknown) => (isPromise(item) ? item.then() : item)) as T;
+    if (failed) return () => withNewPromises(result) as T;
   }
   return () => result;
 }

@@ -182,6 +182,20 @@ test("a promise among other values keeps the lock too, and the values are return
   assert.equal(await client.withLock("mixed", () => data), data);
 });
 
+test("the holes of a sparse array are not visited, which could block the renewals", async (t) => {
+  const client = cluster.client(t);
+  const byId = (first) => Object.assign([], { 1: first, 4_000_000_000: "last" });
+  const options = { leaseMs: 5000 };
+
+  assert.equal((await client.withLock("sparse", options, () => byId("first")))[1], "first");
+  const result = await client.withLock("sparse", options, (lock) => byId(client.ping().then(() => lock.held)));
+  assert.equal(await result[1], true);
+
+  const failed = await client.withLock("sparse", options, () => byId(Promise.reject(new Error("failed"))));
+  await assert.rejects(failed[1], /failed/);
+  assert.deepEqual(Object.keys(failed), ["1", "4000000000"]);
+});
+
 test("a negative delay releases at once", async (t) => {
   const client = cluster.client(t);
   const options = { leaseMs: 600_000, waitMs: 0 };
