@@ -46,6 +46,7 @@ type Lock struct {
 	overdueAt       time.Duration // when renewCall is overdue
 	inJeopardy      bool          // see Hooks.Jeopardy
 	guardsJob       bool          // a job runs under it and may outlast it; see Do and WithRenewalUntilRelease
+	underFunction   bool          // Do, DoAll or Campaign releases it when the function returns
 	told            bool          // see markTold
 	warningsStarted bool          // see warnWhileRenewed
 	timer                         // for renewal and expiry
@@ -291,6 +292,7 @@ func (l *Lock) notifyNearExpiry(f func()) {
 
 	l.onNearExpiry = f
 	l.guardsJob = true
+	l.underFunction = true
 	l.arm()
 }
 
@@ -351,7 +353,7 @@ func (l *Lock) Release(ctx context.Context) error {
 //
 // If d is too long for the client or the cluster, the error is [ErrRefused] (see also [ErrUnsupported]), and the client
 // does not release the key early instead. The lock is no longer renewed, and the key is free when its lease ends or after
-// [Client.ReleaseToken].
+// [Client.ReleaseToken]. Under [Client.DoAll], a d over 24 h leaves the lock held until the function returns.
 func (l *Lock) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	start := l.c.now()
 	err := checkDelay(d)
@@ -370,6 +372,9 @@ func (l *Lock) ReleaseAfter(ctx context.Context, d time.Duration) error {
 func (l *Lock) leaveToExpire() {
 	l.c.lock()
 	defer l.c.unlock()
+	if l.underFunction {
+		return
+	}
 
 	l.renews = false
 	l.minimumDue = false

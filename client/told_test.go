@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"testing"
@@ -162,6 +163,34 @@ func TestRefusedReleaseEndsTheRenewals(t *testing.T) {
 				if w.renewsAfterOutage(10 * lease) {
 					t.Error("the lock is still renewed")
 				}
+			})
+		})
+	}
+}
+
+func TestRefusedReleaseUnderAFunctionLeavesItsLockRenewed(t *testing.T) {
+	const lease = 3 * time.Second
+	for name, outage := range map[string]time.Duration{"held": 0, "lost": 10 * lease} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				w := newNetwork(t, "a:1")
+				cl, p := w.open(WithLogger(slog.New(slog.DiscardHandler)))
+				job := func(ctx context.Context, locks *Locks) error {
+					w.remove("a:1")
+					_ = p.conn.Close()
+					time.Sleep(outage)
+
+					if err := locks.All()[0].ReleaseAfter(ctx, 25*time.Hour); !errors.Is(err, ErrRefused) {
+						t.Errorf("release: %v, want a refusal", err)
+					}
+					if !w.renewsAfterOutage(10 * lease) {
+						t.Error("the lock is no longer renewed")
+					}
+					return nil
+				}
+
+				go func() { p.grant(p.expect(wire.OpAcquire), 7) }()
+				_ = cl.DoAll(t.Context(), []string{"a"}, job, WithLease(lease))
 			})
 		})
 	}
