@@ -271,11 +271,12 @@ func TestPeersRepairTheFormerMembers(t *testing.T) {
 		if err != nil || !strings.Contains(string(want), `"n4"`) {
 			t.Fatalf("the file has %q: %v", want, err)
 		}
-		for _, text := range []string{"", `{"ever_members": ["n`, `{"incarnation": "0123", "ever_members": ["n9"]}`} {
+		tooLarge := string(want) + strings.Repeat(" ", 1<<20)
+		for _, text := range []string{"", `{"ever_members": ["n`, `{"incarnation": "0123", "ever_members": ["n9"]}`, tooLarge} {
 			tn.kill()
 			tn.writeMembersFile(text)
 			tn.start()
-			eventually(t, fmt.Sprintf("%q to be repaired", text), func() bool {
+			eventually(t, fmt.Sprintf("%.60q to be repaired", text), func() bool {
 				got, _ := os.ReadFile(tn.membersFile())
 				return string(got) == string(want)
 			})

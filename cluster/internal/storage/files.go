@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -11,6 +12,26 @@ import (
 
 	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
+
+// maxSmallFileBytes is far above the size of any JSON file that describes a node or its cluster.
+const maxSmallFileBytes = 1 << 20
+
+var errFileTooLarge = fmt.Errorf("the file is larger than %d bytes", maxSmallFileBytes)
+
+// readSmallFile is os.ReadFile for such a file. It fails if the file is too large, so that damage cannot fill the memory.
+func readSmallFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+
+	data, err := io.ReadAll(io.LimitReader(f, maxSmallFileBytes+1))
+	if len(data) > maxSmallFileBytes {
+		return nil, &fs.PathError{Op: "read", Path: path, Err: errFileTooLarge}
+	}
+	return data, err
+}
 
 // writeFileAtomic replaces path so that a power cut leaves either the old or the new content.
 // The temporary file has a fixed name, by which removeTempFiles finds it.

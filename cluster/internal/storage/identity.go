@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -49,7 +48,10 @@ type Identity struct {
 // the error matches fs.ErrNotExist.
 func loadIdentity(o *Options) (*Identity, error) {
 	path := filepath.Join(o.Dir, IdentityFile)
-	raw, err := os.ReadFile(path)
+	raw, err := readSmallFile(path)
+	if errors.Is(err, errFileTooLarge) {
+		return nil, openError(path, errFileTooLarge)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 )
 
@@ -24,7 +23,7 @@ type membersDoc struct {
 // LoadEverMembers returns the saved node IDs. There are none if the file is missing, or is from another directory.
 func (s *Store) LoadEverMembers() ([]string, error) {
 	path := filepath.Join(s.dir, MembersFile)
-	raw, err := os.ReadFile(path)
+	raw, err := readSmallFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

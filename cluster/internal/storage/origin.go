@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
@@ -40,7 +39,7 @@ func (s *Store) incarnation() string { return fmt.Sprintf("%016x", s.Identity.Se
 
 func readOrigin(dir, incarnation string) (origin.Origin, error) {
 	path := filepath.Join(dir, OriginFile)
-	raw, err := os.ReadFile(path)
+	raw, err := readSmallFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return origin.Origin{}, nil
 	}

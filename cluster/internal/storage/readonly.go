@@ -88,7 +88,7 @@ func (d *Stopped) Close() error { return d.store.Close() }
 
 func (d *Stopped) readIdentity() error {
 	path := filepath.Join(d.Dir, IdentityFile)
-	raw, err := os.ReadFile(path)
+	raw, err := readSmallFile(path)
 	if err != nil {
 		return err
 	}
