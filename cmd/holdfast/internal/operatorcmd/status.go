@@ -172,6 +172,14 @@ func checkVoters(ctx context.Context, o *adminclient.Client, statuses []admincli
 	if problem := adminclient.QuorumProblem(statuses); problem != "" {
 		return adminclient.Errorf(adminclient.ErrUnavailable, "%s", problem)
 	}
+
+	// The rows are older than the list, and a node learns that it votes later than the leader does.
+	for _, st := range statuses {
+		isVoter := func(member adminapi.MemberState) bool { return member.Voter && member.Node == st.Node }
+		if st.Responded() && !st.Ready && slices.ContainsFunc(m.Members, isVoter) {
+			return adminclient.Errorf(adminclient.ErrUnavailable, "the voter %s is not ready", escape.Text(st.Node))
+		}
+	}
 	return nil
 }
 

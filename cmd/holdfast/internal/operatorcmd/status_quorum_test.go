@@ -1,12 +1,15 @@
 package operatorcmd
 
 import (
+	"encoding/json"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -133,5 +136,32 @@ func TestStatusNamesAHungDisk(t *testing.T) {
 		all.exits(0, "status", reason, "warning: "+hung.ID+" has a slow disk")
 		all.at(hung).exits(exit.Unavailable, "status", reason)
 		all.exits(0, "status --expect-voters 3 --wait 20s")
+	})
+}
+
+// The status of a joining node can be older than the leader's list of voters.
+func TestExpectVotersAgreesWithTheRows(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		for node, want := range map[string]int{"n3": exit.Unavailable, "n4": exit.OK} { // a voter, and a spare node
+			host := c.Net.Host(virtual.ClientHost)
+			addr := virtual.ClientHost + ":808" + node[1:]
+			ln, err := host.Listen(addr)
+			if err != nil {
+				all.t.Fatal(err)
+			}
+			joining := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path != "/v1/status" {
+					http.Error(w, "no leader", http.StatusServiceUnavailable)
+					return
+				}
+				w.Header().Set("Content-Type", "application/json")
+				_ = json.NewEncoder(w).Encode(adminapi.Status{Node: node, Cluster: "test", Role: "forming", NotReady: "not a member of a cluster yet"})
+			})}
+			go func() { _ = joining.Serve(ln) }()
+
+			o := operator{all.t, c, []string{c.Nodes[0].Admin, c.Nodes[1].Admin, addr}}
+			o.exits(want, "status --wait 5s --expect-voters 3", node+" is not ready: not a member")
+			_ = joining.Close()
+		}
 	})
 }
