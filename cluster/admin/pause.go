@@ -45,22 +45,37 @@ func (h *handler) pauseForBackup(ctx context.Context, m backup.Manifest) (note s
 		return `; grants were not paused, because the backup is from this cluster's past: after a revert, run "holdfast pause"`, nil
 	}
 
-	d := m.Pause()
+	// The backup has not seen the leases that were first used after it, so only --max-lease bounds them.
 	own := h.cfg.Clients.Stats()
+	d := fsm.PauseAfterLoss(max(m.LongestLease(), own.MaxLease), m.PauseLeft())
 	if own.StoredPauseLeft >= d {
-		return fmt.Sprintf("; grants stay paused for %s", adminapi.RoundPause(own.StoredPauseLeft)), nil
+		return fmt.Sprintf("; grants stay paused for %s, %s", adminapi.RoundPause(own.StoredPauseLeft), until(own.StoredPauseLeft)), nil
 	}
 
 	if err := h.cfg.Clients.Pause(ctx, d); err != nil {
 		return "", err
 	}
 
-	reason := fmt.Sprintf("the backup's longest lease is %s", m.LongestLease())
-	if d == m.PauseLeft() {
+	reason := "jobs may hold leases of up to --max-lease that the backup lacks"
+	switch {
+	case d == m.PauseLeft():
 		reason = "the backup was taken with that much left of a pause"
+	case m.LongestLease() >= own.MaxLease:
+		reason = fmt.Sprintf("the backup's longest lease is %s", m.LongestLease())
 	}
-	return fmt.Sprintf(`; paused grants for %s, because %s; "holdfast pause end" ends the pause, `+
-		"which is safe once no job works under a lost grant", d, reason), nil
+	note = fmt.Sprintf("; paused grants for %s, %s, because %s", d, until(d), reason)
+
+	// The advice must not cut short an earlier pause, which may protect the grants of another loss.
+	shorter := fsm.PauseAfterLoss(m.LongestLease(), max(m.PauseLeft(), own.StoredPauseLeft))
+	if d-shorter >= time.Minute {
+		note += "; " + adminapi.ShorterPauseAdvice("holdfast", shorter, m.LongestLease())
+	}
+	return note + `; "holdfast pause end" ends the pause, which is safe once no job works under a lost grant`, nil
+}
+
+// until says when a pause ends, provided that the cluster keeps a leader.
+func until(left time.Duration) string {
+	return "until " + time.Now().Add(left).UTC().Format(time.RFC3339)
 }
 
 func pauseSummary(d, before time.Duration) string {

@@ -88,11 +88,6 @@ func (m Manifest) LongestLease() time.Duration {
 // PauseLeft returns PauseLeftMS as a duration.
 func (m Manifest) PauseLeft() time.Duration { return time.Duration(m.PauseLeftMS) * time.Millisecond }
 
-// Pause returns how long a cluster that takes over from this backup must grant nothing.
-func (m Manifest) Pause() time.Duration {
-	return fsm.PauseAfterLoss(m.LongestLease(), m.PauseLeft())
-}
-
 // Write writes a backup of view to w. The caller sets Version, Cluster, Node, Taken and Origin in m; Write
 // fills in the other fields.
 func Write(w io.Writer, m Manifest, view *fsm.Frozen) error {

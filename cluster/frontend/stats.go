@@ -50,6 +50,7 @@ type Stats struct {
 	GrantPauseLeft time.Duration // until then, by this node's wall clock; 0 if that has passed
 	// StoredPauseLeft is what is left of the cluster's pause, as of the last entry that this node has applied.
 	StoredPauseLeft time.Duration
+	MaxLease        time.Duration // as in Config
 
 	MemoryUsed   int // bytes that count against MemoryBudget now
 	MemoryBudget int // as in Config
@@ -89,7 +90,7 @@ func (s *Server) Stats() Stats {
 	return Stats{
 		Sessions: int(c.sessions.Load()), Waiters: int(c.waiters.Load()), Queue: int(c.queue.Load()),
 		Watchers:   int(c.watchers.Load()),
-		MemoryUsed: s.q.table.Bytes() + int(c.reserved.Load()), MemoryBudget: s.cfg.MemoryBudget,
+		MemoryUsed: s.q.table.Bytes() + int(c.reserved.Load()), MemoryBudget: s.cfg.MemoryBudget, MaxLease: s.cfg.MaxLease,
 		NoGrantsUntil: s.cfg.NoGrantsUntil, GrantPauseLeft: s.cfg.grantPauseLeft(), StoredPauseLeft: s.q.table.PauseLeft(),
 		SessionsAccepted: c.accepted.Load(), SessionsTurnedAway: c.rejected.Load(), SessionLimitWarning: s.sessionLimitWarning(),
 		Acquires: c.acquires.Load(), Queued: c.queued.Load(), Granted: c.granted.Load(), Timeouts: c.timeouts.Load(),

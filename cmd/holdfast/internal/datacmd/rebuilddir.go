@@ -25,7 +25,7 @@ func newRebuildDir(env *cli.Env) *cobra.Command {
 	var pauseText string
 	var noPause bool
 	flags := env.Flags(cmd)
-	flags.String(&pauseText, "pause", "duration", "Grant no new lock for this long, and not for the backup's longest lease")
+	flags.String(&pauseText, "pause", "duration", "Grant no new lock for this long, and not for the longest possible lease")
 	flags.Bool(&noPause, "no-pause", "Grant at once")
 	flags.Choice(&cfg.LogStore, "log-store", "Log store of the directory", cluster.LogStoreWAL, cluster.LogStoreBolt)
 	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
@@ -39,6 +39,7 @@ func newRebuildDir(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		pause.isOutdated = true // a backup has not seen the leases that were first used after it
 
 		m, table, err := backup.Read(bufio.NewReader(env.In))
 		if err != nil {

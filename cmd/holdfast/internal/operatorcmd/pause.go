@@ -15,7 +15,7 @@ func newPause(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pause DURATION|end",
 		Short: "Grant no new lock for a while, or end that pause",
-		Long: `Grant no new lock for DURATION, which is at most 720h. Holders can still renew
+		Long: `Grant no new lock for DURATION, which is at most 30d. Holders can still renew
 and release their locks. The pause replaces any earlier one, even a longer one.
 It is stored in the cluster's data, and time without a leader does not count.
 

@@ -38,7 +38,7 @@ func TestPauseCommand(t *testing.T) {
 			t.Fatal(err)
 		}
 		all.exits(0, "pause end", "no pause to end")
-		all.at(c.Others(c.Leader())[0]).exits(0, "pause 720h", `^paused grants for 720h0m0s \(cluster test\)$`)
+		all.at(c.Others(c.Leader())[0]).exits(0, "pause 30d", `^paused grants for 720h0m0s \(cluster test\)$`)
 		all.exits(0, "pause 1h", "in place of a pause that had 7")
 
 		for _, n := range c.Nodes {
@@ -74,7 +74,10 @@ func TestPauseCommand(t *testing.T) {
 func TestBadPauseChangesNothing(t *testing.T) {
 	operate(t, func(all operator, c *virtual.Cluster) {
 		all.exits(0, "pause 1h")
-		for arg, want := range map[string]string{"0s": "pause end", "-- -1m": "pause end", "721h": "720h", "10": "such as", "stop": "such as", "": "DURATION"} {
+		for arg, want := range map[string]string{
+			"0s": "pause end", "0": "pause end", "0d": "pause end", "-- -1m": "pause end", "721h": "30d", "31d": "30d",
+			"10": "no unit", "1.5": "no unit", "1h30": "such as", "1M": "months", "stop": "such as", "": "DURATION",
+		} {
 			all.exits(exit.Usage, "pause "+arg, want)
 		}
 		for _, ms := range []*int64{nil, new(int64(-1)), new(int64(1 << 62))} {
@@ -132,14 +135,17 @@ func TestRestorePausesForGrantsThatTheBackupLacks(t *testing.T) {
 		all.wantPaused(false) // so the cluster has been used
 		all.exits(0, "snapshot restore --no-pause "+file)
 		all.wantPaused(false)
-		all.at(c.Others(c.Leader())[0]).exits(0, "snapshot restore "+file, "paused grants for 5m15s, because .* 4m15s; .holdfast pause end")
+		all.at(c.Others(c.Leader())[0]).exits(0, "snapshot restore "+file,
+			`paused grants for 24h1m0s, until 2\S+Z, because .*--max-lease.* above 4m15s .*"holdfast pause 5m15s".*holdfast pause end`)
 		all.wantPaused(true)
 
 		all.exits(0, "pause 2h")
-		all.exits(0, "snapshot restore "+file, "grants stay paused for (2h|1h59m)")
+		all.exits(0, "snapshot restore "+file, `paused grants for 24h1m0s.*"holdfast pause (2h|1h59m)`)
+		all.exits(0, "pause 2d")
+		all.exits(0, "snapshot restore "+file, "grants stay paused for (48h|47h59m)")
 		during := all.save()
 		loseAll(c)
-		all.exits(0, "snapshot restore "+during, "paused grants for (2h|1h59m).* left of a pause")
+		all.exits(0, "snapshot restore "+during, "paused grants for (48h|47h59m).* left of a pause")
 	})
 }
 
@@ -186,5 +192,40 @@ func TestPauseOfARecoveryBindsEveryLeader(t *testing.T) {
 		all.wantPaused(true)
 		time.Sleep(time.Minute)
 		all.wantPaused(false)
+	})
+}
+
+// The pause outlasts every lease that the nodes allow or the backup records, and no more.
+func TestRestorePausesForTheLongestPossibleLease(t *testing.T) {
+	for name, tc := range map[string]struct {
+		lease, maxLease time.Duration // in the backup, and of the new cluster
+		want            string
+	}{
+		"the backup has short leases": {time.Minute, 2 * time.Hour, `for 2h1m0s, .*"holdfast pause 5m15s"`},
+		"the backup has the longest":  {2 * time.Hour, 2 * time.Hour, `for 2h1m0s, .*lease is 2h0m0s; "holdfast pause end"`},
+		"--max-lease was lowered":     {3 * time.Hour, time.Hour, `for 3h1m0s, .*lease is 3h0m0s; "holdfast pause end"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			operate(t, func(all operator, c *virtual.Cluster) {
+				if _, err := c.Client().Acquire(all.t.Context(), "k", client.WithLease(tc.lease), client.WithoutRenewal()); err != nil {
+					all.t.Fatal(err)
+				}
+				file := all.at(c.Leader()).save()
+				for _, n := range c.Nodes {
+					n.Config.FrontEnd.MaxLease = tc.maxLease
+				}
+				loseAll(c)
+				all.exits(0, "snapshot restore "+file, tc.want)
+			})
+		})
+	}
+}
+
+func TestPauseTakesTheUnitsOfOtherCommands(t *testing.T) {
+	operate(t, func(all operator, _ *virtual.Cluster) {
+		for text, want := range map[string]string{"1d": "24h0m0s", "1.5days": "36h0m0s", "1d12h": "36h0m0s", "90min": "1h30m0s", "2H": "2h0m0s"} {
+			all.exits(0, "history --since "+text)
+			all.exits(0, "pause "+text, "^paused grants for "+want)
+		}
 	})
 }

@@ -65,9 +65,10 @@ its limit allows. All future tokens are higher than any in the backup.
 
 If the backup is from another cluster ID, or is ahead of this cluster's log, a
 client may hold a lock that is newer than the backup. The restore then first
-pauses grants for the backup's longest lease plus a minute, or for the rest of
-the backup's own pause, unless they are paused for longer. Add --no-pause for a
-clone or a drill, where no such client exists.
+pauses grants for --max-lease plus a minute, which is 24h1m by default. A longer
+lease in the backup, or an earlier pause, can prolong that. The result says when
+the pause ends, and how to shorten it safely. Add --no-pause for a clone or a
+drill, where no such client exists.
 
 In a new cluster that has not granted any lock yet, the locks keep their tokens
 and their holders can renew them. In any other cluster a key may have been

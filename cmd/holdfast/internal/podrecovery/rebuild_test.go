@@ -74,7 +74,7 @@ func TestOldRevertDoesNotProlongThePause(t *testing.T) {
 		f.run("--reverted h-1,h-2", recovered)
 		time.Sleep(48 * time.Hour)
 		noVolume(unchanged)(f)
-		f.run(fromZero, "longest lease +5m0s.*"+recovered)
+		f.run(fromZero, `above 5m0s since the backup, "kubectl [^"]* pause 6m0s".*exit 0$`)
 	})
 }
 

@@ -35,11 +35,11 @@ func (s *site) finish(now recovery.Situation) error {
 		return err
 	}
 	s.inferHosts()
-	return cmp.Or(s.showResult(), errPause)
+	return cmp.Or(s.showResult(now), errPause)
 }
 
 // showResult reports the nodes as they were last asked, and the steps that remain.
-func (s *site) showResult() error {
+func (s *site) showResult(now recovery.Situation) error {
 	var voters, missing []string
 	for _, n := range s.nodes {
 		if why := s.notReadyVoter(n); why == "" {
@@ -57,7 +57,7 @@ func (s *site) showResult() error {
 		s.Say("  still missing is %s", line)
 	}
 	inPod := fmt.Sprintf("%s exec %s -c %s -- %s", s.kubectlLine(), voters[0], containerName, program)
-	recovery.ShowPause(s, s.nodes, inPod)
+	now.ShowPause(s.nodes, inPod)
 
 	s.Say("")
 	s.Say("Take these steps before automation resumes or a lost machine returns. With the old settings, a held key can be granted.")

@@ -31,6 +31,8 @@ type Situation struct {
 	current   Lineage // the latest that has served
 	survivors Nodes   // have usable data in current, and were not reverted
 	best      Node    // the survivor with the newest log
+
+	shorter shorterPause // of the plan that this run carries out, if any
 }
 
 // assess refuses unless a recovery is needed and safe, or one is committed.

@@ -136,5 +136,5 @@ func showResult(site Hosts, s Situation, voters Nodes) {
 		site.Say(`Still missing: %s. Boot or replace one host at a time, and add it with "cluster.sh recover" before the next.`, missing)
 	}
 	site.Say("Give the new cluster.yaml to your colleagues and your automation. Then resume the automation and the backups.")
-	ShowPause(site, site.Look(), "holdfast")
+	s.ShowPause(site.Look(), "holdfast")
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
 // A recovery's pause is in its new data directory before any node starts. This file has the rules for its length.
@@ -133,13 +134,24 @@ func pauseFlag(d time.Duration) string {
 	return "--pause=" + d.String()
 }
 
+// shorterPause is the pause that suffices after a rebuild if no lost grant has a longer lease than the known ones.
+// It is zero for a recovery from a survivor.
+type shorterPause struct {
+	lease, pause time.Duration
+}
+
 // ShowPause says when grants resume, and what to do until then. program is the command with which the operator runs holdfast.
-func ShowPause(o Operator, now Nodes, program string) {
+func (s Situation) ShowPause(now Nodes, program string) {
+	o := s.site
 	left := max(now.storedPause(), now.settingPause())
 	if left == 0 {
 		return
 	}
-	o.Say("Holders can renew their locks now. New grants resume by themselves in %v.", left.Round(time.Second))
+	o.Say("Holders can renew their locks now. New grants resume by themselves in %v, at %s.",
+		left.Round(time.Second), FormatTime(now.clock().Add(left)))
+	if s.shorter.pause > 0 && s.shorter.pause < left {
+		o.Say("The backup cannot show later leases: %s.", adminapi.ShorterPauseAdvice(program, s.shorter.pause, s.shorter.lease))
+	}
 	o.Say("Before grants resume, check on the clients' machines that the jobs which have lost their locks have ended.")
 	o.Say(`A job from before the recovery may run on only if "%s locks --prefix KEY" lists its key`, program)
 	o.Say("with its token, and repeated listings show that it renews.")

@@ -22,6 +22,7 @@ type plan struct {
 	lease         time.Duration // the longest that a lost grant may have
 	recordedLease time.Duration // the longest that the data and the backups show
 	givenUp       []Backup      // newer than the plan's source; the newest is first
+	shorter       shorterPause
 }
 
 // plan needs stopped nodes. rescued are the backups that this and earlier runs have saved from them.
@@ -46,6 +47,10 @@ func (s Situation) plan(rescued []Backup) (plan, error) {
 
 	p.givenUp = s.givenUpBackups(rescued)
 	p.earlierPause = s.earlierPause(rescued)
+	if s.rebuilds() { // a backup has not seen the leases that were first used after it
+		p.shorter = shorterPause{lease: p.lease, pause: fsm.PauseAfterLoss(p.lease, p.earlierPause)}
+		p.lease = max(p.lease, s.maxLease())
+	}
 	p.safePause = fsm.PauseAfterLoss(p.lease, p.earlierPause)
 	p.pause = p.safePause
 	if s.ChoosesPause() {

@@ -87,7 +87,7 @@ func (s Situation) checkEarlierRebuild() error {
 		place = fmt.Sprintf("the disks of %s, which could not be examined, or on %s", unexamined, place)
 	}
 	return Refuse("the cluster has been rebuilt from %s before, and its newer locks may be on %s: bring that data back, and repeat the command. "+
-		"%s only if it is gone for good. The backup lacks all later grants and their leases, so you may then need a longer pause",
+		"%s only if it is gone for good. The backup lacks all later grants",
 		s.FromBackup.File, place, override)
 }
 

@@ -49,16 +49,21 @@ func TestRebuildRefusals(t *testing.T) {
 
 func TestRebuildPlans(t *testing.T) {
 	runVariants(t, map[string]variant{
-		"no disk left": {"backup +b.tar.*written to n1.*pause +1h1m0s.*has no locks.*in 1h1m0s", rebuilding(loseAll)},
+		"no disk left": {"backup +b.tar.*written to n1.*pause +24h1m0s.*has no locks.*in 24h1m0s, at 2.*above 1h0m0s .*holdfast pause 1h1m0s", rebuilding(loseAll)},
+		"low --max-lease": {"in 1h1m0s, at [^ ]+\nBefore grants resume", rebuilding(func(s *fakeSite, _ *Request) {
+			for _, h := range s.hosts {
+				h.MaxLease = 10 * time.Minute
+			}
+		})},
 		"older quorum": {"voters: n1 n2 n3 n4 n5", rebuilding(func(s *fakeSite, r *Request) {
 			s.host("n5").noSSH = false
 			r.Lost = r.Lost[:2]
 		})},
 		"ancestor's disk": {"OK$", rebuilding(onN2(func(d *Data) { *d = Data{ClusterID: "older", Index: 999, Superseded: true} }))},
-		"a disk's lease":  {"in 2h1m0s", rebuilding(onN2(func(d *Data) { d.LongestLease = 2 * time.Hour }))},
-		"no pause":        {"at once.warning: for 1h1m0s", rebuilding(func(_ *fakeSite, r *Request) { r.NoPause = true })},
+		"a disk's lease":  {"in 24h1m0s.*holdfast pause 2h1m0s", rebuilding(onN2(func(d *Data) { d.LongestLease = 2 * time.Hour }))},
+		"no pause":        {"at once.warning: for 24h1m0s", rebuilding(func(_ *fakeSite, r *Request) { r.NoPause = true })},
 		"full table":      {"OK$", rebuilding(func(s *fakeSite, _ *Request) { s.host("n4").MemoryBudget = 1000 })},
-		"reverted": {"in 24h1m0s", rebuilding(func(s *fakeSite, r *Request) {
+		"reverted": {"in 24h1m0s, at [^ ]+\nBefore grants resume", rebuilding(func(s *fakeSite, r *Request) {
 			s.edit("n2", "", func(d *Data) { d.ClusterID = "empty" })
 			r.Reverted = []string{"n2"}
 		})},
@@ -167,7 +172,7 @@ func TestLostDirNamesOneLoss(t *testing.T) {
 
 	s.now = s.now.Add(2 * time.Hour)
 	r.LostDir = "/" + dir + "/"
-	_ = s.run(r, "written to n2.*pause +1h1m0s.*voters: n2 n3\n.*OK$")
+	_ = s.run(r, "written to n2.*pause +24h1m0s.*voters: n2 n3\n.*OK$")
 
 	s.turnOff("n2", "n3")
 	s.host("n1").noSSH = false

@@ -57,6 +57,7 @@ func Run(site Site, r Request) error {
 	if err := createDirectory(site, s, p); err != nil {
 		return err
 	}
+	s.shorter = p.shorter
 	return site.StartAll(s, p.lineage)
 }
 
@@ -201,8 +202,12 @@ func showPlan(site Site, s Situation, p plan) {
 	}
 	site.Say("  locks          %d", d.Locks)
 	site.Say("  data-dir       %s", n.dir(p.lineage))
-	site.Say("  longest lease  %v; choose a longer pause if clients have just begun to use a longer one", p.lease)
-	if p.recordedLease < p.lease && !s.hasDiverged() && p.earlierPause == 0 {
+	if s.rebuilds() {
+		site.Say("  longest lease  %v, because the grants after the backup may have any lease up to --max-lease", p.lease)
+	} else {
+		site.Say("  longest lease  %v; choose a longer pause if clients have just begun to use a longer one", p.lease)
+	}
+	if !s.rebuilds() && p.recordedLease < p.lease && !s.hasDiverged() && p.earlierPause == 0 {
 		site.Say("                 That is --max-lease, because a revert can erase the record of a longer lease. If no node's data")
 		site.Say("                 was really reverted or damaged, a pause for the recorded longest lease of %v suffices.", p.recordedLease)
 	}
