@@ -73,6 +73,7 @@ type Client struct {
 	reachedLeader bool             // the client has had a session with a leader
 	closed        bool             // Close has begun: only releases and the renewals for running jobs continue
 	terminated    bool             // Close has stopped waiting for those too
+	waitNotice    string           // the latest notice, unless a Busy has followed it; see clienthook.TakeWaitNotice
 	deferred      []func()         // calls into external code, run by unlock
 	toSignal      []chan struct{}  // signaled by unlock, because the woken callers need mu
 	pendingEvents []func()         // hook calls and log records not yet delivered

@@ -21,4 +21,12 @@ func init() {
 		defer c.unlock()
 		return c.locks[token]
 	}
+	clienthook.TakeWaitNotice = func(client any) string {
+		c := client.(*Client)
+		c.lock()
+		defer c.unlock()
+		notice := c.waitNotice
+		c.waitNotice = ""
+		return notice
+	}
 }

@@ -108,6 +108,18 @@ func (e *Error) causeReplacesKind() bool {
 	return errors.Is(e.Cause, errSessionLimit) && errors.Is(e.Kind, ErrUnavailable)
 }
 
+// describeFailure words a definite failure for the text of an indeterminate one. The cause of ErrBusy stands alone,
+// because a pause of grants is no lack of capacity.
+func describeFailure(kind, cause error) string {
+	switch {
+	case cause == nil:
+		return kind.Error()
+	case errors.Is(kind, ErrBusy):
+		return terse{cause}.Error()
+	}
+	return kind.Error() + ": " + terse{cause}.Error()
+}
+
 // Unwrap returns the kind and, if there is one, the cause.
 func (e *Error) Unwrap() []error {
 	if e.Cause == nil {

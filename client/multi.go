@@ -224,10 +224,7 @@ func (l *Lock) extendToMinimum(ctx context.Context, timeout time.Duration) error
 func indeterminateUntil(failure *Error, until time.Time, why string) *Error {
 	e := *failure
 	if !errors.Is(e.Kind, ErrIndeterminate) {
-		reason := e.Kind.Error()
-		if e.Cause != nil {
-			reason += ": " + terse{e.Cause}.Error()
-		}
+		reason := describeFailure(e.Kind, e.Cause)
 		e.Kind = ErrIndeterminate
 		e.Cause = fmt.Errorf("%s, and %s", reason, why)
 	}

@@ -91,6 +91,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 			return fmt.Errorf("server refused the session: %s: %s", reply.Code, reply.Text)
 		case reply.Op == wire.OpRefused && reply.Owner == wire.StandbyOwner: // a notice, which refuses nothing
 			s.busyCause = errors.New(string(reply.Text))
+			s.c.waitNotice = string(reply.Text)
 		case reply.Op == wire.OpMoved:
 			s.moved(string(reply.Text), now)
 		case reply.Op == wire.OpView && reply.Owner == wire.MembersOwner:
@@ -137,6 +138,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 	case wire.OpTimeout:
 		k.settleUngranted(ErrTimeout, nil)
 	case wire.OpBusy:
+		s.c.waitNotice = "" // the notice explains this reply, and not a wait
 		k.settleUngranted(ErrBusy, s.busyCause)
 	case wire.OpNotHeld:
 		k.settle(ErrNotHeld, nil)

@@ -94,11 +94,7 @@ func (k *acquisition) confirmTimeout(at time.Duration) {
 // endUnconfirmed settles a call whose last attempt definitely failed while an earlier one may still hold
 // the key or be granted. Requires c.mu.
 func (k *acquisition) endUnconfirmed(kind, cause error) {
-	last := kind.Error()
-	if cause != nil {
-		last += ": " + terse{cause}.Error()
-	}
-	k.endAcquire(ErrIndeterminate, opaque{fmt.Errorf("%w; next attempt: %s", k.orphanCause, last)})
+	k.endAcquire(ErrIndeterminate, opaque{fmt.Errorf("%w; next attempt: %s", k.orphanCause, describeFailure(kind, cause))})
 }
 
 // endAcquire records the outcome of an acquire. The searches for its orphans go on without it. Requires c.mu.

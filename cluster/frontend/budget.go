@@ -219,17 +219,27 @@ func (q *sequencer) replyBusy(s *session, owner uint64, key string, l limit) {
 		call.busyReason = q.busyReason(l)
 	}
 
-	// A notice applies to every Busy that follows it, so one is needed only when the limit changes.
-	if s.subscribed.Load() && s.lastLimit != l {
-		reason := []byte(q.busyReason(l))
-		notice := wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: wire.StandbyOwner, Text: reason}
-		if s.out.put(&notice, grantRef{}) {
-			s.lastLimit = l
-			s.acquireExtraSlot()
-		}
+	q.sendNotice(s, l)
+	q.reply(s, &wire.Reply{Op: wire.OpBusy, Owner: owner}, grantRef{})
+}
+
+// sendNotice names a limit to a subscribed session. A notice applies until the next one, so it is sent only if its text
+// has changed. The text of a grant pause changes with the time left.
+func (q *sequencer) sendNotice(s *session, l limit) {
+	if !s.subscribed.Load() || s.closed {
+		return
+	}
+	reason := q.busyReason(l)
+	if reason == s.lastNotice {
+		return
 	}
 
-	q.reply(s, &wire.Reply{Op: wire.OpBusy, Owner: owner}, grantRef{})
+	notice := wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: wire.StandbyOwner, Text: []byte(reason)}
+	if s.out.put(&notice, grantRef{}) {
+		s.lastNotice = reason
+		s.acquireExtraSlot()
+		q.markDirty(s)
+	}
 }
 
 func (q *sequencer) busyReason(l limit) string {

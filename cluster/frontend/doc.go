@@ -62,7 +62,7 @@
 // [Config.NoGrantsUntil] have passed. Meanwhile no acquire fits, and only a cancelled one is answered
 // Timeout: any other gets Busy in its place. One whose wait ends within the pause waits for at most busyDelay, and
 // gets Busy in place of Moved too when the term ends. In a gateway's call, it gets Busy at once. The end of the pause
-// lists the keys whose head may fit.
+// lists the keys whose head may fit. A subscribed session whose acquire waits through the pause gets a notice.
 //
 // Key states and waiters are reused, so a request for a recently used key allocates nothing between the
 // socket and the log (TestAllocations).

@@ -75,6 +75,18 @@ func (q *sequencer) updateGrantPause() {
 	}
 }
 
+// announceGrantPause tells the sessions with queued acquires how long a new pause lasts.
+func (q *sequencer) announceGrantPause() {
+	if !q.grantPause.active() {
+		return
+	}
+	for _, w := range q.waits {
+		if !w.isWatcher() && !w.awaitsBusy {
+			q.sendNotice(w.sess, limitGrantPause)
+		}
+	}
+}
+
 // endsInGrantPause reports whether the wait of a new acquire ends before anything can be granted.
 func (q *sequencer) endsInGrantPause(r *request) bool {
 	waitLeft := r.readAt.mono + r.wait - q.mono

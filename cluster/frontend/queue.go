@@ -235,6 +235,9 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 		q.delayBusy(s, r, key)
 		return
 	}
+	if q.grantPause.active() {
+		q.sendNotice(s, limitGrantPause)
+	}
 
 	k := q.stateFor(key)
 	tryLock := r.wait == 0

@@ -169,11 +169,16 @@ func (q *sequencer) reply(s *session, r *wire.Reply, grant grantRef) bool {
 		return false
 	}
 
+	q.markDirty(s)
+	return true
+}
+
+// markDirty lists a session among those whose outboxes are flushed next.
+func (q *sequencer) markDirty(s *session) {
 	if !s.dirty {
 		s.dirty = true
 		q.dirty = append(q.dirty, s)
 	}
-	return true
 }
 
 // sessionEnded removes a closed session's acquires from the queues and releases the grants whose reply

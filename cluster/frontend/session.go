@@ -114,7 +114,7 @@ type session struct {
 	unmatchedCancels   uint32   // cancels that found no queued acquire (being granted, or answered)
 	lastUnmatchedOwner uint64   // owner of the latest such cancel
 	due                waitList // holders requests that wait for space in the outbox
-	lastLimit          limit    // named in the latest notice
+	lastNotice         string   // the text of the latest notice
 	backlogged         bool     // in the sessions of a pageLane
 	probed             bool     // a probe has been held, which happens at most once
 	toldMembers        string   // the list that the session was last sent; see replyView

@@ -70,6 +70,7 @@ func (q *sequencer) pauseResolved() {
 		p.end = q.table.PauseEnd()
 	}
 	q.updateGrantPause()
+	q.announceGrantPause()
 }
 
 // clockMatters reports whether the table has a deadline, so that the cluster clock must run and reach the log.

@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,5 +82,31 @@ func TestUnresolvedPause(t *testing.T) {
 		fails(time.Hour)
 		p.send(acquire(4, "last", 0, 9))
 		p.next(wire.OpAcquired, 4)
+	})
+}
+
+// Each Busy has the present time left, and no notice repeats the one before it.
+func TestNoticesFollowThePause(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial()
+		p.subscribe()
+		wantBusy := func(left string) {
+			t.Helper()
+			p.send(acquire(2, "k", 0, 9), acquire(3, "k", 0, 9))
+			if text := string(p.next(wire.OpRefused, wire.StandbyOwner).Text); !strings.Contains(text, "another "+left+" ") {
+				t.Errorf("want %s left: %s", left, text)
+			}
+			p.next(wire.OpBusy, 2)
+			p.next(wire.OpBusy, 3)
+		}
+
+		b.storePause(20 * time.Second)
+		wantBusy("20s")
+		b.storePause(3 * time.Hour)
+		wantBusy("3h0m0s")
+		time.Sleep(5 * time.Second)
+		wantBusy("2h59m55s")
+		b.storePause(time.Minute)
+		wantBusy("1m0s")
 	})
 }

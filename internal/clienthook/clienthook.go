@@ -1,6 +1,6 @@
-// Package clienthook lets this module's tests and package holdfasttest reach what package client keeps unexported, so
-// that they add nothing to its API. The init function of package client sets each variable. That package imports this
-// one, so its types cannot be named here.
+// Package clienthook lets this module's tests, its commands and package holdfasttest reach what package client keeps
+// unexported, so that they add nothing to its API. The init function of package client sets each variable. That package
+// imports this one, so its types cannot be named here.
 package clienthook
 
 import (
@@ -19,3 +19,7 @@ var WithNetwork func(dialer *tcp.Dialer) any
 
 // HeldLock returns the *client.Lock that a *client.Client holds with a token. The pointer is nil if there is none.
 var HeldLock func(client any, token uint64) any
+
+// TakeWaitNotice returns what the leader has told a *client.Client since the last call about why its acquires wait, or "".
+// The leader does so during a pause of grants.
+var TakeWaitNotice func(client any) string
