@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -400,6 +401,30 @@ func TestRunOnceAfterAnAbsence(t *testing.T) {
 				}
 				waiter.Wait()
 			})
+		})
+	}
+}
+
+// A machine starts during a pause of grants that outlasts the marker.
+func TestRunOnceDuringAPause(t *testing.T) {
+	const period = time.Minute
+	for value, runs := range map[string]bool{"once: done": false, "once: checking": true, "": true} {
+		virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, cluster *virtual.Cluster) {
+			cl := cluster.Client()
+			if value != "" {
+				_, err := cl.Acquire(t.Context(), "job.holdfast-once", client.WithValue(value), client.WithLease(period), client.WithoutRenewal())
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := cluster.Leader().Change("/v1/pause", adminapi.Change{PauseMS: new((10 * period).Milliseconds())}); err != nil {
+				t.Fatal(err)
+			}
+
+			ran, err := runOnce(t.Context(), cl, "job", period, func(context.Context) error { return nil })
+			if ran != runs || err != nil {
+				t.Errorf("with the marker %q, runOnce returned %v, %v", value, ran, err)
+			}
 		})
 	}
 }

@@ -29,14 +29,25 @@ func runOnce(
 	waiting, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	missedARun := watchAbsence(waiting, cl, key, period)
+	isDone := func(h client.Holders) bool {
+		return len(h.List) > 0 && strings.HasPrefix(h.List[0].Value, "once: done")
+	}
 
-	err = cl.Do(ctx, key, func(held context.Context) error {
-		holders, err := cl.Holders(held, marker)
-		if err != nil {
-			return err
+	// Skip as soon as a success shows. A pause of grants can withhold the key until the marker has expired.
+	unlessDone, skip := context.WithCancel(ctx)
+	defer skip()
+	go func() {
+		for holders := range cl.Watch(waiting, marker) {
+			if isDone(holders) {
+				skip()
+			}
 		}
-		if len(holders.List) > 0 && strings.HasPrefix(holders.List[0].Value, "once: done") {
-			return nil
+	}()
+
+	err = cl.Do(unlessDone, key, func(held context.Context) error {
+		holders, err := cl.Holders(held, marker)
+		if err != nil || isDone(holders) {
+			return err
 		}
 		// A query may be stale. Only a grant proves that the marker is free.
 		nothing := func(context.Context) error { return nil }
@@ -58,6 +69,9 @@ func runOnce(
 		return cl.Do(ctx, marker, nothing,
 			client.WithValue(done), client.WithAtLeast(period), client.WithWait(time.Hour))
 	}, client.WithWait(time.Hour))
+	if skipped := !ran && unlessDone.Err() != nil && ctx.Err() == nil; skipped {
+		return false, nil
+	}
 	return ran, err
 }
 

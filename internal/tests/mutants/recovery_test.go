@@ -10,6 +10,22 @@ var recoveryMutants = []mutant{
 	{"a backup that is ahead pauses nothing", "cluster/admin/pause.go",
 		" && m.Index <= node.AppliedIndex", "",
 		"./cmd/holdfast/internal/operatorcmd", "TestBackupThatIsAheadPausesUnlessItIsRefused"},
+	// After a restore, a rival gets a key whose lease is longer than any in the backup.
+	{"a restore trusts the backup's longest lease", "cluster/admin/pause.go",
+		"max(m.LongestLease(), own.MaxLease)", "m.LongestLease()",
+		"./cmd/holdfast/internal/operatorcmd", "TestRestorePausesForTheLongestPossibleLease"},
+	// The same happens after a rebuild.
+	{"a rebuild trusts the backup's longest lease", "cmd/holdfast/internal/recovery/plan.go",
+		"if s.rebuilds() {", "if false {",
+		"./cmd/holdfast/internal/recovery", "TestRebuildPlans"},
+	// A completed job runs again when the key is granted after its marker has expired.
+	{"a waiter of --once ignores a success", "cmd/holdfast/internal/lockcmd/once.go",
+		"l.marker.awaitSuccess(waiting)", "successIn(client.Holders{})",
+		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
+	// A job runs nowhere, because another caller was checking its marker.
+	{"a probe counts as a success", "cmd/holdfast/internal/lockcmd/marker.go",
+		"strings.HasPrefix(holders.List[0].Value, doneValue)", `strings.HasPrefix(holders.List[0].Value, "once: ")`,
+		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
 	// A restore cuts short the pause that an operator has chosen.
 	{"a restore shortens a pause", "cluster/admin/pause.go",
 		"own.StoredPauseLeft >= d", "false",

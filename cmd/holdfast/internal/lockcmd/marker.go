@@ -25,7 +25,7 @@ const (
 )
 
 // A marker is the key that stays taken for a period after a job has succeeded. Only the holder of the job's own key
-// may use it. Each method makes one attempt, and may be repeated after any error.
+// may take it. Each method makes one attempt, and may be repeated after any error.
 type marker struct {
 	client *client.Client
 	key    string
@@ -84,14 +84,32 @@ func (m marker) take(ctx context.Context, value string, lease time.Duration) (*c
 // findRecord returns the holder of a marker that was just found taken, if that holder records a success.
 func (m marker) findRecord(ctx context.Context) (*client.Holder, error) {
 	holders, err := m.client.Holders(ctx, m.key)
-	switch {
+	switch done := successIn(holders); {
 	case err != nil:
 		return nil, err
+	case done != nil:
+		return done, nil
 	case len(holders.List) == 0 || holders.List[0].Value == probeValue:
 		return nil, exit.Errorf(exit.Timeout, "another caller was checking the marker %q; raise --wait", m.key)
-	case strings.HasPrefix(holders.List[0].Value, doneValue):
-		return &holders.List[0], nil
 	}
 	return nil, exit.Errorf(exit.Refused, "the marker %q is in use as an ordinary key, %s; rename one of the keys",
 		m.key, describeHolders(holders.List, namedHolders))
+}
+
+// awaitSuccess watches the marker until it records a success. It returns nil once ctx is done, or if the leader refuses the watch.
+func (m marker) awaitSuccess(ctx context.Context) *client.Holder {
+	for holders := range m.client.Watch(ctx, m.key) {
+		if done := successIn(holders); done != nil {
+			return done
+		}
+	}
+	return nil
+}
+
+// successIn returns the holder of a marker if it records a success. A stale answer proves a success too, but never its absence.
+func successIn(holders client.Holders) *client.Holder {
+	if len(holders.List) == 0 || !strings.HasPrefix(holders.List[0].Value, doneValue) {
+		return nil
+	}
+	return &holders.List[0]
 }

@@ -88,8 +88,43 @@ func newOnceLocker(l *clientLocker, env *cli.Env, cfg *lockConfig) *onceLocker {
 	return &onceLocker{clientLocker: l, env: env, cfg: cfg, marker: m}
 }
 
-// Acquire returns an error with exit code 0 if the job is to be skipped.
+// Acquire returns an error with exit code 0 if the job is to be skipped. It skips as soon as it has seen a success,
+// without waiting for the key: a pause of grants can withhold the key until the record has expired.
 func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
+	// A short wait could end before the watch has its first answer.
+	if done := successIn(lookUpHolders(ctx, l.Client, l.marker.key)); done != nil {
+		return nil, l.skip(done)
+	}
+
+	waiting, stopWaiting := context.WithCancel(ctx)
+	seen := make(chan *client.Holder, 1)
+	go func() {
+		done := l.marker.awaitSuccess(waiting)
+		if done != nil {
+			stopWaiting()
+		}
+		seen <- done
+	}()
+	lock, err := l.acquireAndCheck(waiting)
+	stopWaiting()
+
+	done := <-seen
+	if done == nil {
+		return lock, err
+	}
+	if err == nil {
+		_ = lock.ReleaseAfter(context.WithoutCancel(ctx), 0) // a failure only delays the next caller by a lease
+	}
+	return nil, l.skip(done)
+}
+
+// skip returns the result of a caller that has just seen the record of a success.
+func (l *onceLocker) skip(done *client.Holder) error {
+	return &exit.Error{Code: exit.OK, Text: l.skipNotice(done, time.Since(l.calledAt()))}
+}
+
+// acquireAndCheck waits for the key, and returns it only if the marker then proves that the job must run.
+func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 	absence := &absenceWatch{period: l.cfg.once, lastContact: l.calledAt()}
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -110,6 +111,7 @@ func TestOnceWaiterThatWasAbsent(t *testing.T) {
 				go func() {
 					lock, err := waiter.Acquire(t.Context())
 					if err != nil {
+						waiter.Close() // as the command does, which awaits the release of a grant that crossed its cancel
 						got <- exit.Of(err).Code
 						return
 					}
@@ -271,4 +273,90 @@ func virtualOnce(c *virtual.Cluster, options ...client.Option) *onceLocker {
 	cfg.once = time.Minute
 	cfg.wait = onceWait
 	return newOnceLocker(&clientLocker{Client: c.Client(options...), waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
+}
+
+func pauseGrants(t *testing.T, c *virtual.Cluster, d time.Duration) {
+	t.Helper()
+	if err := c.WaitLeader().Change("/v1/pause", adminapi.Change{PauseMS: new(d.Milliseconds())}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Three callers cannot get the key for ten periods. They skip if the marker records a success at any time meanwhile.
+// Otherwise one of them runs the job.
+func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
+	const withheld = 10 * time.Minute
+	for name, tc := range map[string]struct {
+		value    string        // of the marker, which lasts for a period
+		markedAt time.Duration // after the callers' start, or before it if 0
+		held     bool          // another caller holds the key, and grants are not paused
+		outage   bool          // the callers start without a leader
+		wait     time.Duration
+		runs     int32
+	}{
+		"success":                    {value: doneValue, wait: time.Hour},
+		"success, short wait":        {value: doneValue},
+		"success, then an outage":    {value: doneValue, outage: true, wait: time.Hour},
+		"success during the wait":    {value: doneValue, markedAt: time.Minute, held: true, wait: time.Hour},
+		"no success":                 {wait: time.Hour, runs: 1},
+		"no success, then an outage": {outage: true, wait: time.Hour, runs: 1},
+		"probe":                      {value: probeValue, wait: time.Hour, runs: 1},
+		"probe during the wait":      {value: probeValue, markedAt: time.Minute, held: true, wait: time.Hour, runs: 1},
+		"ordinary key":               {value: "not once: done", wait: time.Hour, runs: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+				other := c.Client()
+				take := func(key, value string, lease time.Duration) {
+					if _, err := (marker{client: other, key: key}).take(t.Context(), value, lease); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if tc.value != "" && tc.markedAt == 0 {
+					take("job"+markerSuffix, tc.value, time.Minute)
+				}
+				if tc.held {
+					take("job", "", withheld)
+				} else {
+					pauseGrants(t, c, withheld)
+				}
+
+				lockers := []*onceLocker{virtualOnce(c), virtualOnce(c), virtualOnce(c)}
+				if tc.outage {
+					c.Nodes[0].Kill()
+				}
+				var runs atomic.Int32
+				var callers sync.WaitGroup
+				for _, l := range lockers {
+					l.cfg.wait = tc.wait
+					l.waiter.until = time.Now().Add(tc.wait)
+					callers.Go(func() {
+						lock, err := l.Acquire(t.Context())
+						if err == nil {
+							runs.Add(1)
+							r := releaser{env: l.env, cfg: l.cfg, warn: t.Logf}
+							err = r.finishOnce(lock, supervise.Result{}, l.recordSuccess(t.Context()))
+						}
+						if exit.Of(err).Code != exit.OK {
+							t.Error(err)
+						}
+					})
+				}
+				if tc.outage {
+					time.Sleep(20 * time.Second)
+					c.Nodes[0].Start()
+				}
+				if tc.markedAt > 0 {
+					time.Sleep(tc.markedAt)
+					take("job"+markerSuffix, tc.value, time.Minute)
+				}
+
+				callers.Wait()
+				if runs.Load() != tc.runs {
+					t.Errorf("the job ran %d times, want %d", runs.Load(), tc.runs)
+				}
+			})
+		})
+	}
 }

@@ -3,6 +3,8 @@ package lockcmd
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
 	"time"
 
@@ -221,7 +223,7 @@ long, whatever remained of the lease. "holdfast break --now" ends the delay.`,
 
 		return dialer.With(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 			if err := cl.ReleaseTokenAfter(ctx, args[0], token, after); err != nil {
-				return err
+				return explainNotHeld(ctx, cl, args[0], token, err)
 			}
 
 			result := struct {
@@ -239,4 +241,20 @@ long, whatever remained of the lease. "holdfast break --now" ends the delay.`,
 		})
 	}
 	return cmd
+}
+
+// explainNotHeld adds to ErrNotHeld when the token's grant ends, if it still occupies the key. The table does not tell a
+// graceful break from a release with a delay, so the text names both.
+func explainNotHeld(ctx context.Context, cl *client.Client, key string, token uint64, err error) error {
+	if !errors.Is(err, client.ErrNotHeld) {
+		return err
+	}
+	for _, h := range lookUpHolders(ctx, cl, key).List {
+		if h.Token == token && h.Released {
+			left := h.Remaining.Truncate(time.Second) + time.Second
+			return fmt.Errorf("%w: the lock was broken, or released with a delay, and is free in %s, at %s",
+				err, settings.FormatDuration(left), time.Now().Add(left).UTC().Format(time.RFC3339))
+		}
+	}
+	return err
 }

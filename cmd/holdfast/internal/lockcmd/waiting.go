@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
@@ -71,13 +73,13 @@ func (w *waiter) acquire(ctx context.Context, cl *client.Client, opts ...client.
 	return locks, r.explainConflict(err, func(key string) client.Holders { return lookUpHolders(ctx, cl, key) })
 }
 
-// announce prints one line for each key that keeps the caller waiting, until ctx is done. It does not
-// redraw, because the terminal may be shared with other jobs.
+// announce prints one line for each key that keeps the caller waiting, and one for each pause of grants, until ctx is
+// done. It does not redraw, because the terminal may be shared with other jobs.
 func (w *waiter) announce(ctx context.Context, cl *client.Client) {
 	keys := slices.Compact(slices.Sorted(slices.Values(w.request.keys))) // the order of AcquireAll
 
 	announced := -1 // index of the last key that was announced
-	for announced < len(keys)-1 {
+	for {
 		next := int(w.granted.Load()) // index of the key that AcquireAll is waiting for
 		if !cli.Sleep(ctx, noticeDelay) {
 			return
@@ -85,19 +87,29 @@ func (w *waiter) announce(ctx context.Context, cl *client.Client) {
 
 		stillWaiting := next == int(w.granted.Load()) && next < len(keys)
 		waitEndsSoon := time.Until(w.until) < noticeDelay/2
-		if !stillWaiting || next <= announced || waitEndsSoon {
+		if !stillWaiting || waitEndsSoon {
 			continue
 		}
 
-		announced = next
-		holders := lookUpHolders(ctx, cl, keys[next])
+		var reasons []string
+		isNewKey := next > announced
+		if isNewKey {
+			announced = next
+			if holders := lookUpHolders(ctx, cl, keys[next]); len(holders.List) > 0 {
+				reasons = append(reasons, describeHolders(holders.List, namedHolders)+describeAge(holders.List),
+					plural.Count(holders.Waiters, "waiter"))
+			}
+		}
+		if pause := clienthook.TakeWaitNotice(cl); pause != "" {
+			reasons = append(reasons, escape.Text(pause))
+		}
+
 		switch cluster := connect.ClusterSuffix(cl.Cluster().Name); {
 		case ctx.Err() != nil: // the wait ended during the lookup
-		case len(holders.List) == 0:
+		case len(reasons) > 0:
+			w.env.Warnf("waiting for %q%s: %s", keys[next], cluster, strings.Join(reasons, "; "))
+		case isNewKey:
 			w.env.Warnf("waiting for %q%s", keys[next], cluster)
-		default:
-			w.env.Warnf("waiting for %q%s: %s%s; %s", keys[next], cluster, describeHolders(holders.List, namedHolders),
-				describeAge(holders.List), plural.Count(holders.Waiters, "waiter"))
 		}
 	}
 }
