@@ -110,7 +110,7 @@ func (c *helmCluster) start(ordinals ...int) {
 		for _, alias := range []string{set.Name, host, host + "." + set.Namespace + ".svc"} {
 			args = append(args, "--network-alias", alias)
 		}
-		for _, pair := range podEnv(c.t, set, pod) {
+		for _, pair := range append(importedEnv(c.t, c.out), podEnv(c.t, set, pod)...) {
 			args = append(args, "--env", pair)
 		}
 		docker(c.t, slices.Concat([]string{"run", "-d"}, args, []string{c.image}, set.Spec.Template.Spec.Containers[0].Args)...)

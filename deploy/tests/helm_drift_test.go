@@ -68,7 +68,7 @@ func normalize(t *testing.T, list []runtime.Object, only *regexp.Regexp) string 
 		case *appsv1.StatefulSet:
 			pod := &obj.Spec.Template.Spec
 			pod.Containers[0].Env = sortedEnv(podEnv(t, obj, "holdfast-0"))
-			pod.Containers[0].EnvFrom = nil // the manifests have no hook to create that ConfigMap
+			pod.Containers[0].EnvFrom = nil // the manifests have no hook to create those ConfigMaps
 			pod.Volumes = nil               // the Secrets have other keys
 		case *batchv1.CronJob:
 			pod := &obj.Spec.JobTemplate.Spec.Template.Spec

@@ -47,6 +47,6 @@ func resetOnPurpose(r *liveRelease) {
 	r.fails(installCommands(r), "its claims are gone")
 
 	r.run("apply --install --set settings.join-only=true")
-	r.run(r.commands(chartPage, emptyVolumesHeading))
+	r.run(r.commands(chartPage, startOverHeading))
 	r.run(installCommands(r))
 }

@@ -44,9 +44,9 @@ serviceAccount:
   name: "" # the default is the StatefulSet's name with create, and otherwise the namespace's default account
   annotations: {}
 
-# A Job that runs before each install and upgrade. See "Checks" in README.md.
+# A Job that runs before each install and upgrade, and one that awaits a new cluster's leader. See "Checks" in README.md.
 check:
-  enabled: true
+  enabled: true # with false, a new cluster needs "holdfast init": see "Empty volumes" in README.md
   quorum: false # true refuses a rollout while the cluster cannot spare a node, even one that would repair it
   resources: # also for the pods of "helm test"
     requests:

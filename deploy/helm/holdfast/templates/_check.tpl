@@ -13,7 +13,7 @@ release is applied. Takes (list $ RESTARTS).
 {{- $unchecked := list "HOLDFAST_NODE_ID" "POD_INDEX" "HOLDFAST_ADMIN_ENDPOINTS" -}}
 
 {{- /* A Secret may come with the release: cert-manager's always, and one of a parent chart at the install. */ -}}
-{{- $install := and (include "holdfast.connected" $) (not (lookup "apps/v1" "StatefulSet" $ns $name)) -}}
+{{- $install := and (include "holdfast.connected" $) (not (include "holdfast.isDeployed" $)) -}}
 {{- if $tls -}}
 {{- if and $.Values.tls.secretName (or (not $install) (lookup "v1" "Secret" $ns $tls)) -}}
 {{- $volumes = concat $volumes (include "holdfast.tlsVolume" $tls | fromYamlArray) -}}

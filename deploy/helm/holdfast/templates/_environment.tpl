@@ -151,7 +151,7 @@ image sets needs the image's value. An empty one would also hide the imported jo
 {{- $_ := set $wanted .name true -}}
 {{- end -}}
 {{- $defaults := dict "HOLDFAST_CLIENT_ADDR" ":7420" "HOLDFAST_PEER_ADDR" ":7421" "HOLDFAST_ADMIN_ADDR" ":7422" "HOLDFAST_DATA_DIR" "/var/lib/holdfast" -}}
-{{- if or (include "holdfast.isRecorded" .) (include "holdfast.recordingHook" .) -}}
+{{- if or (include "holdfast.isRecorded" .) (include "holdfast.recording" .) -}}
 {{- $_ := set $defaults "HOLDFAST_JOIN_ONLY" "true" -}}
 {{- end -}}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "StatefulSet" $ns (include "holdfast.name" .)) -}}

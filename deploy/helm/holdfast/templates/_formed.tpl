@@ -1,8 +1,24 @@
 {{/*
-The ConfigMap NAME-formed records that the cluster has formed. The nodes import join-only from it, so pods that have all
-lost their volumes form no second cluster. It is a hook and no part of a revision: its creation restarts no pod, and
-neither a rollback nor an uninstall removes it.
+The nodes import join-only from two ConfigMaps:
+
+  NAME-bootstrap  the permission to form a cluster without "holdfast init"
+  NAME-formed     the record that the cluster has formed. It overrides the permission, so pods that have all lost their
+                  volumes form no second cluster.
+
+Both are hooks and no part of a revision: the record's creation restarts no pod, and neither a rollback nor an uninstall
+removes them. A permission comes only from a run that is also to create the record. A run that skips hooks creates neither,
+so its nodes wait for "holdfast init".
 */}}
+
+{{/* Not empty if the StatefulSet exists. .Release.IsInstall does not tell: a parent chart's upgrade can add this chart. */}}
+{{- define "holdfast.isDeployed" -}}
+{{ if lookup "apps/v1" "StatefulSet" .Release.Namespace (include "holdfast.name" .) }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the renderer passes the kinds that Kubernetes serves. Argo CD does, and plain "helm template" does not. */}}
+{{- define "holdfast.knowsKinds" -}}
+{{ if .Capabilities.APIVersions.Has "apps/v1/StatefulSet" }}true{{ end }}
+{{- end }}
 
 {{/* Not empty if the record exists. */}}
 {{- define "holdfast.isRecorded" -}}
@@ -16,29 +32,51 @@ neither a rollback nor an uninstall removes it.
 {{- end }}
 
 {{/*
-The hook that creates the record, or nothing. A record that came before the cluster would keep it from ever forming.
+When this run creates the record, or nothing. A record that came before the cluster would keep it from ever forming.
 
-  post-install  after a Job has seen a leader. An install with join-only may precede a recovery, and has no leader to wait for.
-  pre-upgrade   if a pod is ready. An upgrade never waits, because it may be the repair of a cluster that is down.
-  PostSync      for Argo CD, which runs it once the pods are ready. Like plain "helm template", whose output may be applied
-                all at once, Argo CD cannot look anything up. Unlike it, Argo CD passes the kinds that Kubernetes serves.
+  afterLeader  for a new StatefulSet, once a Job has seen a leader. One with join-only may precede a recovery, and has no
+               leader to wait for.
+  atOnce       for an existing StatefulSet, if a pod is ready. Nothing waits, because this run may repair a cluster that is down.
+  afterSync    for Argo CD, which cannot look anything up, once the pods are ready. The output of plain "helm template"
+               may be applied all at once, so it has no record.
 */}}
-{{- define "holdfast.recordingHook" -}}
+{{- define "holdfast.recording" -}}
+{{- $isLeftToChart := not (include "holdfast.setsJoinOnly" .) -}}
 {{- if not (include "holdfast.connected" .) -}}
-{{ if and (.Capabilities.APIVersions.Has "apps/v1/StatefulSet") (not (include "holdfast.setsJoinOnly" .)) }}PostSync{{ end }}
+{{ if and $isLeftToChart (include "holdfast.knowsKinds" .) }}afterSync{{ end }}
 {{- else if include "holdfast.isRecorded" . -}}
-{{- else if .Release.IsInstall -}}
-{{ if not (include "holdfast.setsJoinOnly" .) }}post-install{{ end }}
+{{- else if not (include "holdfast.isDeployed" .) -}}
+{{ if and $isLeftToChart (dig "enabled" true (.Values.check | default dict)) }}afterLeader{{ end }}
 {{- else if include "holdfast.readyPods" . | fromJson -}}
-pre-upgrade
+atOnce
 {{- end -}}
 {{- end }}
 
-{{/* Refuses an install whose pods would wait forever for a cluster that has no volume left. */}}
+{{/*
+The nodes' envFrom, in which the last source wins. A change would restart the pods, so the list depends on no value, and
+an existing StatefulSet keeps its own. Plain "helm template" never has a permission.
+*/}}
+{{- define "holdfast.joinOnlySources" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- $permission := printf "%s-bootstrap" $name -}}
+{{- $importsPermission := or (include "holdfast.connected" .) (include "holdfast.knowsKinds" .) -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $node := include "holdfast.nodeContainer" .spec.template.spec | fromJson -}}
+{{- $importsPermission = toJson $node.envFrom | contains (quote $permission) -}}
+{{- end -}}
+{{- if $importsPermission -}}
+- prefix: HOLDFAST_JOIN_
+  configMapRef: {name: {{ $permission }}, optional: true}
+{{ end -}}
+- prefix: HOLDFAST_JOIN_
+  configMapRef: {name: {{ $name }}-formed, optional: true}
+{{- end }}
+
+{{/* Refuses a new StatefulSet whose pods would wait forever for a cluster that has no volume left. */}}
 {{- define "holdfast.checkFormed" -}}
 {{- $name := include "holdfast.name" . -}}
 {{- $ns := .Release.Namespace -}}
-{{- if and .Release.IsInstall (include "holdfast.isRecorded" .) (not (include "holdfast.setsJoinOnly" .)) -}}
+{{- if and (not (include "holdfast.isDeployed" .)) (include "holdfast.isRecorded" .) (not (include "holdfast.setsJoinOnly" .)) -}}
 {{- $hasClaim := false -}}
 {{- range until 5 -}}
 {{- if lookup "v1" "PersistentVolumeClaim" $ns (printf "data-%s-%d" $name .) }}{{ $hasClaim = true }}{{ end -}}

@@ -35,8 +35,7 @@ spec:
       {{- include "holdfast.container" . | nindent 6 }}
       # The prefix shows "holdfast recover-pods" that no other setting of a recovery can come from here.
       envFrom:
-        - prefix: HOLDFAST_JOIN_
-          configMapRef: {name: {{ include "holdfast.name" . }}-formed, optional: true}
+        {{- include "holdfast.joinOnlySources" . | nindent 8 }}
       env:
         {{- include "holdfast.env" . | nindent 8 }}
         {{- range include "holdfast.leftoverEnv" . | fromYamlArray }}

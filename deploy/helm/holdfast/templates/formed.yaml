@@ -1,22 +1,34 @@
-{{- $hook := include "holdfast.recordingHook" . -}}
-{{- if $hook -}}
+{{- $recording := include "holdfast.recording" . -}}
+{{- if eq $recording "afterLeader" "afterSync" -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "holdfast.metadata" (list . "-bootstrap") | nindent 2 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade # which Argo CD runs as PreSync
+    helm.sh/hook-weight: "1" # after the check, so that a refused release leaves no permission
+data:
+  ONLY: "false" # with the nodes' prefix, HOLDFAST_JOIN_ONLY
+---
+{{ end -}}
+{{- if $recording -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "holdfast.metadata" (list . "-formed") | nindent 2 }}
   annotations:
-    {{- if eq $hook "PostSync" }}
+    {{- if eq $recording "afterSync" }}
     argocd.argoproj.io/hook: PostSync
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/hook: post-install # for --no-hooks, and for other tools that know Helm's hooks
     {{- else }}
-    helm.sh/hook: {{ $hook }}
+    helm.sh/hook: {{ eq $recording "atOnce" | ternary "pre-install,pre-upgrade" "post-install,post-upgrade" }}
     helm.sh/hook-weight: "1"
     {{- end }}
 data:
   ONLY: "true" # with the nodes' prefix, HOLDFAST_JOIN_ONLY
 {{- end }}
-{{- if eq $hook "post-install" }}
+{{- if eq $recording "afterLeader" }}
 ---
 # Ends when the cluster has a leader. Helm's --timeout bounds the wait.
 apiVersion: batch/v1
@@ -24,7 +36,7 @@ kind: Job
 metadata:
   {{- include "holdfast.metadata" (list . "-await-leader" (include "holdfast.taskSelector" (list . "check") | fromYaml)) | nindent 2 }}
   annotations:
-    helm.sh/hook: post-install
+    helm.sh/hook: post-install,post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
     helm.sh/hook-output-log-policy: hook-failed
 spec:
