@@ -11,7 +11,8 @@ func restartWithoutLeader(r *liveRelease) {
 	stop := r.scripts("replicas.md", "### On Kubernetes")[0]
 	r.fails(r.edit(stop, "leader=0", "leader=7"), "NotFound")
 
-	// No follower may take over while the nodes stop, or wait for its grace period.
+	// No follower may take over while the nodes stop, or wait for its grace period, also if it has had time to start again.
+	stop = r.edit(stop, "--wait=false &&", "--wait=false && sleep 20 &&")
 	r.run("for i in 0 2; do kubectl -n $ns logs $name-$i --follow --tail=0 >follower$i.log & done; sleep 2\n" +
 		strings.TrimSpace(r.edit(stop, "leader=0", "leader=1", "15m", "2m")) + " && wait && grep -H . follower0.log && grep -H . follower2.log")
 	r.fails(`grep -E 'msg\W+leading' follower0.log follower2.log`, "")
