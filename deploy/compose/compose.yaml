@@ -1,5 +1,9 @@
 # Three nodes on one machine. Only client, HTTP and admin ports are published, and only
 # on loopback. They are the ports that the holdfast CLI uses by default.
+#
+#   docker compose up -d
+#   docker compose exec n1 /holdfast init   # only for a new cluster: nodes that have had data need their volumes
+#
 #   IMAGE        container image (default holdfast:latest, built by "make image")
 #   BIND         host address on which the client and HTTP ports are published
 #   HTTP_HOST    host to which HTTP callers are redirected. The default is the leader's service name,

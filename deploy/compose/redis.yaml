@@ -1,6 +1,7 @@
 # Adds a Redis gateway to compose.yaml, at redis://127.0.0.1:7424 and, for other containers, redis://redis-gateway:7424:
 #
 #   docker compose -f compose.yaml -f redis.yaml up -d
+#   docker compose exec n1 /holdfast init   # only for a new cluster
 #
 # Together with tls.yaml, also mount a client certificate and set HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY
 # and HOLDFAST_SHARE_IDENTITY. Then replace HOLDFAST_INSECURE with HOLDFAST_LISTEN_TLS_CA, HOLDFAST_LISTEN_TLS_CERT and

@@ -4,6 +4,7 @@
 #   holdfast certs certs --clients ops --hosts localhost,127.0.0.1 --peers n1=n1:7421,n2=n2:7421,n3=n3:7421
 #   sudo chown 65532 certs/n?-key.pem
 #   docker compose -f compose.yaml -f tls.yaml up -d
+#   docker compose exec n1 /holdfast init   # only for a new cluster
 #   docker compose exec n1 /holdfast ping --tls-ca /tls/ca.pem --tls-cert /tls/node.pem --tls-key /tls/node-key.pem
 #
 # Each container mounts only the CA certificate and its own certificate and key. It keeps seeing the

@@ -1,5 +1,5 @@
 # Configuration for one node of three. The peer list is the same on every node; the node ID and the
-# addresses differ.
+# addresses differ. Once all nodes of a new cluster run, form it with "holdfast init" on one of them.
 node-id: n1
 # Any other directory must be added to the unit's ReadWritePaths=; see docs/install.md#a-dedicated-disk.
 data-dir: /var/lib/holdfast

@@ -1,6 +1,7 @@
 # kubernetes/tls with certificates issued and renewed by cert-manager (https://cert-manager.io):
 #
 #   kubectl apply -k deploy/kubernetes/cert-manager
+#   kubectl -n holdfast exec holdfast-0 -- /holdfast init   # only for a new cluster, once the pod runs
 #
 # Nodes reload renewed certificates without a restart. Clients need a certificate from the same issuer;
 # see "ops" in certificates.yaml for an example.

@@ -1,4 +1,7 @@
-# kubectl apply -k deploy/kubernetes/plain
+# Three nodes without authentication:
+#
+#   kubectl apply -k deploy/kubernetes/plain
+#   kubectl -n holdfast exec holdfast-0 -- /holdfast init   # only for a new cluster, once the pod runs
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: holdfast

@@ -11,6 +11,7 @@
 #   kubectl -n holdfast create secret generic holdfast-tls --from-file=certs/ca.pem $(printf -- '--from-file=%s ' certs/holdfast-*.pem) \
 #     --dry-run=client -o yaml | kubectl apply -f -
 #   kubectl apply -k deploy/kubernetes/tls
+#   kubectl -n holdfast exec holdfast-0 -- /holdfast init   # only for a new cluster, once the pod runs
 #
 # The names are those of both Services and of the pods, in each form that cluster DNS resolves. Replace
 # cluster.local if your cluster has another domain.

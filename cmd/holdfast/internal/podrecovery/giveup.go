@@ -49,7 +49,7 @@ func (s *site) giveUp() error {
 	s.Say("The cluster serves once a quorum of the pods runs. If they stay Pending, add machines.")
 	s.Say("Or relax their anti-affinity, and delete the Pending pods, which keep the old one.")
 	s.Say("The nodes keep join-only, so that those with empty volumes form no new cluster.")
-	s.Say(`Add it to your values or manifests before automation resumes, and see "Check the cluster" in the manual.`)
+	s.Say(`Before automation resumes, see "Check the cluster" in the manual.`)
 	return nil
 }
 
