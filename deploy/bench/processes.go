@@ -32,8 +32,8 @@ func (p *processes) start(name string, argv ...string) error {
 	defer log.Close()
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, log, log
-	// The hosts of a delayed network are not on loopback. An older holdfast ignores the variable, but would reject the flag.
-	cmd.Env = append(cmd.Environ(), "HOLDFAST_INSECURE=true")
+	// The hosts of a delayed network are not on loopback. An older holdfast ignores the variables, but would reject the flags.
+	cmd.Env = append(cmd.Environ(), "HOLDFAST_INSECURE=true", "HOLDFAST_JOIN_ONLY=false")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)

@@ -35,9 +35,19 @@ type composeCluster struct {
 // composeCount numbers this process's clusters, to give each a unique project name.
 var composeCount atomic.Uint32
 
-// compose starts the cluster on a unique loopback address. env (NAME=value pairs) and files (overrides in the
-// compose directory) customize it.
+// compose starts the nodes with composeUp, and forms their cluster.
 func compose(t *testing.T, v version, env []string, files ...string) *composeCluster {
+	t.Helper()
+	c := composeUp(t, v, env, files...)
+	if v.needsInit {
+		c.must("exec", "-T", "n1", "/holdfast", "init", "--timeout", waitTimeout.String())
+	}
+	return c
+}
+
+// composeUp starts the nodes on a unique loopback address. env (NAME=value pairs) and files (overrides in the
+// compose directory) customize them.
+func composeUp(t *testing.T, v version, env []string, files ...string) *composeCluster {
 	t.Helper()
 	c := &composeCluster{fleet: fleet{t: t, ips: map[string]string{}}, files: append([]string{"compose.yaml"}, files...)}
 	switch {

@@ -268,6 +268,7 @@ func TestHelmProtectsQuorum(t *testing.T) {
 	s.mustHelm(s.upgrade(releasedChart(t, release02), "replicas: 5"+fastValues, "--skip-schema-validation", "--set", "settings.insecure=true")...)
 	c.out = s.live()
 	c.start(0, 1, 2, 3, 4)
+	c.exec("init", "--timeout", waitTimeout.String()) // that chart has no permission for this image
 	c.fleet.awaitLeader(5, c.pod(0), c.pod(1), c.pod(2), c.pod(3), c.pod(4))
 	c.exec("acquire", "held", "--lease", "1h")
 	s.mustHelm(upgrade("replicas: 5")...)

@@ -50,6 +50,7 @@ func installManifestsWithTLS(r *liveRelease) {
 	steps := r.edit(header, "#   ", "", "-n holdfast", "-n locks", "create namespace holdfast", "create namespace $ns")
 	r.run(regexp.MustCompile(`\.holdfast([,.'])`).ReplaceAllString(steps, ".'$$ns'$1")) // the names are in single quotes
 	r.run("apply")
+	initManifests(r)
 	r.checkCluster()
 }
 
@@ -57,7 +58,14 @@ func installManifestsWithTLS(r *liveRelease) {
 func installManifests(r *liveRelease) {
 	configureManifests(r)
 	r.run("apply")
+	initManifests(r)
 	r.checkCluster()
+}
+
+// initManifests forms the cluster with the manual's command.
+func initManifests(r *liveRelease) {
+	command := regexp.MustCompile(`until .* init;.*`).FindString(r.commands(kubernetesPage, "## Install"))
+	r.run(r.edit(command, "-n holdfast", "-n locks"))
 }
 
 // configureManifests fits the checkout's manifests to the test's namespace, image and machine.

@@ -29,6 +29,8 @@ type site struct {
 	certs   string   // with TLS, the directory of ca.pem, ops.pem and ops-key.pem
 	lockEnv []string // what a lock command in a node's container needs besides that container's environment
 
+	awaitsInit bool // the cluster is new, and does not form by itself
+
 	// replace stops a node, and starts it on the same data with another image and other deployment files.
 	replace func(i int, v version)
 }
@@ -48,8 +50,8 @@ func (s *site) must(i int, env []string, args ...string) string {
 	return out
 }
 
-// starts waits until the manual's check of the cluster passes on a node. It returns false if the node refuses to
-// run with an open port.
+// starts waits until the manual's check of the cluster passes on a node, and forms a new cluster first. It returns
+// false if the node refuses to run with an open port.
 func (s *site) starts(i int) (started bool) {
 	s.t.Helper()
 	eventually(s.t, func() error {
@@ -57,6 +59,12 @@ func (s *site) starts(i int) (started bool) {
 		code := docker(s.t, "inspect", "-f", "{{.State.ExitCode}}", s.nodes[i])
 		if code == exitConfig {
 			return nil
+		}
+		if s.awaitsInit {
+			if _, err := s.exec(i, nil, "init", "--timeout", "5s"); err != nil {
+				return err
+			}
+			s.awaitsInit = false
 		}
 		_, err := s.exec(i, nil, "status", "--wait", "5s", "--expect-voters", strconv.Itoa(len(s.nodes)))
 		started = err == nil
@@ -108,14 +116,14 @@ func imageSite(t *testing.T, v version) *site {
 	prefix := newNetwork(t)
 	docker(t, "run", "-d", "--name", prefix+"n1", "--network", prefix+"net", "--hostname", "n1", v.image, "serve",
 		"--node-id", "n1", "--peers", "n1=n1:7421", "--advertise-client-addr", "n1:7420", "--advertise-admin-addr", "n1:7422")
-	return &site{t: t, network: prefix + "net", nodes: []string{prefix + "n1"}, hosts: hosts[:1]}
+	return &site{t: t, network: prefix + "net", nodes: []string{prefix + "n1"}, hosts: hosts[:1], awaitsInit: v.needsInit}
 }
 
 // hostSite runs three nodes as the systemd unit does, each with dir/HOST as its /etc/holdfast, and with these variables.
 func hostSite(t *testing.T, v version, dir string, variables ...string) *site {
 	prefix := newNetwork(t)
 	shell(t, `chmod -R a+rX "$0"`, dir)
-	s := &site{t: t, network: prefix + "net", hosts: hosts, lockEnv: []string{"HOLDFAST_ENDPOINTS=n1,n2,n3"}}
+	s := &site{t: t, network: prefix + "net", hosts: hosts, lockEnv: []string{"HOLDFAST_ENDPOINTS=n1,n2,n3"}, awaitsInit: v.needsInit}
 	if _, err := os.Stat(dir + "/n1/cert.pem"); err == nil {
 		s.lockEnv = append(s.lockEnv, "HOLDFAST_TLS_CA=/etc/holdfast/ca.pem",
 			"HOLDFAST_TLS_CERT=/etc/holdfast/cert.pem", "HOLDFAST_TLS_KEY=/etc/holdfast/key.pem")
@@ -221,7 +229,7 @@ func manifestSite(t *testing.T, v version, name string) *site {
 		pods.secret = secret(t)
 	}
 
-	s := &site{t: t, network: pods.prefix + "net", certs: pods.secret}
+	s := &site{t: t, network: pods.prefix + "net", certs: pods.secret, awaitsInit: v.needsInit}
 	for ; pods.size < initialMembers(t, pods.set); pods.size++ {
 		pods.create(pods.size)
 		s.nodes = append(s.nodes, pods.prefix+pods.pod(pods.size))

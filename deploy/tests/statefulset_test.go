@@ -147,12 +147,16 @@ func (s *podSet) probe(i int, p *corev1.Probe) error {
 	return nil
 }
 
-// scale creates the missing pods without waiting in between (podManagementPolicy is Parallel), then
-// waits until all are ready voters.
+// scale creates the missing pods without waiting in between (podManagementPolicy is Parallel), forms
+// a new cluster, and waits until all are ready voters.
 func (s *podSet) scale(size int) {
 	s.t.Helper()
+	isNew := s.size == 0
 	for ; s.size < size; s.size++ {
 		s.create(s.size)
+	}
+	if isNew {
+		s.must(0, "init", "--timeout", waitTimeout.String())
 	}
 	s.awaitHealthy()
 }

@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,8 +16,7 @@ import (
 func TestUpgradeFromRelease(t *testing.T) {
 	t.Parallel()
 	released, current := releasedVersion(t), currentVersion(t)
-	programs := t.TempDir()
-	shell(t, `CGO_ENABLED=0 go build -o "$0/scheduler" ./tests/internal/job; chmod -R a+rX "$0"`, programs)
+	programs := jobPrograms(t)
 
 	for name, start := range map[string]func(*testing.T, version) *site{
 		"hosts": func(t *testing.T, v version) *site {
@@ -40,6 +38,13 @@ func TestUpgradeFromRelease(t *testing.T) {
 			u.finish()
 		})
 	}
+}
+
+// jobPrograms returns a directory with the program "scheduler", which runs until it is stopped.
+func jobPrograms(t *testing.T) (dir string) {
+	dir = t.TempDir()
+	shell(t, `CGO_ENABLED=0 go build -o "$0/scheduler" ./tests/internal/job; chmod -R a+rX "$0"`, dir)
+	return dir
 }
 
 // upgrade is a site under load, with a job and its rival.
@@ -80,7 +85,7 @@ func startUpgrade(s *site, image, programs string) *upgrade {
 		return name
 	}
 	u.job = startJob("job")
-	u.awaitJob(u.job)
+	awaitLog(s.t, u.job, "job started")
 	u.rival = startJob("rival")
 	u.endLoad = startLoad(s.t, &u.fleet, endpoints, options...)
 	return u
@@ -93,16 +98,6 @@ func (u *upgrade) await(i int) {
 	if !u.starts(i) {
 		u.t.Fatalf("%s refuses to start:\n%s", u.hosts[i], containerLog(u.nodes[i]))
 	}
-}
-
-func (u *upgrade) awaitJob(container string) {
-	u.t.Helper()
-	eventually(u.t, func() error {
-		if log := containerLog(container); !strings.Contains(log, "job started") {
-			return errors.New("the job has not started: " + log)
-		}
-		return nil
-	})
 }
 
 // roll replaces the nodes one at a time, and then runs the operator's commands on each.
@@ -151,5 +146,5 @@ func (u *upgrade) finish() {
 	u.checkJobs()
 	note("%s: %s", u.t.Name(), u.endLoad())
 	docker(u.t, "stop", u.job)
-	u.awaitJob(u.rival)
+	awaitLog(u.t, u.rival, "job started")
 }
