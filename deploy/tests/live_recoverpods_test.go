@@ -144,20 +144,12 @@ func recoverAgain(r *liveRelease) {
 	setAsidePrinted(r, out, "data-$name-0 data-$name-1", "3")
 }
 
-// replaceOldImage requires that a recovery refuses the last release's image, and follows its advice.
-func replaceOldImage(r *liveRelease, command string) {
-	r.fails(command+" --yes", "cannot store the pause")
-	r.run("kubectl -n $ns set image statefulset/$name holdfast=" + r.image)
-	r.setImage(r.image)
-}
-
 // recoverFiveNodes begins with the last release, so the printed settings are applied along with the upgrade of the chart.
 func recoverFiveNodes(r *liveRelease) {
 	losePods(r, "$name-0 $name-2 $name-4")
 	command := recoverWith(r, "--lost $name-0,$name-2,$name-4")
-	replaceOldImage(r, command)
 	out := timeRecovery(r, command)
-	r.run("for file in rescue-*/*-$name-3.tar; do holdfast snapshot inspect $file; done") // the refused run has saved one too
+	r.run("for file in rescue-*/*-$name-3.tar; do holdfast snapshot inspect $file; done")
 	setAsidePrinted(r, out, "data-$name-0 data-$name-2 data-$name-4", "5")
 
 	r.set(printedValues.FindString(out))
@@ -191,7 +183,7 @@ func rebuildFromBackup(r *liveRelease) {
 	r.run(r.commands(kubernetesPage, "### Restore a backup", "FILE", file))
 }
 
-// rebuildForLastRelease begins with every claim of five nodes bound to a lost machine.
+// rebuildForLastRelease begins with every claim of five nodes bound to a lost machine, and with the last release's image.
 func rebuildForLastRelease(r *liveRelease) {
 	command, _ := fetchNewBackup(r)
 	command += ",$name-3,$name-4 --replicas 5"
@@ -201,7 +193,5 @@ func rebuildForLastRelease(r *liveRelease) {
 		r.t.Fatal("the rebuild has succeeded without a volume")
 	}
 	setAside(r, "data-$name-0", func() { r.run(paste(r, printedChains(out, "kubectl")[0])) })
-	r.run("kubectl -n $ns set image statefulset/$name holdfast=" + r.releasedImage)
-	replaceOldImage(r, command)
 	applyPrinted(r, timeRecovery(r, command))
 }

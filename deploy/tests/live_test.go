@@ -33,10 +33,10 @@ func TestLive(t *testing.T) {
 		t.Parallel()
 		r := newLiveRelease(t, c)
 		r.set(quickRollouts)
+		r.set(insecureValues)
 		r.step("install the last release", installLastReleaseAsItIs)
 		r.step("deploy the application", deployWithoutCredentials)
-		r.whileHeld("forget the setting", forgetInsecure)
-		r.whileHeld("upgrade", upgradeWithInsecure)
+		r.whileHeld("upgrade", upgradeChartThenImage)
 		r.whileHeld("downgrade", downgradeRelease)
 	})
 	t.Run("upgrade with a plain admin port", func(t *testing.T) {

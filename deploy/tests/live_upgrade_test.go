@@ -2,8 +2,6 @@
 
 package tests
 
-import "strings"
-
 // quickRollouts shorten the tests that restart every pod more than once.
 const quickRollouts = "settings: {ready-delay: 5s}"
 
@@ -17,27 +15,16 @@ func installLastReleaseAsItIs(r *liveRelease) {
 	r.run(withLastChart(r, installCommands(r)))
 }
 
-// forgetInsecure upgrades a release without TLS and without the setting: with this chart, with the last one, and past its check.
-func forgetInsecure(r *liveRelease) {
-	r.setImage(r.image)
-	r.fails(upgradeCommand, "add settings.insecure=true")
-	r.fails(withLastChart(r, upgradeCommand), "HOLDFAST_INSECURE=true")
-
-	r.run(withLastChart(r, upgradeCommand+" --no-hooks"))
-	r.await("kubectl -n $ns logs $name-2", "HOLDFAST_INSECURE=true")
-	r.run("kubectl -n $ns exec $name-0 -- /holdfast ping")
-	r.run(r.commands(chartPage, "## Roll back", "REVISION", "1", "holdfast-0", "holdfast-2"))
-}
-
-func upgradeWithInsecure(r *liveRelease) {
-	r.set(insecureValues)
+// upgradeChartThenImage requires that the chart alone leaves the StatefulSet's spec as it is.
+func upgradeChartThenImage(r *liveRelease) {
+	r.run(upgradeCommand)
+	r.await("kubectl -n $ns get statefulset/$name -o jsonpath='{.metadata.generation}'", "^1$")
 	upgradeRelease(r)
 	r.run("kubectl -n $ns get configmap/$name-formed")
 }
 
 // downgradeRelease returns to the last release's chart and image, and requires a backup from those nodes.
 func downgradeRelease(r *liveRelease) {
-	r.values = strings.Replace(r.values, "  insecure: true\n", "", 1)
 	r.setImage(r.releasedImage)
 	r.run(withLastChart(r, r.commands(chartPage, "## Upgrade")))
 	awaitRollout(r, r.releasedImage)
