@@ -1,6 +1,7 @@
 package adminclient
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,9 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
+var errLacksInit = errors.New("the node does not know init: nodes of release 0.18 form their cluster by themselves; " +
+	"if another node is newer, run init on that one")
+
 // Init lets empty nodes form a cluster, and waits for its leader. It retries while a node is missing, until the timeout.
 func (c *Client) Init(ctx context.Context) (adminapi.Changed, error) {
 	end := time.Now().Add(c.Timeout)
@@ -24,7 +28,7 @@ func (c *Client) Init(ctx context.Context) (adminapi.Changed, error) {
 	}
 }
 
-// initOnce asks the first node that accepts changes from here, which by default is only that of this machine.
+// initOnce asks the first node that knows init and accepts changes from here, which by default is only that of this machine.
 func (c *Client) initOnce(ctx context.Context) (done adminapi.Changed, err error) {
 	nodes, err := c.UsableNodes(ctx)
 	if err != nil {
@@ -36,13 +40,17 @@ func (c *Client) initOnce(ctx context.Context) (done adminapi.Changed, err error
 		}
 	}
 
+	var oldNode error // outranks a refusal, because nodes of 0.18 may be about to form their cluster
 	for _, node := range nodes {
 		done, err = c.initAt(ctx, node.Endpoint)
-		if !errors.Is(err, ErrForbidden) {
-			break
+		switch {
+		case errors.Is(err, errLacksInit):
+			oldNode = nodeError(node.Endpoint, err)
+		case !errors.Is(err, ErrForbidden):
+			return done, err
 		}
 	}
-	return done, err
+	return done, cmp.Or(oldNode, err)
 }
 
 func (c *Client) initAt(ctx context.Context, addr string) (done adminapi.Changed, err error) {
@@ -62,7 +70,7 @@ func (c *Client) initAt(ctx context.Context, addr string) (done adminapi.Changed
 	case code == http.StatusOK:
 		return done, json.Unmarshal(body, &done)
 	case code == http.StatusNotFound:
-		return done, nodeError(addr, errors.New("the node does not know init: one of release 0.18 forms its cluster by itself"))
+		return done, errLacksInit
 	case code == http.StatusServiceUnavailable:
 		return done, Errorf(ErrUnavailable, "%s", errorText(body))
 	}
