@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -266,12 +267,29 @@ func TestReinstallKeepsRecord(t *testing.T) {
 
 		s.run = withoutLeader // a recovery may have to follow
 		if c.refused {
-			s.helmFails("kubectl -n locks delete configmap locks-holdfast-formed", s.upgrade(chartDir, c.values)...)
+			s.helmFails("its claims are gone", s.upgrade(chartDir, c.values)...)
 			continue
 		}
 		s.mustHelm(s.upgrade(chartDir, c.values)...)
 		s.wantJoinOnly(neverForms, fmt.Sprintf("after a reinstall with %+v", c))
 	}
+}
+
+// The refusal's command must not leave the permission behind, which only the record had overridden.
+func TestRefusedReinstallSaysHowToStartOver(t *testing.T) {
+	t.Parallel()
+	s := newAPIServer(t)
+	s.mustHelm(s.upgrade(chartDir, "")...)
+	s.mustHelm("uninstall", "locks")
+
+	refusal, _ := s.helm(s.upgrade(chartDir, "")...)
+	command := regexp.MustCompile(`kubectl [^"]*`).FindString(refusal)
+	if out, err := s.script(command); err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+
+	s.mustHelm(s.upgrade(chartDir, "check: {enabled: false}")...)
+	s.wantJoinOnly(awaitsInit, "after an install that creates no record")
 }
 
 // After a deleted namespace, the manual installs with join-only, and the cluster has no leader until its recovery.

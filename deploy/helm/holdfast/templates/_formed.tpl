@@ -82,7 +82,7 @@ an existing StatefulSet keeps its own. Plain "helm template" never has a permiss
 {{- if lookup "v1" "PersistentVolumeClaim" $ns (printf "data-%s-%d" $name .) }}{{ $hasClaim = true }}{{ end -}}
 {{- end -}}
 {{- if not $hasClaim -}}
-{{- fail (printf "a cluster has formed under this name, but its claims are gone, and a new one would grant the keys that jobs still hold. To recover it, set settings.join-only=true, install without --wait, and follow docs/kubernetes-recovery.md. To start over without its locks, stop those jobs, and run \"kubectl -n %s delete configmap %s-formed\"" $ns $name) -}}
+{{- fail (printf "a cluster has formed under this name, but its claims are gone, and a new one would grant the keys that jobs still hold. To recover it, set settings.join-only=true, install without --wait, and follow docs/kubernetes-recovery.md. To start over without its locks, stop those jobs, and run \"kubectl -n %s delete --ignore-not-found configmap/%s-bootstrap configmap/%s-formed\"" $ns $name $name) -}}
 {{- end -}}
 {{- end -}}
 {{- end }}
