@@ -122,6 +122,7 @@ func (x *holdersCell) expectKey(waiters uint32, want ...wire.Holder) listing {
 func sameHolders(a, b []wire.Holder) bool {
 	return slices.EqualFunc(a, b, func(a, b wire.Holder) bool {
 		a.RemainingMS, a.LeaseVersion = b.RemainingMS, b.LeaseVersion
+		a.LeaseMS = b.LeaseMS
 		a.AgeMS = b.AgeMS
 		a.AgeExact = b.AgeExact
 		return a == b
@@ -176,7 +177,11 @@ func (x *holdersCell) lastsUpTo(l listing, ms uint32) {
 
 func (x *holdersCell) kept() {
 	answer(x.c, x.request, wire.OpKept)
-	x.lastsUpTo(x.expectKey(x.before.Waiters, x.before.holders...), x.request.LeaseMS)
+	after := x.expectKey(x.before.Waiters, x.before.holders...)
+	x.lastsUpTo(after, x.request.LeaseMS)
+	if lease := after.holders[len(after.holders)-1].LeaseMS; lease != x.request.LeaseMS {
+		x.Fatalf("the page has a lease of %d ms, want %d", lease, x.request.LeaseMS)
+	}
 }
 
 func (x *holdersCell) released() {
