@@ -38,7 +38,12 @@ func runOnce(
 	defer skip()
 	go func() {
 		for holders := range cl.Watch(waiting, marker) {
-			if isDone(holders) {
+			if !isDone(holders) {
+				continue
+			}
+			// A marker from a backup has no exact age, and may be older than the period.
+			started, _ := time.Parse("once: done, started "+time.RFC3339, holders.List[0].Value)
+			if holders.List[0].AgeExact || time.Since(started) < period {
 				skip()
 			}
 		}

@@ -20,7 +20,7 @@ var recoveryMutants = []mutant{
 		"./cmd/holdfast/internal/recovery", "TestRebuildPlans"},
 	// A completed job runs again when the key is granted after its marker has expired.
 	{"a waiter of --once ignores a success", "cmd/holdfast/internal/lockcmd/once.go",
-		"l.marker.awaitSuccess(waiting)", "successIn(client.Holders{})",
+		"l.marker.awaitSuccess(waiting, l.calledAt())", "successIn(client.Holders{})",
 		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
 	// A job runs nowhere, because another caller was checking its marker.
 	{"a probe counts as a success", "cmd/holdfast/internal/lockcmd/marker.go",

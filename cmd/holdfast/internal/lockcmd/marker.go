@@ -96,10 +96,10 @@ func (m marker) findRecord(ctx context.Context) (*client.Holder, error) {
 		m.key, describeHolders(holders.List, namedHolders))
 }
 
-// awaitSuccess watches the marker until it records a success. It returns nil once ctx is done, or if the leader refuses the watch.
-func (m marker) awaitSuccess(ctx context.Context) *client.Holder {
+// awaitSuccess watches the marker until it records a success that covers a call at this time. It returns nil once ctx is done, or if the leader refuses the watch.
+func (m marker) awaitSuccess(ctx context.Context, calledAt time.Time) *client.Holder {
 	for holders := range m.client.Watch(ctx, m.key) {
-		if done := successIn(holders); done != nil {
+		if done := successIn(holders); m.covers(done, calledAt) {
 			return done
 		}
 	}
@@ -112,4 +112,14 @@ func successIn(holders client.Holders) *client.Holder {
 		return nil
 	}
 	return &holders.List[0]
+}
+
+// covers reports whether a record is known to be younger than the period. A marker from a backup starts its time again,
+// however old the backup is, and the cluster does not know its age. Only a grant of the job's key lets such a one decide.
+func (m marker) covers(done *client.Holder, calledAt time.Time) bool {
+	if done == nil {
+		return false
+	}
+	started, err := time.Parse(doneLayout, done.Value)
+	return done.AgeExact || (err == nil && calledAt.Sub(started) < m.period)
 }

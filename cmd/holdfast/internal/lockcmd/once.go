@@ -92,14 +92,14 @@ func newOnceLocker(l *clientLocker, env *cli.Env, cfg *lockConfig) *onceLocker {
 // without waiting for the key: a pause of grants can withhold the key until the record has expired.
 func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 	// A short wait could end before the watch has its first answer.
-	if done := successIn(lookUpHolders(ctx, l.Client, l.marker.key)); done != nil {
+	if done := successIn(lookUpHolders(ctx, l.Client, l.marker.key)); l.marker.covers(done, l.calledAt()) {
 		return nil, l.skip(done)
 	}
 
 	waiting, stopWaiting := context.WithCancel(ctx)
 	seen := make(chan *client.Holder, 1)
 	go func() {
-		done := l.marker.awaitSuccess(waiting)
+		done := l.marker.awaitSuccess(waiting, l.calledAt())
 		if done != nil {
 			stopWaiting()
 		}

@@ -360,3 +360,36 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 		})
 	}
 }
+
+// A recovery gives each marker its whole time again, as a restore does, and pauses grants.
+func TestOnceWithAMarkerFromOldData(t *testing.T) {
+	for name, tc := range map[string]struct {
+		down time.Duration
+		runs bool
+	}{
+		"the next run is due": {down: 3 * time.Minute, runs: true},
+		"within the period":   {down: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+				if err := virtualOnce(c).recordSuccess(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				n := c.Nodes[0]
+				n.Stop()
+				time.Sleep(tc.down)
+				n.RecoverWithPause(10 * time.Minute)
+				n.Start()
+				c.WaitReady()
+
+				lock, err := virtualOnce(c).Acquire(t.Context())
+				if (err == nil) != tc.runs || exit.Of(err).Code != exit.OK {
+					t.Fatalf("got %v, want a run: %v", err, tc.runs)
+				}
+				if err == nil {
+					_ = lock.ReleaseAfter(t.Context(), 0)
+				}
+			})
+		})
+	}
+}
