@@ -187,10 +187,7 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 	err = c.onLeader(ctx, true, func(ctx context.Context, addr string) (bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		header := c.header()
-		header.Set("Content-Type", contentType)
-		header.Set("Holdfast-Operator", escape.Text(c.Operator))
-		code, body, err := c.roundTrip(ctx, http.MethodPost, addr, path, bytes.NewReader(content), header)
+		code, body, err := c.post(ctx, addr, path, contentType, content)
 		// Only an immediate break answers 404 for a missing grant. Elsewhere that status must not read as a free key.
 		if err == nil && code == http.StatusNotFound && path != breakPath {
 			return false, Errorf(ErrRefused, "%s or its leader does not know the route %s: "+
@@ -231,6 +228,14 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 	done.Cluster = c.pinned.name
 	done.ClusterID = c.pinned.id
 	return done, err
+}
+
+// post sends one request for a change to the node at addr, in the operator's name.
+func (c *Client) post(ctx context.Context, addr, path, contentType string, content []byte) (code int, body []byte, err error) {
+	header := c.header()
+	header.Set("Content-Type", contentType)
+	header.Set("Holdfast-Operator", escape.Text(c.Operator))
+	return c.roundTrip(ctx, http.MethodPost, addr, path, bytes.NewReader(content), header)
 }
 
 // read fetches a JSON document from the leader, if necessary through a follower, or else from any node.

@@ -6,11 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
-	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -56,11 +54,8 @@ func (c *Client) initOnce(ctx context.Context) (done adminapi.Changed, err error
 func (c *Client) initAt(ctx context.Context, addr string) (done adminapi.Changed, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // longer than the node's own timeout
 	defer cancel()
-	header := c.header()
-	header.Set("Content-Type", "application/json")
-	header.Set("Holdfast-Operator", escape.Text(c.Operator))
 
-	code, body, err := c.roundTrip(ctx, http.MethodPost, addr, "/v1/init", strings.NewReader("{}"), header)
+	code, body, err := c.post(ctx, addr, "/v1/init", "application/json", []byte("{}"))
 	if err == nil {
 		err = refusalOf(code, body)
 	}
