@@ -70,8 +70,8 @@ func (j *job) look() {
 	j.trackDaemons()
 }
 
-// glance is a cheap substitute for a step that no event has caused. It returns false if a whole step is needed, which is
-// unless the first process is the only child, and nothing is due.
+// glance is a cheap substitute for a step that no event has caused. It suffices, and returns true, only if the first
+// process is the only child and no deadline is due.
 func (j *job) glance() bool {
 	now := j.kernel.now()
 	isUndisturbed := !j.exited() && !j.stopped() && !j.ending() && !j.killed()

@@ -176,7 +176,7 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 }
 
 // returnTerminal gives the foreground back to the supervisor's group, and then counts a Ctrl-C that has come since the
-// last step. If only the supervisor took the foreground back, nobody would learn of a Ctrl-C until then, and the calling
+// last step. If only the supervisor took the foreground back, a Ctrl-C before that would be lost, and the calling
 // script would go on.
 func (w *watchdog) returnTerminal() {
 	file, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0)
