@@ -363,7 +363,7 @@ func (c *Client) whyNoLeader() error { return c.diagnosis.whyNoLeader() }
 func (c *Client) startSession(nc *nodeConn, now time.Duration) *session {
 	s := &session{
 		c: c, id: newOwner(), generation: c.generation, standby: true,
-		conn: nc.conn, raw: nc.raw, addr: nc.addr, peer: nc.peer, term: nc.term, subscribed: nc.subscribed,
+		conn: nc.conn, raw: nc.raw, addr: nc.addr, peer: nc.peer, term: nc.term, subscribed: nc.subscribed, revision: nc.revision,
 		wake: make(chan struct{}, 1), readerDone: make(chan struct{}), pending: make(map[uint64]*call),
 		pingOwner: newOwner(), roundTrip: nc.roundTrip, silenceStart: now, lastRead: now,
 	}

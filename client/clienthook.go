@@ -15,6 +15,9 @@ func init() {
 			c.dialer = dialer
 		})
 	}
+	clienthook.WithResults = func(result func(key string, token uint64) uint32) any {
+		return Option(func(c *config) { c.results = result })
+	}
 	clienthook.HeldLock = func(client any, token uint64) any {
 		c := client.(*Client)
 		c.lock()

@@ -31,6 +31,16 @@ func (k *call) needsExtendedFrame(now time.Duration) bool {
 	return extendedWait || k.acquire.limit != 1 || k.acquire.value != ""
 }
 
+// jobResult returns the result that this attempt of a release carries, or 0. That depends on the session, because a node
+// of release 0.18 would close it at wire.OpReport.
+func (k *call) jobResult() uint32 {
+	results := k.c.cfg.results
+	if results == nil || k.op != wire.OpRelease || k.session.revision < wire.Revision {
+		return 0
+	}
+	return results(k.key, k.token)
+}
+
 // remainingWait returns how long the server may still keep the request waiting.
 func (k *call) remainingWait(now time.Duration) time.Duration {
 	return max(k.waitEnd-now, 0)
@@ -48,7 +58,7 @@ func (k *call) hasWaited(now time.Duration) bool {
 // append encodes the call's request as of now, and records the op and the wait that were sent. The arguments
 // were validated before submission, so encoding cannot fail. Requires c.mu.
 func (k *call) append(buf []byte, now time.Duration) []byte {
-	req := wire.Request{Op: k.op, Owner: k.owner, Token: k.token}
+	req := wire.Request{Op: k.op, Owner: k.owner, Token: k.token, Result: k.jobResult()}
 	req.Text = append(k.c.scratch[:0], k.key...)
 	wait := k.remainingWait(now)
 
@@ -56,6 +66,9 @@ func (k *call) append(buf []byte, now time.Duration) []byte {
 	case k.seeksOrphan():
 		req.Op = wire.OpFind
 		req.Holder = k.selector.holder
+	case req.Result != 0:
+		req.Op = wire.OpReport
+		req.DelayMS = wholeMilliseconds(k.holdUntil - now)
 	case k.needsExtendedFrame(now):
 		k.extend(&req, wait, now)
 	default:

@@ -20,6 +20,7 @@ type nodeConn struct {
 	conn, raw  net.Conn
 	replies    *wire.ReplyReader
 	peer       identity
+	revision   uint8 // of protocol version 2
 	term       term
 	roundTrip  time.Duration // of the first reply
 	moved      *movedError   // nil if the node leads
@@ -203,8 +204,7 @@ func (h handshaker) probeLeader(nc *nodeConn, nextStep func()) error {
 	// If the write fails, so does the read, and only the read returns the alert with which a TLS 1.3 server
 	// rejects the client's certificate.
 	_, _ = nc.conn.Write(buf[:firstWrite])
-	nc.peer, err = h.readWelcome(nc.replies)
-	if err != nil {
+	if err := h.readWelcome(nc); err != nil {
 		return err
 	}
 	nc.roundTrip = time.Since(begin)
@@ -222,24 +222,25 @@ func (h handshaker) withholdsSecret() bool {
 	return h.cfg.secret != nil && (h.expect.restricts() || h.cfg.tls == nil)
 }
 
-// readWelcome reads the reply to the hello, and returns the server's identity if that meets the expectation.
-func (h handshaker) readWelcome(replies *wire.ReplyReader) (identity, error) {
+// readWelcome reads the reply to the hello into nc, and checks the server's identity.
+func (h handshaker) readWelcome(nc *nodeConn) error {
 	var reply wire.Reply
-	if err := replies.Read(&reply); err != nil {
-		return identity{}, err
+	if err := nc.replies.Read(&reply); err != nil {
+		return err
 	}
 
 	switch {
 	case reply.Op == wire.OpRefused && reply.Code == wire.CodeBadVersion:
-		return identity{}, errTooOld
+		return errTooOld
 	case reply.Op == wire.OpRefused:
-		return identity{}, refusal(&reply)
+		return refusal(&reply)
 	case reply.Op != wire.OpWelcome || reply.Owner != wire.StandbyOwner:
-		return identity{}, unexpectedInHandshake(reply.Op)
+		return unexpectedInHandshake(reply.Op)
 	}
 
-	peer := identity{string(reply.Text), reply.ClusterID}
-	return peer, h.expect.check(peer)
+	nc.peer = identity{string(reply.Text), reply.ClusterID}
+	nc.revision = reply.Version
+	return h.expect.check(nc.peer)
 }
 
 // readProbeAnswer reads the replies that follow the welcome, and records in nc whether the node leads.

@@ -202,7 +202,7 @@ func answers(op, reply wire.Op) bool {
 	case wire.OpBusy:
 		return op == wire.OpAcquire || op == wire.OpAcquireExt || op == wire.OpHolders
 	case wire.OpReleased:
-		return op == wire.OpRelease || op == wire.OpReleaseAfter || op == wire.OpAbandon
+		return op == wire.OpRelease || op == wire.OpReleaseAfter || op == wire.OpAbandon || op == wire.OpReport
 	case wire.OpKept:
 		return op == wire.OpKeep || op == wire.OpKeepExt || op == wire.OpShorten
 	case wire.OpNotHeld:

@@ -47,7 +47,8 @@ type session struct {
 	conn       net.Conn
 	raw        net.Conn // conn, or the connection beneath its TLS layer
 	addr       target
-	subscribed bool // see nodeConn
+	subscribed bool  // see nodeConn
+	revision   uint8 // of protocol version 2
 	generation generation
 	wake       chan struct{} // wakes the writer
 	readerDone chan struct{} // closed when the reader has exited

@@ -126,7 +126,7 @@
 // Kinds 12 to 16 are the extended operations. They are valid only for what the other kinds cannot express,
 // so a cluster that uses no such feature keeps the earlier formats of its log and snapshots.
 //
-// An expiry whose key starts with a newline is an audit note about the operations after it ([BreakNote]).
+// An expiry whose key starts with a newline is an audit note about the operations after it ([BreakNote], [ResultNote]).
 //
 // A takeover is the only operation in its entry. An unknown format or kind stops the node
 // (Result.Err), because skipping the entry would make this replica diverge.

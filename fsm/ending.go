@@ -10,11 +10,16 @@ type Ending struct {
 	// Broken is set if an operator ended the grant. By is the author in the note, if there is one; see BreakNote.
 	Broken bool
 	By     string
+	Result uint32 // of the holder's job, or 0 if the release has reported none; see ResultNote
 }
 
 // OnEnd makes Apply call f for each grant that ends. It must be called before the first Apply. f runs under the
 // table's lock, so it must not call the table's methods. The Ending, its Key and its By are valid only during the call.
 func (t *Table) OnEnd(f func(*Ending)) { t.endings.observer = f }
+
+// OnValue is like [Table.OnEnd] for each new grant that has a value. A grant from a backup is not new. The Grant's Key
+// is valid only during the call.
+func (t *Table) OnValue(f func(Grant)) { t.onValue = f }
 
 // endings is the state behind OnEnd. It is not replicated, and only the goroutine that calls Apply uses it.
 type endings struct {
@@ -22,10 +27,15 @@ type endings struct {
 	scratch    Ending // passed to the observer, so that an Ending needs no allocation
 	noteAuthor string // of the latest audit note of this entry
 	noteCovers int    // operations that the note still covers, including the current one
+	result     uint32 // for the current operation, from the note before it
+	nextResult uint32 // if the current operation is such a note
 }
 
 // beginOp must be called before each operation of an entry. It tracks which operations an audit note covers.
 func (e *endings) beginOp(op *Op) {
+	e.result = e.nextResult
+	e.nextResult = op.result()
+
 	e.noteCovers = max(e.noteCovers-1, 0)
 	if author, breaks := op.Breaks(); breaks > 0 {
 		e.noteAuthor = author
@@ -44,7 +54,7 @@ func (e *endings) released(g *grantRecord, op *Op, code OutcomeCode) {
 	}
 
 	noted := e.noteCovers > 0
-	e.scratch = Ending{Grant: g.grant(), Code: code, Delay: op.Delay, Broken: noted || op.Kind == KindBreak}
+	e.scratch = Ending{Grant: g.grant(), Code: code, Delay: op.Delay, Broken: noted || op.Kind == KindBreak, Result: e.result}
 	if noted {
 		e.scratch.By = e.noteAuthor
 	}

@@ -127,6 +127,9 @@ func (t *Table) grant(op *Op) Outcome {
 	g := t.newRecord(op, s.lastToken, slot)
 	g.deadline = s.clock + op.Lease
 	t.insert(at, &g)
+	if op.Value != "" && t.onValue != nil {
+		t.onValue(g.grant())
+	}
 	return Outcome{Code: Granted, Shared: g.shared(), Slot: uint32(slot), Token: g.token, Deadline: g.deadline}
 }
 

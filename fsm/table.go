@@ -27,6 +27,7 @@ type Table struct {
 	entry Entry // decode buffer, owned by the goroutine that calls Apply
 
 	endings endings
+	onValue func(Grant) // may be nil
 
 	mu        sync.RWMutex
 	decodeErr error // first decode error; no later entry is applied

@@ -41,6 +41,7 @@ var goldenRequests = map[string]Request{
 	"request_watch_next":      {Op: OpHolders, Owner: 0x0a10, Token: goldenToken, Text: []byte(goldenKey)},
 	"request_shorten":         {Op: OpShorten, LeaseMS: 1500, Owner: 0x0a0d, Token: goldenToken, LeaseVersion: 0x0a0e, Text: []byte(goldenKey)},
 	"request_regrant":         {Op: OpRegrant, LeaseMS: 60000, Owner: 0x0a0b, Token: goldenToken, Text: []byte(goldenKey)},
+	"request_report":          {Op: OpReport, DelayMS: 300_000, Owner: 0x0a0a, Token: goldenToken, Result: 0x010a02, Text: []byte(goldenKey)},
 	"request_abandon":         {Op: OpAbandon, Owner: 0x0a0a, Token: goldenToken, Text: []byte(goldenKey)},
 	"request_find":            {Op: OpFind, Owner: 0x0a0c, Holder: goldenOwner, Text: []byte(goldenKey)},
 }

@@ -19,7 +19,7 @@ var (
 		"waited_ms": 0x0a0a0a0a, "holder": all0A, "remaining_ms": 0x0a0a0a0a, "waiters": 0x0a0a0a0a, "code": 9,
 		"wait_ms": 0x0a0a0a, "lease_ms": 0x0a0a0a, "delay_ms": 0x0a0a0a, "limit": 0x0a0a, "queued_ms": 0x0a0a0a0a,
 		"slot": 0x0a0a0a0a, "holders": 0x0a0a0a0a, "holders_version": all0A, "lease_version": all0A, "after": all0A, "next": all0A,
-		"cluster_id": all0A, "oldest": 0x0a, "epoch": all0A, "node": all0A, "spread_ms": 0x0a0a0a0a, "role": 0x0a,
+		"result": 0x0a0a0a0a, "cluster_id": all0A, "revision": 0x0a, "epoch": all0A, "node": all0A, "spread_ms": 0x0a0a0a0a, "role": 0x0a,
 	}
 	valuesDistinct = map[string]uint64{
 		"wait": 0x31, "lease": 0x32, "owner": 0x4142434445464748, "token": 0x5152535455565758, "version": Version,
@@ -27,7 +27,7 @@ var (
 		"wait_ms": 0x01111213, "lease_ms": 0x02141516, "delay_ms": 0x03171819, "limit": 0x2122, "queued_ms": 0x23242526,
 		"lease_version": 0x2728292a2b2c2d2e,
 		"slot":          0xa1a2a3a4, "holders": 0xa5a6a7a8, "holders_version": 0xb1b2b3b4b5b6b7b8, "after": 0xc1c2c3c4c5c6c7c8,
-		"next": 0xd1d2d3d4d5d6d7d8, "cluster_id": 0xe1e2e3e4e5e6e7e8, "oldest": 0x33,
+		"next": 0xd1d2d3d4d5d6d7d8, "cluster_id": 0xe1e2e3e4e5e6e7e8, "revision": 0x33, "result": 0x65666768,
 		"epoch": 0xf1f2f3f4f5f6f7f8, "node": 0x3435363738393a3b, "spread_ms": 0x3c3d3e3f, "role": RoleLeader,
 	}
 	values = valuesAll0A // the set in use
@@ -93,7 +93,7 @@ func requestOf(op Op, layout string, n int) Request {
 		Owner: has(layout, "owner"), Token: has(layout, "token", "after"), WaitMS: uint32(has(layout, "wait_ms")),
 		LeaseMS: uint32(has(layout, "lease_ms")), DelayMS: uint32(has(layout, "delay_ms")), Limit: uint32(has(layout, "limit")),
 		WaitedMS: uint32(has(layout, "queued_ms")), HoldersVersion: has(layout, "holders_version"), Holder: has(layout, "holder"),
-		LeaseVersion: has(layout, "lease_version")}
+		LeaseVersion: has(layout, "lease_version"), Result: uint32(has(layout, "result"))}
 	if n >= 0 {
 		r.Text = []byte(strings.Repeat("t", n))
 	}
@@ -104,7 +104,7 @@ func requestOf(op Op, layout string, n int) Request {
 }
 
 func replyOf(op Op, layout string, n int) Reply {
-	r := Reply{Op: op, Code: Code(has(layout, "code")), Version: uint8(has(layout, "version", "oldest")), Owner: has(layout, "owner"),
+	r := Reply{Op: op, Code: Code(has(layout, "code")), Version: uint8(has(layout, "version", "revision")), Owner: has(layout, "owner"),
 		Token: has(layout, "token", "next"), Holder: has(layout, "holder"), WaitedMS: uint32(has(layout, "waited_ms")),
 		RemainingMS: uint32(has(layout, "remaining_ms")), Waiters: uint32(has(layout, "waiters")),
 		Slot: uint32(has(layout, "slot")), Holders: uint32(has(layout, "holders")), HoldersVersion: has(layout, "holders_version"),

@@ -24,7 +24,7 @@ import (
 type Reply struct {
 	Op          Op
 	Code        Code
-	Version     uint8  // in OpWelcome and OpView, the lowest version that a member of the cluster is known to speak
+	Version     uint8  // in OpWelcome and OpView, the node's revision of version 2; see Revision
 	Owner       uint64 // owner of the request being answered
 	Token       uint64 // the grant, never 0; in OpState, 0 = free; in OpPage, where the next page starts, 0 = none
 	Holder      uint64 // owner of the acquire that got the current grant

@@ -24,6 +24,7 @@ import "encoding/binary"
 //	OpShorten       LeaseMS Owner Token LeaseVersion Text(key)
 //	OpAbandon       Owner Token Text(key)
 //	OpRegrant       LeaseMS Owner Token Text(key)
+//	OpReport        DelayMS Owner Token Result Text(key)
 type Request struct {
 	Op      Op
 	Wait    uint8  // seconds to queue, 0..255; 0 is one attempt that never queues
@@ -38,6 +39,7 @@ type Request struct {
 	DelayMS        uint32 // how long the key stays taken after the release, 0..MaxLeaseMS
 	Limit          uint32 // the most holders that the acquire tolerates: 1..MaxLimit, or Unlimited
 	WaitedMS       uint32 // how long the caller has already waited, for example at an earlier leader
+	Result         uint32 // how the job under the grant has ended; PROTOCOL.md defines the bytes
 	HoldersVersion uint64 // reply once the holders differ from this version; 0 matches none
 	Holder         uint64 // owner of the acquire whose grant to find
 	LeaseVersion   uint64 // shorten only if the grant still has this Holder.LeaseVersion
@@ -70,6 +72,7 @@ var requestLayouts2 = func() [256]layout {
 	l[OpKeepExt] = layout{known: true, header: 4 + 8 + 8, owner: 1 + 4, text: true, maxText: MaxKeyLen}
 	l[OpRegrant] = l[OpKeepExt]
 	l[OpReleaseAfter] = l[OpKeepExt]
+	l[OpReport] = layout{known: true, header: 4 + 8 + 8 + 4, owner: 1 + 4, text: true, maxText: MaxKeyLen}
 	l[OpHolders] = layout{known: true, header: 4 + 8 + 8 + 8, owner: 1 + 4, text: true, maxText: MaxKeyLen}
 	l[OpAbandon] = l[OpRelease]
 	l[OpShorten] = l[OpHolders]
@@ -122,6 +125,11 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 		dst = binary.BigEndian.AppendUint32(dst, r.DelayMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+	case OpReport:
+		dst = binary.BigEndian.AppendUint32(dst, r.DelayMS)
+		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+		dst = binary.BigEndian.AppendUint32(dst, r.Result)
 	case OpHolders:
 		dst = binary.BigEndian.AppendUint32(dst, r.WaitMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
@@ -161,7 +169,7 @@ func (r *Request) validate() error {
 		code, reason = checkLabel(r.Text)
 	case OpSecret:
 		code, reason = checkSecret(r.Text)
-	case OpAcquireExt, OpKeepExt, OpReleaseAfter, OpHolders, OpFind, OpShorten, OpRegrant:
+	case OpAcquireExt, OpKeepExt, OpReleaseAfter, OpHolders, OpFind, OpShorten, OpRegrant, OpReport:
 		code, reason = r.checkVersion2()
 	case OpCancel, OpPing: // they have only an owner, and every owner is valid
 	default:
@@ -215,6 +223,10 @@ func (r *Request) decode(frame []byte) error {
 	case OpReleaseAfter:
 		r.DelayMS = binary.BigEndian.Uint32(frame[1:])
 		r.Token = binary.BigEndian.Uint64(frame[13:])
+	case OpReport:
+		r.DelayMS = binary.BigEndian.Uint32(frame[1:])
+		r.Token = binary.BigEndian.Uint64(frame[13:])
+		r.Result = binary.BigEndian.Uint32(frame[21:])
 	case OpHolders:
 		r.WaitMS = binary.BigEndian.Uint32(frame[1:])
 		r.HoldersVersion = binary.BigEndian.Uint64(frame[13:])

@@ -35,7 +35,12 @@ const (
 	OpShorten      Op = 'S' // set a lease, even to less than remains; only after a page with a Holder.LeaseVersion
 	OpAbandon      Op = 'O' // release, unless it is a gateway's grant and was renewed
 	OpRegrant      Op = 'G' // renew a gateway's grant, and give it a new token; only after a page with Holder.Regrantable
+	OpReport       Op = 'J' // release with any delay, and report a job's result; only after a welcome with Revision
 )
+
+// Revision is the Reply.Version of a node that accepts OpReport. A node of release 0.18 sends Version2, and closes a
+// session at that op.
+const Revision = 3
 
 // Reply ops of version 2.
 const (
@@ -121,7 +126,7 @@ func (r *Request) checkVersion2() (Code, string) {
 		return CodeBadWait, reasonWaitMS
 	case (acquire || r.Op == OpKeepExt || r.Op == OpShorten || r.Op == OpRegrant) && leaseOutOfRange(r.LeaseMS):
 		return CodeBadLease, reasonLeaseMS
-	case r.Op == OpReleaseAfter && r.DelayMS > MaxLeaseMS:
+	case (r.Op == OpReleaseAfter || r.Op == OpReport) && r.DelayMS > MaxLeaseMS:
 		return CodeBadDelay, reasonDelayMS
 	case acquire && limitOutOfRange(r.Limit):
 		return CodeBadLimit, reasonLimit

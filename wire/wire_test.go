@@ -69,7 +69,7 @@ func TestAppendRefuses(t *testing.T) {
 		"token 0":           {Op: OpAcquired, Owner: 7},
 		"version 0":         {Op: OpHelloOK, Owner: 7},
 		"granted 0":         {Op: OpGranted, Owner: 7},
-		"oldest 0":          {Op: OpWelcome, Owner: 7},
+		"revision 0":        {Op: OpWelcome, Owner: 7},
 		"holders version 0": {Op: OpPage, Text: []byte("[]")},
 		"code 0":            {Op: OpRefused},
 		"unlisted code":     {Op: OpRefused, Code: 17},

@@ -203,26 +203,3 @@ func (q *sequencer) breakGrant(key string, token uint64, by string, notify func(
 	q.addEnding(op, record{notify: notify, brokenBy: by})
 	return g
 }
-
-// auditNoteKind is the kind of the record of an audit note (fsm.BreakNote). The note is encoded as an expiry, but it
-// ends no grant and no request waits for it, so the sequencer resolves it like a tick.
-const auditNoteKind = fsm.KindTick
-
-// appendPending appends the first n pending operations and their records to those of an entry. Each run of
-// breaks is preceded by an audit note with their author.
-func (q *sequencer) appendPending(ops []fsm.Op, recs []record, n int) ([]fsm.Op, []record) {
-	for from, to := 0, 0; from < n; from = to {
-		by := q.recs[from].brokenBy
-		for to < n && q.recs[to].brokenBy == by {
-			to++
-		}
-
-		if by != "" {
-			ops = append(ops, fsm.BreakNote(by, to-from))
-			recs = append(recs, record{kind: auditNoteKind})
-		}
-		ops = append(ops, q.ops[from:to]...)
-		recs = append(recs, q.recs[from:to]...)
-	}
-	return ops, recs
-}

@@ -34,10 +34,10 @@ func (q *sequencer) handleRequest(s *session, r *request) {
 	switch r.op {
 	case wire.OpAcquire, wire.OpAcquireExt:
 		q.acquire(s, r, key)
-	case wire.OpRelease, wire.OpReleaseAfter, wire.OpAbandon:
+	case wire.OpRelease, wire.OpReleaseAfter, wire.OpAbandon, wire.OpReport:
 		op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: r.token, Delay: r.delay, Identity: s.identity}
 		if q.permits(s, r.owner, &op) {
-			q.addEnding(op, record{sess: s, owner: r.owner, orphan: r.op == wire.OpAbandon})
+			q.addEnding(op, record{sess: s, owner: r.owner, orphan: r.op == wire.OpAbandon, result: r.result})
 		}
 	case wire.OpKeep, wire.OpKeepExt, wire.OpShorten:
 		// Only the log can decide whether a token is held. A leader that has been deposed without

@@ -123,6 +123,7 @@ type record struct {
 	graceful     bool   // release: its delay must cover the lease
 	periodic     bool   // keep: linger ignores it; decided on arrival, so that both of linger's counts agree
 	shortens     bool   // keep: it may end the lease sooner
+	result       uint32 // release: the result of the holder's job, for the audit note; 0 if there is none
 	leaseVersion uint64 // keep that shortens: the version that the lease must still have
 
 	successor *fsm.Op // keep of a regrant: the grant that replaces the renewed one, without its lease

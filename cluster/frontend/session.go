@@ -30,6 +30,7 @@ const socketClockTick = 10 * time.Millisecond
 type request struct {
 	op     wire.Op
 	limit  uint32
+	result uint32
 	owner  uint64
 	token  uint64
 	known  uint64 // holders: the version that the client has; find: the owner to look for; shorten: the lease version
@@ -55,6 +56,7 @@ func (in *inbound) add(req *wire.Request, readAt timestamp) {
 	in.reqs = append(in.reqs, request{
 		op:     req.Op,
 		limit:  max(req.Limit, 1),
+		result: req.Result,
 		owner:  req.Owner,
 		token:  req.Token,
 		known:  req.HoldersVersion | req.Holder | req.LeaseVersion,

@@ -17,6 +17,10 @@ var WithClock func(now func() time.Duration) any
 // client.WithDialer would leave the names to the dialer.
 var WithNetwork func(dialer *tcp.Dialer) any
 
+// WithResults returns a client.Option with which every release reports a job's result, also one that the client makes by
+// itself. result is called under the client's mutex, whenever a release is written, and returns 0 to report nothing.
+var WithResults func(result func(key string, token uint64) uint32) any
+
 // HeldLock returns the *client.Lock that a *client.Client holds with a token. The pointer is nil if there is none.
 var HeldLock func(client any, token uint64) any
 

@@ -12,7 +12,7 @@ from holdfast._core import options, wire
 
 GOLDEN = {path.stem: bytes.fromhex(re.sub("#.*", "", path.read_text()))
           for path in sorted((ROOT / "wire/testdata/golden").glob("*.hex"))}
-REQUESTS = [name for name in GOLDEN if re.match("request_(?!query|shorten|abandon|regrant)", name)]  # that it sends
+REQUESTS = [name for name in GOLDEN if re.match("request_(?!query|shorten|abandon|regrant|report)", name)]  # that it sends
 REPLIES = [name for name in GOLDEN if name.startswith("reply") and name != "reply_hello"]  # that is for version 1
 
 
@@ -43,7 +43,7 @@ def test_replies_decode_however_the_stream_is_split() -> None:
 def test_reply_fields() -> None:
     granted, view = decode(GOLDEN["reply_granted"] + GOLDEN["reply_view"])
     assert (granted.waited_ms, granted.slot) == (2570, 9)
-    assert (view.epoch, view.node, view.spread_ms, view.oldest, view.role) == (2570, 72623859790382856, 1290, 2, 0)
+    assert (view.epoch, view.node, view.spread_ms, view.revision, view.role) == (2570, 72623859790382856, 1290, 2, 0)
     assert decode(GOLDEN["reply_moved"])[0].address == "n2.example:7430"
     assert decode(GOLDEN["reply_refused_session"]) == [wire.Refused(code=5, owner=0, reason="")]
     assert decode(GOLDEN["reply_holders"])[0].holders == (

@@ -318,7 +318,7 @@ function parse(op: ReplyOp, header: DataView, text: string): Reply {
     case ReplyOp.Leader:
       return { op, owner: u64(1), epoch: u64(9), node: u64(17) };
     case ReplyOp.View:
-      expect(u8(29) !== 0, "a view has oldest version 0");
+      expect(u8(29) !== 0, "a view has revision 0");
       return {
         op,
         owner: u64(1),
@@ -334,7 +334,7 @@ function parse(op: ReplyOp, header: DataView, text: string): Reply {
       expect(u8(1) !== 0, "a refusal has code 0");
       return { op, owner: u64(2), code: u8(1), text };
     case ReplyOp.Welcome: {
-      expect(u8(25) !== 0, "a welcome has oldest version 0");
+      expect(u8(25) !== 0, "a welcome has revision 0");
       const id = (u64(9) << 64n) | u64(17);
       return { op, owner: u64(1), id: id ? id.toString(16).padStart(32, "0") : "", name: text };
     }

@@ -67,6 +67,7 @@ function decode(...chunks) {
 test("every golden file has a case", () => {
   const names = [...Object.keys(replies).map((n) => `reply_${n}.hex`), ...Object.keys(requests).map((n) => `request_${n}.hex`)];
   names.push("request_shorten.hex", "request_abandon.hex", "request_regrant.hex"); // only gateways send them
+  names.push("request_report.hex"); // only holdfast lock sends it
   names.push("request_hello.hex", "request_hello_unnamed.hex", "request_query.hex", "reply_hello.hex"); // for version 1
   assert.deepEqual(names.sort(), readdirSync(goldenDir).sort());
 });
@@ -103,7 +104,7 @@ test("invalid replies are rejected", () => {
     "A with token 0": `41 ${one} ${zero} 00000000 0a`,
     "G with token 0": `47 ${one} ${zero} ${zero} 0a`,
     "code 0": `45 00 ${one} 0a`,
-    "oldest 0": `49 ${one} ${one} ${one} 00 0a`,
+    "revision 0": `49 ${one} ${one} ${one} 00 0a`,
     "holders of version 0": `4f ${one} ${zero} ${zero} ${zero} 5b5d 0a`,
     "text too long": `4d ${one} ${"61".repeat(513)}`,
     "text not UTF-8": `4d ${one} eda080 0a`,

@@ -190,12 +190,12 @@ class View(Reply):
     epoch: int
     node: int
     spread_ms: int
-    oldest: int  # as in Welcome
+    revision: int  # as in Welcome
     role: int
     address: str  # the leader's, if known; with MEMBERS_OWNER, those of all voters
 
     def is_valid(self) -> bool:
-        return self.oldest != 0
+        return self.revision != 0
 
 
 @dataclass(slots=True)
@@ -205,11 +205,11 @@ class Welcome(Reply):
     op = "I"
     owner: int
     cluster_id: bytes
-    oldest: int  # the lowest protocol version among the members
+    revision: int  # the node's revision of protocol version 2
     cluster_name: str
 
     def is_valid(self) -> bool:
-        return self.oldest != 0
+        return self.revision != 0
 
 
 @dataclass(slots=True)

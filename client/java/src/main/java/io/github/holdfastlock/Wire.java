@@ -180,8 +180,8 @@ final class Wire {
         long owner = in.getLong();
         long idHigh = in.getLong();
         long idLow = in.getLong();
-        int oldest = u8(in);
-        requireInRange(oldest != 0, WELCOME);
+        int revision = u8(in);
+        requireInRange(revision != 0, WELCOME);
 
         boolean hasId = idHigh != 0 || idLow != 0;
         String id = hasId ? HexFormat.of().toHexDigits(idHigh) + HexFormat.of().toHexDigits(idLow) : "";
@@ -194,9 +194,9 @@ final class Wire {
         long epoch = in.getLong();
         long node = in.getLong();
         long spreadMillis = u32(in);
-        int oldest = u8(in);
+        int revision = u8(in);
         int role = u8(in);
-        requireInRange(oldest != 0, VIEW);
+        requireInRange(revision != 0, VIEW);
 
         String address = text(in, VIEW, MAX_TEXT);
         if (address == null) {
