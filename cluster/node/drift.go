@@ -58,6 +58,7 @@ func newMonitoredMember(member *cluster.Node, cfg *Config, sessions func() int) 
 func (m *monitoredMember) start(ctx context.Context, cfg *Config) {
 	go m.monitor.Run(ctx)
 	go m.Ages.Run(ctx)
+	go syncJobs(ctx, m.Node)
 	go m.replicas.sampler.Run(ctx)
 	go m.advisor.watchDisk(ctx, cfg)
 }
@@ -101,13 +102,18 @@ func (m *monitoredMember) fetch(ctx context.Context, node string) drift.Settings
 	return report.Settings
 }
 
-// OnRelay answers requests for the settings, and passes all others to next.
+// OnRelay answers requests for the settings and the jobs, and passes all others to next.
 func (m *monitoredMember) OnRelay(next cluster.RelayFunc) {
 	m.Node.OnRelay(func(ctx context.Context, from string, request json.RawMessage) json.RawMessage {
-		if string(request) != settingsRequest {
+		var report any
+		switch string(request) {
+		case settingsRequest:
+			report = memberReport{m.Drift(), m.credentials.local(), m.advisor.local(), m.replicas.local()}
+		case jobsRequest:
+			report = localJobs(m.Node)
+		default:
 			return next(ctx, from, request)
 		}
-		report := memberReport{m.Drift(), m.credentials.local(), m.advisor.local(), m.replicas.local()}
 		answer, _ := json.Marshal(report) // it has only plain values
 		return answer
 	})

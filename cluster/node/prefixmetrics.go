@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 )
 
@@ -117,7 +118,7 @@ func (c *prefixCollector) scan() []prefixSummary {
 			sum.holders++
 			// A delayed release, such as a minimum hold, ends by itself: no job hangs behind it.
 			// So does a marker, which stays unreleased if its writer crashes.
-			endsByItself := g.Released || strings.HasSuffix(g.Key, holds.MarkerSuffix)
+			endsByItself := g.Released || strings.HasSuffix(g.Key, jobs.MarkerSuffix)
 			if !endsByItself && (sum.oldest == 0 || g.Token < sum.oldest) {
 				sum.oldest = g.Token
 			}

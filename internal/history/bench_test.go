@@ -56,7 +56,7 @@ func BenchmarkQuery(b *testing.B) {
 		next := block{after: index, through: index + 1}
 		for i := 0; len(rows.buf) < blockBytes; i++ {
 			e := fsm.Ending{Grant: fsm.Grant{Key: fmt.Sprint("bench/key/", i), Token: 1 << 48}}
-			rows.add(&ending{e, []byte(e.Key)}, 1)
+			rows.add(&ending{e, []byte(e.Key), 1})
 		}
 		rows.moveTo(&next, next.through, 0)
 		check(b, w.write(shortStream, &next))

@@ -27,6 +27,11 @@
 // like a stop of the cluster clock, in an outage or a pause of lease expiry. A node that applies the entry late, or
 // replays it, assumes such a stop, and counts the time as held.
 //
+// # Jobs
+//
+// The Recorder also feeds the index of package jobs (jobs.go). The index is saved with each snapshot, like the start
+// times. Its file may take a quarter of the budget, and the streams share what two copies of it leave.
+//
 // # Outages
 //
 // What the wall clock gains on the cluster clock while grants are held, other than by a step, is a stop. Outages adds
@@ -54,5 +59,6 @@
 //
 // A block's length and checksum cover what follows them. The bits of flags say which optional fields are present,
 // the first in the lowest bit. A row without a holder or an author has that of the previous row of its entry, if any.
+// The upper 32 bits of limit are the job's result, or 0.
 // In the file starts.v1, first and time are differences from the previous record, modulo 2^64.
 package history

@@ -89,6 +89,10 @@ func (r *Recorder) load() error {
 			r.startsSize = info.Size()
 		}
 
+		if f.Name() == jobsFile {
+			errs = append(errs, r.loadJobs())
+		}
+
 		if i, s := parseName(f.Name()); i >= 0 {
 			s.size = info.Size()
 			list := &r.streams[i].segments
@@ -135,15 +139,15 @@ func (r *Recorder) loadTail(stream int) error {
 // the lock.
 type writer struct {
 	*Recorder
-	buf      []byte
-	warnedAt time.Time
+	buf         []byte
+	warnedAt    time.Time
+	jobsReserve int64 // the part of the budget that the index of jobs needs
 }
 
 func (w *writer) run() {
 	defer close(w.stopped)
-	for i := range w.streams { // the limit may have been lowered
-		w.warn(w.trim(i, w.share(i)))
-	}
+	w.jobsReserve = min(2*w.jobsSize, w.budget()/2)
+	w.trimAll() // the limit may have been lowered
 
 	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
@@ -163,6 +167,13 @@ func (w *writer) run() {
 	}
 }
 
+// trimAll shrinks each stream to its share.
+func (w *writer) trimAll() {
+	for i := range w.streams {
+		w.warn(w.trim(i, w.share(i)))
+	}
+}
+
 // sealIf seals the open blocks that are due.
 func (w *writer) sealIf(due func(*block) bool) {
 	w.mu.Lock()
@@ -174,7 +185,7 @@ func (w *writer) sealIf(due func(*block) bool) {
 	}
 }
 
-// writeNext writes the oldest queued block of each stream and the starts file. It returns false if no block was queued.
+// writeNext writes the oldest queued block of each stream, and the other files. It returns false if no block was queued.
 func (w *writer) writeNext() (wrote bool) {
 	for i := range w.streams {
 		s := &w.streams[i]
@@ -203,9 +214,15 @@ func (w *writer) writeNext() (wrote bool) {
 	w.mu.Lock()
 	starts := w.unsaved
 	w.unsaved = nil
+	records := w.unsavedJobs
+	w.unsavedJobs = nil
 	w.mu.Unlock()
+
 	if starts != nil {
 		w.warn(w.saveStarts(starts))
+	}
+	if records != nil {
+		w.warn(w.saveJobs(records))
 	}
 	return wrote
 }
@@ -236,7 +253,10 @@ func (w *writer) budget() int64 {
 }
 
 // share returns a stream's part of the budget.
-func (w *writer) share(stream int) int64 { return w.budget() / 16 * streamKinds[stream].sixteenths }
+func (w *writer) share(stream int) int64 { return w.sixteenth() * streamKinds[stream].sixteenths }
+
+// sixteenth returns a sixteenth of the budget that the index of jobs leaves.
+func (w *writer) sixteenth() int64 { return max(w.budget()-w.jobsReserve, 0) / 16 }
 
 var errNoSpace = errors.New("not enough space: raise --history-bytes, or free some of the disk")
 
@@ -336,14 +356,19 @@ func (w *writer) writeAt(stream int, s segment, blocks []byte, flags int) error 
 // saveStarts replaces the starts file.
 func (w *writer) saveStarts(data []byte) error {
 	// Until the rename there are two copies, which share a sixteenth of the budget.
-	if int64(len(data)) > w.budget()/32 {
+	if int64(len(data)) > w.sixteenth()/2 {
 		return errNoSpace
 	}
+	return w.replace(startsFile, data, &w.startsSize)
+}
+
+// replace replaces a file, and updates the field that has its size.
+func (w *writer) replace(name string, data []byte, size *int64) error {
 	if err := w.makeDir(); err != nil {
 		return err
 	}
 
-	path := filepath.Join(w.cfg.Dir, startsFile)
+	path := filepath.Join(w.cfg.Dir, name)
 	err := os.WriteFile(path+".tmp", data, 0o600)
 	if err == nil {
 		err = os.Rename(path+".tmp", path)
@@ -355,7 +380,7 @@ func (w *writer) saveStarts(data []byte) error {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.startsSize = int64(len(data))
+	*size = int64(len(data))
 	return nil
 }
 
@@ -363,7 +388,7 @@ func (w *writer) saveStarts(data []byte) error {
 func Discard(dir string) {
 	files, _ := os.ReadDir(dir)
 	for _, f := range files {
-		if stream, _ := parseName(f.Name()); stream >= 0 || f.Name() == startsFile {
+		if stream, _ := parseName(f.Name()); stream >= 0 || f.Name() == startsFile || f.Name() == jobsFile {
 			_ = os.Remove(filepath.Join(dir, f.Name()))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
@@ -81,9 +82,13 @@ const (
 // holder is the part of a row that consecutive rows tend to share.
 type holder struct {
 	label, addr, identity string
-	limit                 uint32
+	limit, result         uint32
 	lease                 time.Duration
 }
+
+// resultShift places a job's result in the upper half of the field limit. Release 0.18 discards that half, so after a
+// downgrade it reads and archives these rows like its own.
+const resultShift = 32
 
 // rowWriter encodes one entry's rows for one stream.
 type rowWriter struct {
@@ -93,19 +98,19 @@ type rowWriter struct {
 	by   string // of the last row; aliases the entry
 }
 
-// add appends the row for e. held is in milliseconds, and negative if it is unknown.
-func (w *rowWriter) add(e *ending, held int64) {
+// add appends the row for e.
+func (w *rowWriter) add(e *ending) {
 	var flags byte
 	start := len(w.buf)
 	b := append(w.buf, 0) // the place of the flags
 	b = binary.AppendUvarint(b, e.Token)
 	b = appendText(b, e.key)
-	if held >= 0 {
+	if e.held >= 0 {
 		flags |= hasHeld
-		b = binary.AppendUvarint(b, uint64(held))
+		b = binary.AppendUvarint(b, uint64(e.held))
 	}
 
-	h := holder{e.Label, e.Addr, e.Identity, e.Limit, e.Lease}
+	h := holder{e.Label, e.Addr, e.Identity, e.Limit, e.Result, e.Lease}
 	delay := e.Delay
 	if e.Released { // the table has replaced the lease with the delay
 		h.lease = 0
@@ -118,7 +123,7 @@ func (w *rowWriter) add(e *ending, held int64) {
 		b = appendText(b, h.label)
 		b = appendText(b, h.addr)
 		b = appendText(b, h.identity)
-		b = binary.AppendUvarint(b, uint64(h.limit))
+		b = binary.AppendUvarint(b, uint64(h.result)<<resultShift|uint64(h.limit))
 		b = binary.AppendUvarint(b, uint64(h.lease.Milliseconds()))
 		w.last = h
 	}
@@ -228,6 +233,8 @@ func (b *block) eachRow(f func(*rawRow)) {
 	}
 }
 
+func (r *rawRow) result() jobs.Result { return jobs.Unpack(uint32(r.limit >> resultShift)) }
+
 // row returns a copy of r that does not alias the block.
 func (r *rawRow) row(ended string, at Cursor) Row {
 	row := Row{EndedAt: timeOf(r.at), Ended: ended, BrokenBy: string(r.by), DelayMS: int64(r.delay), at: at}
@@ -237,6 +244,9 @@ func (r *rawRow) row(ended string, at Cursor) Row {
 		Slot: int(r.slot), LeaseMS: int64(r.lease),
 	}
 
+	result := r.result()
+	row.Result = result.Kind.String()
+	row.ExitCode = int(result.ExitCode)
 	row.Mode, row.Limit = activity.ModeOf(uint32(r.limit))
 	if r.flags&hasHeld != 0 {
 		row.StartedAt = new(timeOf(r.at - r.held))

@@ -111,13 +111,15 @@ func TestFixture(t *testing.T) {
 		rows, err := json.MarshalIndent(n.query(Query{}), "", " ")
 		check(t, err)
 		n.stop()
+		written := n.files()
+		delete(written, jobsFile) // TestResultsFixture has it
 		if *update {
-			writeFiles(t, "testdata/v1", n.files())
+			writeFiles(t, "testdata/v1", written)
 			check(t, os.WriteFile("testdata/v1.json", append(rows, '\n'), 0o644))
 		}
 		fixture := readFiles(t, "testdata/v1")
-		if !slices.Equal(slices.Sorted(maps.Keys(fixture)), slices.Sorted(maps.Keys(n.files()))) ||
-			!maps.EqualFunc(fixture, n.files(), func(a, b []byte) bool { return bytes.Equal(rowBytes(a), rowBytes(b)) }) {
+		if !slices.Equal(slices.Sorted(maps.Keys(fixture)), slices.Sorted(maps.Keys(written))) ||
+			!maps.EqualFunc(fixture, written, func(a, b []byte) bool { return bytes.Equal(rowBytes(a), rowBytes(b)) }) {
 			t.Error("the files differ from testdata/v1: another format needs another suffix")
 		}
 		n.setFiles(fixture)

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -39,9 +40,15 @@ type Query struct {
 	Key, Prefix  string
 	Since, Until time.Time // the grant was held at some time in this period
 	Ended        string
+	RunsOnly     bool // omit skips, and the keys that HidesKey names unless they were broken
 	Visible      func(key string) bool
 	Before       Cursor
 	Limit        int
+}
+
+// HidesKey reports whether key is a marker of --once that the query omits. One that the query names is shown.
+func (q Query) HidesKey(key string) bool {
+	return q.RunsOnly && q.Key == "" && strings.HasSuffix(key, jobs.MarkerSuffix)
 }
 
 // Query returns the newest matching rows, and the gaps among them. It fails only when ctx ends.
@@ -221,6 +228,13 @@ func (s *search) matches(r *rawRow) bool {
 	endedBefore := r.at < s.since && !delayReachesPeriod
 	beganAfter := r.flags&hasHeld != 0 && r.at-r.held > s.until
 	if endedBefore || beganAfter {
+		return false
+	}
+
+	// The break of a marker is an operator's order to run the job again.
+	hiddenMarker := s.stream != brokenStream && s.HidesKey(string(r.key))
+	hiddenSkip := s.RunsOnly && r.result().Kind == jobs.Skipped
+	if hiddenMarker || hiddenSkip {
 		return false
 	}
 	return s.Visible == nil || s.Visible(string(r.key))

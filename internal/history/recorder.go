@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 )
@@ -89,6 +90,11 @@ type Recorder struct {
 	unsaved    []byte   // the next content of the starts file, if any
 	startsSize int64
 	dropped    uint64
+
+	jobs        *jobs.Index
+	markers     []marker      // of the entry being applied
+	unsavedJobs *jobs.Records // the next content of the jobs file, if any
+	jobsSize    int64
 }
 
 // Open starts to record the grants that end in table, which must not have been used yet. It does not fail: what it
@@ -99,7 +105,7 @@ func Open(cfg Config, table *fsm.Table) *Recorder {
 	}
 
 	r := &Recorder{
-		cfg: cfg, table: table,
+		cfg: cfg, table: table, jobs: jobs.NewIndex(),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 	if err := r.load(); err != nil {
@@ -107,6 +113,7 @@ func Open(cfg Config, table *fsm.Table) *Recorder {
 	}
 
 	table.OnEnd(r.ended)
+	table.OnValue(r.granted)
 	go (&writer{Recorder: r}).run()
 	return r
 }
@@ -137,6 +144,7 @@ func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 	r.appliedAt = time.Now()
 	r.endings = r.endings[:0]
 	r.keys = r.keys[:0]
+	r.markers = r.markers[:0]
 
 	res := apply() // the table calls r.ended for each grant that ends
 	if res.Err != nil {
@@ -153,13 +161,15 @@ func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 	for i := range r.endings {
 		r.record(&r.endings[i])
 	}
-	clear(r.endings)
 
 	for i := range res.Outcomes {
 		if o := &res.Outcomes[i]; o.Code == fsm.Granted {
 			r.starts.add(o.Token, r.now)
 		}
 	}
+
+	r.indexEntry()
+	clear(r.endings)
 
 	// Every stream advances, with or without rows, because an entry that no block covers is a gap.
 	for i := range r.streams {
@@ -186,22 +196,22 @@ func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 // ending is an fsm.Ending with a copy of its key, which the table may overwrite.
 type ending struct {
 	fsm.Ending
-	key []byte
+	key  []byte
+	held int64 // in milliseconds; negative if it is unknown
 }
 
 // ended is called by the table during Apply. The row has to wait for the entry's cluster clock.
 func (r *Recorder) ended(e *fsm.Ending) {
 	r.keys = append(r.keys, e.Key...)
 	key := r.keys[len(r.keys)-len(e.Key):]
-	r.endings = append(r.endings, ending{*e, key})
+	r.endings = append(r.endings, ending{*e, key, -1})
 }
 
 // record adds the row for an ending to the current entry of its stream.
 func (r *Recorder) record(e *ending) {
-	held := int64(-1) // unknown
 	if run := r.starts.find(e.Token); run != nil && run.live > 0 {
-		held = max(r.now-run.at, 0) // a step of the wall clock may have gone undetected
-		if e.Code != fsm.Delayed {  // a delayed grant stays in the table
+		e.held = max(r.now-run.at, 0) // a step of the wall clock may have gone undetected
+		if e.Code != fsm.Delayed {    // a delayed grant stays in the table
 			r.starts.remove(run)
 		}
 	}
@@ -214,12 +224,12 @@ func (r *Recorder) record(e *ending) {
 		s = &r.streams[brokenStream]
 	case e.Code == fsm.Expired:
 		s = &r.streams[expiredStream]
-	case held >= 0 && held < longHold.Milliseconds():
+	case e.held >= 0 && e.held < longHold.Milliseconds():
 		s = &r.streams[shortStream]
 	}
 
 	if r.index > s.open.through { // otherwise the entry is a replayed one
-		s.entry.add(e, held)
+		s.entry.add(e)
 	}
 }
 
@@ -230,9 +240,10 @@ func (r *Recorder) Restored() {
 	defer r.mu.Unlock()
 
 	r.starts.recount(r.table)
+	index := r.table.AppliedIndex()
+	r.jobs.SkipTo(index)
 	r.checkpoint()
 
-	index := r.table.AppliedIndex()
 	for i := range r.streams {
 		if s := &r.streams[i]; index > s.open.through {
 			r.seal(s)
@@ -257,6 +268,7 @@ func (r *Recorder) checkpoint() {
 	}
 
 	r.unsaved = r.starts.encode()
+	r.unsavedJobs = r.jobs.Records()
 	r.wakeWriter()
 }
 
@@ -349,7 +361,7 @@ func (r *Recorder) Stats() Stats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	stats := Stats{Bytes: r.startsSize, Dropped: r.dropped}
+	stats := Stats{Bytes: r.startsSize + r.jobsSize, Dropped: r.dropped}
 	for i := range r.streams {
 		stats.Bytes += sizeOf(r.streams[i].segments) + sizeOf(r.streams[i].archives)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
@@ -47,9 +48,15 @@ type Row struct {
 	// DelayMS is the delay of a release or a graceful break. A break that cuts a delay short has a row of its own,
 	// with that delay and a LeaseMS of 0.
 	DelayMS int64 `json:"delay_ms,omitempty"`
+	// Result names the jobs.Kind that the release has reported, if any. ExitCode belongs to a failure.
+	Result   string `json:"result,omitempty"`
+	ExitCode int    `json:"exit_code,omitempty"`
 
 	at Cursor
 }
+
+// ResultText describes the job's result for display. It is empty if none was reported.
+func (r Row) ResultText() string { return jobs.Describe(r.Result, r.ExitCode) }
 
 // ModeText describes the mode for display.
 func (g Grant) ModeText() string { return activity.DescribeMode(g.Mode, g.Limit) }

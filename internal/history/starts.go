@@ -60,6 +60,14 @@ func (s *starts) find(token uint64) *run {
 	return &s.runs[i]
 }
 
+// startOf returns when a grant that is in the table began.
+func (s *starts) startOf(token uint64) (at int64, known bool) {
+	if r := s.find(token); r != nil && r.live > 0 {
+		return r.at, true
+	}
+	return 0, false
+}
+
 // remove records that a grant of r has left the table. It invalidates r.
 func (s *starts) remove(r *run) {
 	r.live--

@@ -46,3 +46,8 @@ func FormatMillis(ms int64) string {
 	}
 	return d.Truncate(time.Second).String()
 }
+
+// FormatAgo says how long before now something happened. It may be dated slightly later, by another clock.
+func FormatAgo(now, at time.Time) string {
+	return FormatMillis(max(now.Sub(at), 0).Milliseconds()) + " ago"
+}

@@ -11,9 +11,6 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/duration"
 )
 
-// MarkerSuffix ends the key in which "holdfast lock --once" records a success.
-const MarkerSuffix = ".holdfast-once"
-
 // maxPrefixes bounds the work of a scrape, which compares every key with every prefix.
 const maxPrefixes = 100
 

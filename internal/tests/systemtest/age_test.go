@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -102,7 +103,7 @@ func TestPrefixMetrics(t *testing.T) {
 	Run(t, Config{Tune: withCronPrefix}, func(t *testing.T, c *Cluster) {
 		cl := c.Client()
 		check(t, cl.Do(t.Context(), "cron/done", func(context.Context) error { return nil }, client.WithAtLeast(time.Hour)))
-		c.Leader().Dial().Lock("cron/job"+holds.MarkerSuffix, 255) // its writer crashed before the delayed release
+		c.Leader().Dial().Lock("cron/job"+jobs.MarkerSuffix, 255) // its writer crashed before the delayed release
 		for _, key := range []string{"other", "cron/old", "cron/new"} {
 			c.Leader().Dial().Lock(key, 255)
 			go func() { _, _ = cl.Acquire(t.Context(), key, client.WithWait(time.Hour)) }()

@@ -38,6 +38,8 @@ type lockConfig struct {
 
 	leaveRunning bool
 
+	results resultReporter
+
 	// Tests replace these.
 	open     func(context.Context, *cli.Env, *lockConfig) (locker, error)
 	watchdog []string // its command line
@@ -184,6 +186,7 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		return connect.InCluster(cluster, notStarted(cfg, result, err))
 	}
 
+	cfg.results.recordRun(lock, resultOf(result))
 	once, isOnce := locks.(*onceLocker)
 	succeeded := result.Completed || (!result.Lost && result.Code == 0)
 	if isOnce && succeeded {

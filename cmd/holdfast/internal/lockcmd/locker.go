@@ -62,7 +62,7 @@ func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, err
 	noLogger := client.WithLogger(nil) // the supervisor reports an unreadable kernel clock itself
 
 	var err error
-	l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, noLogger)...)
+	l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, noLogger, cfg.reportResults())...)
 	if err != nil {
 		return nil, err
 	}

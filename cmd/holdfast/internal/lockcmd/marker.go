@@ -8,18 +8,13 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
-// The marker's name and values are an interface: other releases and the guide's recipe use them too.
+// The marker's values are an interface: other releases and the guide's recipe use them too.
 const (
-	// markerSuffix is a suffix so that an access rule for a prefix of the key also covers the marker.
-	markerSuffix = holds.MarkerSuffix
-	// doneValue begins the value of a grant that records a success. A delayed release alone would prove nothing,
-	// because a graceful break is one too.
-	doneValue = "once: done"
 	// doneLayout is the time layout of the whole value. Readers must accept a value without the time.
-	doneLayout = doneValue + ", started " + time.RFC3339
+	doneLayout = jobs.MarkerDone + ", started " + time.RFC3339
 	// probeValue is the value of a grant that only proves that the marker is free.
 	probeValue = "once: checking"
 )
@@ -108,7 +103,7 @@ func (m marker) awaitSuccess(ctx context.Context, calledAt time.Time) *client.Ho
 
 // successIn returns the holder of a marker if it records a success. A stale answer proves a success too, but never its absence.
 func successIn(holders client.Holders) *client.Holder {
-	if len(holders.List) == 0 || !strings.HasPrefix(holders.List[0].Value, doneValue) {
+	if len(holders.List) == 0 || !strings.HasPrefix(holders.List[0].Value, jobs.MarkerDone) {
 		return nil
 	}
 	return &holders.List[0]

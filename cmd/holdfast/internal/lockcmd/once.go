@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -30,7 +31,7 @@ const (
 
 // prepareOnce checks --once against the other arguments, and applies its default wait.
 func (c *lockConfig) prepareOnce(env *cli.Env) error {
-	const maxKeyLen = wire.MaxKeyLen - len(markerSuffix)
+	const maxKeyLen = wire.MaxKeyLen - len(jobs.MarkerSuffix)
 	switch {
 	case !c.given("once"):
 		return nil
@@ -45,7 +46,7 @@ func (c *lockConfig) prepareOnce(env *cli.Env) error {
 			"--once already skips a completed job with exit code 0", conflictFlagName)
 	case len(c.keys[0]) > maxKeyLen:
 		return exit.Usagef("the key has %d bytes, and --once appends %q for its marker: use at most %d",
-			len(c.keys[0]), markerSuffix, maxKeyLen)
+			len(c.keys[0]), jobs.MarkerSuffix, maxKeyLen)
 	}
 
 	if !c.given("wait") {
@@ -84,7 +85,7 @@ type onceLocker struct {
 }
 
 func newOnceLocker(l *clientLocker, env *cli.Env, cfg *lockConfig) *onceLocker {
-	m := marker{client: l.Client, key: cfg.keys[0] + markerSuffix, period: cfg.once}
+	m := marker{client: l.Client, key: cfg.keys[0] + jobs.MarkerSuffix, period: cfg.once}
 	return &onceLocker{clientLocker: l, env: env, cfg: cfg, marker: m}
 }
 
@@ -101,6 +102,7 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 	go func() {
 		done := l.marker.awaitSuccess(waiting, l.calledAt())
 		if done != nil {
+			l.cfg.results.recordSkip()
 			stopWaiting()
 		}
 		seen <- done
@@ -156,6 +158,9 @@ func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 			return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
 		}
 
+		if done != nil {
+			l.cfg.results.recordSkip()
+		}
 		_ = locks.Release(context.WithoutCancel(ctx)) // a failure only delays the next caller by a lease
 		if err != nil {
 			return nil, exit.Errorf(exit.Of(err).Code, "--once %s: the command was not started: %s",

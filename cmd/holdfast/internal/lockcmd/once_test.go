@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -187,7 +188,7 @@ func TestOnceReportsASkipExceptUnderCron(t *testing.T) {
 		lockCommand(env, cfg)
 		cfg.keys = []string{"job"}
 		l := newOnceLocker(&clientLocker{waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
-		if notice := l.skipNotice(&client.Holder{Value: doneValue}, 0); (notice != "") != want {
+		if notice := l.skipNotice(&client.Holder{Value: jobs.MarkerDone}, 0); (notice != "") != want {
 			t.Errorf("%s: notice %q", variable, notice)
 		}
 	}
@@ -272,7 +273,7 @@ func virtualOnce(c *virtual.Cluster, options ...client.Option) *onceLocker {
 	cfg.keys = []string{"job"}
 	cfg.once = time.Minute
 	cfg.wait = onceWait
-	return newOnceLocker(&clientLocker{Client: c.Client(options...), waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
+	return newOnceLocker(&clientLocker{Client: c.Client(append(options, cfg.reportResults())...), waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
 }
 
 func pauseGrants(t *testing.T, c *virtual.Cluster, d time.Duration) {
@@ -294,10 +295,10 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 		wait     time.Duration
 		runs     int32
 	}{
-		"success":                    {value: doneValue, wait: time.Hour},
-		"success, short wait":        {value: doneValue},
-		"success, then an outage":    {value: doneValue, outage: true, wait: time.Hour},
-		"success during the wait":    {value: doneValue, markedAt: time.Minute, held: true, wait: time.Hour},
+		"success":                    {value: jobs.MarkerDone, wait: time.Hour},
+		"success, short wait":        {value: jobs.MarkerDone},
+		"success, then an outage":    {value: jobs.MarkerDone, outage: true, wait: time.Hour},
+		"success during the wait":    {value: jobs.MarkerDone, markedAt: time.Minute, held: true, wait: time.Hour},
 		"no success":                 {wait: time.Hour, runs: 1},
 		"no success, then an outage": {outage: true, wait: time.Hour, runs: 1},
 		"probe":                      {value: probeValue, wait: time.Hour, runs: 1},
@@ -314,7 +315,7 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 					}
 				}
 				if tc.value != "" && tc.markedAt == 0 {
-					take("job"+markerSuffix, tc.value, time.Minute)
+					take("job"+jobs.MarkerSuffix, tc.value, time.Minute)
 				}
 				if tc.held {
 					take("job", "", withheld)
@@ -349,7 +350,7 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 				}
 				if tc.markedAt > 0 {
 					time.Sleep(tc.markedAt)
-					take("job"+markerSuffix, tc.value, time.Minute)
+					take("job"+jobs.MarkerSuffix, tc.value, time.Minute)
 				}
 
 				callers.Wait()

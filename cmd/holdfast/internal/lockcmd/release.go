@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // releaseTimeout bounds the release after a command that held its lock to the end.
@@ -75,9 +76,12 @@ func (r releaser) finishStopped(lock heldLock, result supervise.Result) error {
 // finishOnce is finish for a command that has succeeded under --once. recordErr is the result of recording that.
 func (r releaser) finishOnce(lock heldLock, result supervise.Result, recordErr error) error {
 	if recordErr != nil {
-		r.releaseUnlessInUse(lock, result)
 		// The sender of the signal may have signalled the command first, so its exit code 0 proves nothing.
 		signalled := exit.Of(recordErr).Code > exit.Signal
+		if signalled {
+			r.cfg.results.recordRun(lock, jobs.Result{Kind: jobs.Stopped})
+		}
+		r.releaseUnlessInUse(lock, result)
 		if signalled {
 			return exit.Errorf(exit.Indeterminate, "%s: told to stop while recording the command's exit code 0; "+
 				"check that the job is complete, because the next caller may either skip or repeat it", r.cfg.name())

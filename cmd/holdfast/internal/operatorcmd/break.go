@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
-	"github.com/holdfast-lock/holdfast/internal/monitor/holds"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // breakMode says when a broken grant ends, and whether the command waits for that.
@@ -89,7 +89,7 @@ the permission.`,
 		}
 
 		mode := breakAndWait
-		namesMarker := len(args) > 0 && strings.HasSuffix(args[0], holds.MarkerSuffix)
+		namesMarker := len(args) > 0 && strings.HasSuffix(args[0], jobs.MarkerSuffix)
 		switch {
 		case graceful:
 			mode = breakGracefully

@@ -56,7 +56,7 @@ type Result struct {
 	Overran bool
 	// Completed is true if the command had exited with 0, and only its other processes have overrun. The lock is still held.
 	Completed bool
-	// Stopped is true if the command exited with 0 under its lock, but only after a request to stop.
+	// Stopped is true if the command ended under its lock, but only after a request to stop.
 	Stopped bool
 	// Started is true if the command ran. Code is then its exit code, or 128+n if signal n killed it, or has
 	// stopped the processes that it left behind after a success.
@@ -163,7 +163,7 @@ func (r *run) result() Result {
 	result.Typed = s.CtrlCs > r.sharedCtrlCs && (result.Interrupted || !r.commandLeftItsGroup())
 
 	// If another process has signalled both the command and the supervisor, the command's exit can overtake our signal.
-	if result.Code == 0 && !result.Lost {
+	if !result.Lost {
 		result.Stopped = r.wasStopped()
 	}
 	result.Completed = s.Overran && isHeld && s.isComplete() && !r.wasStopped()

@@ -1,0 +1,142 @@
+package history
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+)
+
+// jobsFile holds the index of jobs, as jobs.Records.
+const jobsFile = "jobs" + suffix
+
+// marker is a new grant with which --once has recorded a job's success.
+type marker struct{ jobKey, identity string }
+
+// granted is called by the table during Apply.
+func (r *Recorder) granted(g fsm.Grant) {
+	jobKey, isMarker := strings.CutSuffix(g.Key, jobs.MarkerSuffix)
+	if isMarker && jobKey != "" && strings.HasPrefix(g.Value, jobs.MarkerDone) {
+		r.markers = append(r.markers, marker{strings.Clone(jobKey), strings.Clone(g.Identity)})
+	}
+}
+
+// indexEntry passes the markers and endings of the entry that has been applied to the index of jobs.
+func (r *Recorder) indexEntry() {
+	if !r.jobs.Advance(r.index, r.now) {
+		return
+	}
+
+	for _, m := range r.markers {
+		r.jobs.Marked(m.jobKey, m.identity, r.now)
+	}
+	for i := range r.endings {
+		e := &r.endings[i]
+		result := jobs.Unpack(e.Result)
+		runHadEnded := e.Released // only its delay has ended now
+		isRelease := !e.Broken && e.Code != fsm.Expired
+		if !runHadEnded && r.jobs.Notices(e.key, result, isRelease, r.now) {
+			r.jobs.Ended(r.jobEnding(e, result))
+		}
+	}
+}
+
+// jobEnding describes the end of a job's grant.
+func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobs.Ending {
+	// The holder's strings share their memory with the grant's value.
+	run := jobs.Run{
+		Result: cmp.Or(result.Kind.String(), jobs.Unknown), ExitCode: int(result.ExitCode), Token: strconv.FormatUint(e.Token, 10),
+		HolderIdentity: strings.Clone(e.Identity), HolderLabel: strings.Clone(e.Label), HolderAddr: strings.Clone(e.Addr),
+		EndedAt: timeOf(r.now),
+	}
+	switch {
+	case e.Broken:
+		run.Result = jobs.Broken
+	case e.Code == fsm.Expired:
+		run.Result = jobs.Expired
+	}
+	if e.held >= 0 {
+		run.DurationMS = new(e.held)
+	}
+
+	key := string(e.key)
+	m, _ := r.table.Lookup(key + jobs.MarkerSuffix)
+	isMarked := strings.HasPrefix(m.Value, jobs.MarkerDone)
+	_, isNew := r.starts.startOf(m.Token) // a marker from a backup may have got a later token than the grant
+	return jobs.Ending{
+		Key: key, Result: result, Run: run,
+		MarkedDuring: isMarked && isNew && m.Token > e.Token, MarkedBefore: isMarked && m.Token < e.Token,
+	}
+}
+
+// Jobs is jobs.Index.List as of now.
+func (r *Recorder) Jobs(key, prefix string) jobs.List {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	// Either clock can be behind, which would make a success seem recent: this node's if it is wrong, and the leader's
+	// if the latest entry was replayed.
+	now := max(time.Now().UnixMilli(), r.leaderTime())
+	return r.jobs.List(key, prefix, now)
+}
+
+// JobsGap is jobs.Index.Gap.
+func (r *Recorder) JobsGap() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.jobs.Gap()
+}
+
+// JobRecords returns a copy of the index of jobs, for another member's MergeJobs.
+func (r *Recorder) JobRecords() *jobs.Records {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.jobs.Records()
+}
+
+// MergeJobs is jobs.Index.Merge. It saves the result, because the other member may be replaced next.
+func (r *Recorder) MergeJobs(other *jobs.Records) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	merged := r.jobs.Merge(other)
+	if merged {
+		r.unsavedJobs = r.jobs.Records()
+		r.wakeWriter()
+	}
+	return merged
+}
+
+// loadJobs continues from the saved index of jobs.
+func (r *Recorder) loadJobs() error {
+	data, err := os.ReadFile(filepath.Join(r.cfg.Dir, jobsFile))
+	if err != nil {
+		return err
+	}
+	r.jobsSize = int64(len(data))
+
+	records, err := jobs.DecodeRecords(data)
+	if err != nil {
+		return err
+	}
+	r.jobs = records.Index()
+	return nil
+}
+
+// saveJobs replaces the file of the index of jobs. The streams give way to it.
+func (w *writer) saveJobs(records *jobs.Records) error {
+	data := records.Encode()
+	size := int64(len(data))
+	if size > w.budget()/4 {
+		return errNoSpace
+	}
+
+	w.jobsReserve = 2 * size // until the rename there are two copies
+	w.trimAll()
+	return w.replace(jobsFile, data, &w.jobsSize)
+}

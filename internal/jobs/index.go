@@ -1,0 +1,178 @@
+package jobs
+
+import (
+	"container/list"
+	"hash/crc32"
+)
+
+// maxSkew is by how many milliseconds a success may be dated in the future, because the nodes' clocks differ a little.
+const maxSkew = 5000
+
+// Index holds the last run and the last success of each job. It is not safe for concurrent use.
+type Index struct {
+	coverage
+	jobs map[string]*job
+	// unrecorded stands in for record.UnrecordedAt of all keys that are not jobs, which share its cells. A collision
+	// can only turn a failure into an unknown.
+	unrecorded [cellCount]int64
+
+	scheduled, unscheduled pool
+}
+
+// coverage is the part of the log that an index has seen without a gap.
+type coverage struct {
+	After   uint64 `json:"after"`   // a log index; 0 if the index reaches back to the beginning of the log
+	Through uint64 `json:"through"` // a log index
+	Since   int64  `json:"since"`   // the time of the first of these entries; 0 if there is none yet
+	Latest  int64  `json:"latest"`  // the highest time of an entry, since the clock was last set back
+}
+
+// record is what the index stores about a job.
+type record struct {
+	Key string `json:"key"`
+	group
+	SeenIndex uint64 `json:"seen_index"` // the log index of the latest result or marker
+
+	Run       *Run   `json:"run,omitempty"` // immutable, so that copies of the record can share it
+	RunIndex  uint64 `json:"run_index,omitempty"`
+	SuccessAt int64  `json:"success_at,omitempty"`
+	// UnrecordedAt is the latest time at which the job may have had a success of which the index has no record.
+	UnrecordedAt int64 `json:"unrecorded_at,omitempty"`
+}
+
+type job struct {
+	record
+	place *list.Element // in its group; nil while it is being changed
+}
+
+// cellCount and cellOf are part of the format.
+const cellCount = 1 << 14
+
+var crcTable = crc32.MakeTable(crc32.Castagnoli)
+
+func cellOf(key []byte) uint32 { return crc32.Checksum(key, crcTable) % cellCount }
+
+// NewIndex returns the index of an empty log.
+func NewIndex() *Index {
+	return &Index{jobs: make(map[string]*job), scheduled: newPool(MaxScheduled), unscheduled: newPool(MaxUnscheduled)}
+}
+
+// Advance begins a log entry that the leader appended at now. It returns false if the index covers that entry already.
+// Otherwise the caller must pass on the entry's events, with [Index.Marked], [Index.Notices] and [Index.Ended].
+func (x *Index) Advance(index uint64, now int64) bool {
+	if index <= x.Through {
+		return false
+	}
+
+	x.Through = index
+	if x.Since == 0 {
+		x.Since = now
+	}
+	if now < x.Latest-maxSkew {
+		x.forgetTheFuture(now)
+	}
+	x.Latest = max(x.Latest, now)
+	return true
+}
+
+// forgetTheFuture handles a clock that has been set back to now. A success with a later date has an unknown age, and
+// would seem recent for too long.
+func (x *Index) forgetTheFuture(now int64) {
+	x.Latest = now
+	for _, j := range x.jobs {
+		j.record = j.asOf(now)
+	}
+}
+
+// asOf returns the record without a success that is dated in the future. That date may still be the right one, so it
+// is not replaced with a failure.
+func (r record) asOf(now int64) record {
+	if r.SuccessAt > now+maxSkew {
+		r.UnrecordedAt = max(r.UnrecordedAt, r.SuccessAt)
+		r.SuccessAt = 0
+	}
+	return r
+}
+
+// succeed records a success, which makes any earlier one irrelevant.
+func (r *record) succeed(now int64) {
+	r.SuccessAt = now
+	r.UnrecordedAt = 0
+}
+
+// SkipTo continues after a snapshot of the log up to index. The entries that the index has not seen become a gap.
+func (x *Index) SkipTo(index uint64) {
+	if index > x.Through {
+		x.coverage = coverage{After: index, Through: index, Latest: x.Latest}
+	}
+}
+
+// Gap returns the log index up to which entries are missing, or 0 if none is.
+func (x *Index) Gap() uint64 { return x.After }
+
+// Marked records that the marker of key was granted with the value of a success. The job's own release may never come.
+func (x *Index) Marked(key, identity string, now int64) {
+	j := x.take(key)
+	j.Identity = identity
+	j.Scheduled = true
+	j.succeed(now)
+	j.SeenIndex = x.Through
+	x.put(j)
+}
+
+// Notices must be called for each grant that ends, and reports whether [Index.Ended] must follow. It is cheap for the
+// keys that are not jobs. isRelease is false for an expiry or a break.
+func (x *Index) Notices(key []byte, result Result, isRelease bool, now int64) bool {
+	if result.Kind != Unreported || x.jobs[string(key)] != nil {
+		return true
+	}
+	if isRelease {
+		x.doubt(key, now)
+	}
+	return false
+}
+
+// doubt records that a key which is not a job may have had a success at a time.
+func (x *Index) doubt(key []byte, at int64) {
+	cell := &x.unrecorded[cellOf(key)]
+	*cell = max(*cell, at)
+}
+
+// Ending is the end of a grant of a job's key.
+type Ending struct {
+	Key    string
+	Result Result
+	Run    Run // its Result is Unknown, Expired or Broken if none was reported
+
+	// If the job's marker records a success, one of these says whether it did so during this grant or before it.
+	MarkedDuring, MarkedBefore bool
+}
+
+// Ended records an ending.
+func (x *Index) Ended(e Ending) {
+	now := e.Run.EndedAt.UnixMilli()
+	j := x.take(e.Key)
+	j.Identity = e.Run.HolderIdentity
+	j.Scheduled = j.Scheduled || e.Result.Scheduled
+	j.SeenIndex = x.Through
+	defer x.put(j)
+
+	// The marker also speaks for the callers that report nothing: programs, release 0.18, and a waiter that has died.
+	mayBeSkip := e.Result.Kind == Unreported || e.Result.Kind == NotStarted
+	if e.Result.Kind == Skipped || (mayBeSkip && e.MarkedBefore) {
+		return
+	}
+	if e.Run.Result == Unknown && e.MarkedDuring {
+		e.Run.Result = Succeeded.String()
+	}
+
+	j.Repeated = j.Repeated || j.Run != nil
+	j.Run = &e.Run
+	j.RunIndex = x.Through
+	switch {
+	case e.Result.isSuccess():
+		j.succeed(now)
+	case e.Run.Result == Unknown:
+		j.UnrecordedAt = max(j.UnrecordedAt, now)
+	}
+}

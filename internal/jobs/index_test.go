@@ -1,0 +1,213 @@
+package jobs
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const hour = 3_600_000
+
+// event is an entry of a log, with the end of one grant.
+type event struct {
+	at            int64
+	key, identity string
+	result        Result
+}
+
+func (e event) apply(x *Index, index uint64) {
+	if !x.Advance(index, e.at) || !x.Notices([]byte(e.key), e.result, true, e.at) {
+		return
+	}
+	run := Run{Result: e.result.Kind.String(), HolderIdentity: e.identity, EndedAt: *timeOf(e.at)}
+	if run.Result == "" {
+		run.Result = Unknown
+	}
+	x.Ended(Ending{Key: e.key, Result: e.result, Run: run})
+}
+
+func apply(x *Index, events ...event) *Index {
+	for _, e := range events {
+		e.apply(x, x.Through+1)
+	}
+	return x
+}
+
+func check(x *Index, key string, now int64, maxAge time.Duration) Verdict {
+	return x.List(key, "", now).Check(maxAge)
+}
+
+func sorted(l List) List {
+	slices.SortFunc(l.Jobs, func(a, b Job) int { return strings.Compare(a.Key, b.Key) })
+	return l
+}
+
+func TestPack(t *testing.T) {
+	for kind := Succeeded; kind <= NotStarted; kind++ {
+		r := Result{Kind: kind, ExitCode: 255, Completed: kind%2 == 0, Scheduled: kind%3 == 0}
+		if got := Unpack(r.Pack()); got != r || kind.String() == "" {
+			t.Errorf("%+v became %+v", r, got)
+		}
+	}
+	if got := Unpack(0x010a02); got != (Result{Kind: Failed, ExitCode: 10, Scheduled: true}) {
+		t.Errorf("the result in request_report.hex reads as %+v", got)
+	}
+	if got := Unpack(0x030008); got != (Result{}) {
+		t.Errorf("an unknown kind reads as %+v", got)
+	}
+}
+
+func TestCheck(t *testing.T) {
+	const now = 100 * hour
+	start := event{at: hour, key: "other"}
+	run := func(at int64, kind Kind) event { return event{at: at, key: "job", result: Result{Kind: kind}} }
+	for name, tc := range map[string]struct {
+		log  []event
+		want Verdict
+	}{
+		"a success":                        {[]event{run(now-hour, Succeeded)}, Success},
+		"a success, and then a failure":    {[]event{run(now-hour, Succeeded), run(now, Failed)}, Success},
+		"an old success":                   {[]event{run(now-2*hour-1, Succeeded)}, NoSuccess},
+		"no run":                           {[]event{start}, NoSuccess},
+		"every other result":               {[]event{start, run(now, Failed), run(now, Stopped), run(now, Overran), run(now, Lost), run(now, Skipped), run(now, NotStarted)}, NoSuccess},
+		"only leftovers overran":           {[]event{{at: now, key: "job", result: Result{Kind: Overran, Completed: true}}}, Success},
+		"the flag on another result":       {[]event{start, {at: now, key: "job", result: Result{Kind: Failed, Completed: true}}}, NoSuccess},
+		"an empty log":                     {nil, NotCovered},
+		"a young log":                      {[]event{run(now-hour, Failed)}, NotCovered},
+		"no result":                        {[]event{start, run(now-hour, Unreported)}, Unrecorded},
+		"no result before the first one":   {[]event{start, run(now-hour, Unreported), run(now, Failed)}, Unrecorded},
+		"no result after the first one":    {[]event{start, run(2*hour, Failed), run(now-hour, Unreported), run(now, Failed)}, Unrecorded},
+		"no result long ago":               {[]event{start, run(2*hour, Unreported), run(now, Failed)}, NoSuccess},
+		"no result for another key":        {[]event{start, {at: now, key: "other"}}, NoSuccess},
+		"a success within the clocks' gap": {[]event{start, run(now+maxSkew, Succeeded), {at: now, key: "other"}}, Success},
+		"a success in the future":          {[]event{start, run(now+hour, Succeeded)}, Unrecorded},
+		"a clock that was behind":          {[]event{start, run(now-hour, Succeeded), {at: now - 90*hour, key: "other"}}, Unrecorded},
+		"a clock that was ahead":           {[]event{run(now-hour, Succeeded), {at: now + 50*hour, key: "other"}, {at: now, key: "other"}}, Success},
+		"an old success after a slip":      {[]event{start, run(now+50*hour, Succeeded), run(2*hour, Succeeded)}, NoSuccess},
+	} {
+		if got := check(apply(NewIndex(), tc.log...), "job", now, 2*time.Hour); got != tc.want {
+			t.Errorf("%s: verdict %d, want %d", name, got, tc.want)
+		}
+	}
+}
+
+func TestStaleListProvesOnlyASuccess(t *testing.T) {
+	x := apply(NewIndex(), event{at: hour, key: "job", result: Result{Kind: Succeeded}})
+	list := x.List("job", "", 10*hour)
+	list.Stale = true
+	if list.Check(10*time.Hour) != Success || list.Check(time.Hour) != NotCurrent {
+		t.Errorf("verdicts %d and %d", list.Check(10*time.Hour), list.Check(time.Hour))
+	}
+}
+
+func TestFloodEvictsOnlyItsLike(t *testing.T) {
+	for _, scheduled := range []bool{false, true} {
+		succeeded := func(key, identity string, scheduled bool) event {
+			return event{hour, key, identity, Result{Kind: Succeeded, Scheduled: scheduled}}
+		}
+		kept := []event{
+			succeeded("another identity's", "b", scheduled),
+			succeeded("repeated", "a", scheduled), succeeded("repeated", "a", scheduled),
+			succeeded("of the other pool", "a", !scheduled),
+		}
+		if !scheduled { // even a full pool of jobs that have run once
+			for i := range MaxScheduled - 1 {
+				kept = append(kept, succeeded(fmt.Sprint("monthly/", i), "a", true))
+			}
+		}
+
+		x := apply(NewIndex(), kept...)
+		for i := range 100_000 {
+			apply(x, event{5 * hour, fmt.Sprint("deploy/", i), "a", Result{Kind: Failed, Scheduled: scheduled}})
+		}
+
+		for _, e := range kept {
+			if check(x, e.key, 5*hour, 5*time.Hour) != Success {
+				t.Fatalf("scheduled %t: the job %q was evicted", scheduled, e.key)
+			}
+		}
+		if len(x.jobs) > MaxScheduled+MaxUnscheduled {
+			t.Errorf("the index has %d jobs", len(x.jobs))
+		}
+		if got := check(x, "deploy/0", 5*hour, time.Hour); got != Unrecorded || x.jobs["deploy/0"] != nil || x.jobs["deploy/99999"] == nil {
+			t.Errorf("scheduled %t: the oldest key of the flood has verdict %d", scheduled, got)
+		}
+	}
+}
+
+// Members skip parts of a random log, restart and exchange their records. None may ever contradict a member that has
+// seen it all, and each must equal it once it has closed its gap.
+func TestMembersAgree(t *testing.T) {
+	closedGaps := 0
+	for seed := range uint64(20) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		var log []event
+		whole := NewIndex()
+		members := []*Index{NewIndex(), NewIndex(), NewIndex()}
+		for now := int64(hour); len(log) < 150; now += hour {
+			log = append(log, event{at: now, key: fmt.Sprint("k", random.IntN(6)), result: Result{Kind: Kind(random.IntN(8))}})
+			apply(whole, log[len(log)-1])
+
+			i := random.IntN(len(members))
+			x := members[i]
+			switch random.IntN(12) {
+			case 0:
+				x.SkipTo(whole.Through - 1)
+			case 1:
+				records, err := DecodeRecords(x.Records().Encode())
+				if err != nil {
+					t.Fatal(err)
+				}
+				x = records.Index()
+				members[i] = x
+			case 2, 3, 4:
+				hadGap := x.Gap() > 0
+				x.Merge(members[random.IntN(len(members))].Records())
+				if hadGap && x.Gap() == 0 {
+					closedGaps++
+				}
+			}
+			for index, e := range log { // a replay
+				e.apply(x, uint64(index+1))
+			}
+
+			for k := range 6 {
+				key := fmt.Sprint("k", k)
+				maxAge := time.Duration(random.IntN(40)) * time.Hour
+				got, want := check(x, key, now, maxAge), check(whole, key, now, maxAge)
+				isDefinite := got == Success || got == NoSuccess
+				if got != want && (isDefinite || x.Gap() == 0 && want == Success) {
+					t.Fatalf("seed %d, entry %d: verdict %d for %s within %v, want %d", seed, len(log), got, key, maxAge, want)
+				}
+			}
+		}
+
+		x := NewIndex()
+		x.SkipTo(whole.Through)
+		if !x.Merge(whole.Records()) || !reflect.DeepEqual(sorted(x.List("", "", 200*hour)), sorted(whole.List("", "", 200*hour))) {
+			t.Errorf("seed %d: a new member differs from the one that it has asked", seed)
+		}
+	}
+	if closedGaps == 0 {
+		t.Error("no member has closed a gap")
+	}
+}
+
+func TestDamagedRecordsAreRefused(t *testing.T) {
+	x := apply(NewIndex(), event{at: hour, key: "job", result: Result{Kind: Succeeded}})
+	data := x.Records().Encode()
+	for i := range data {
+		flipped := slices.Clone(data)
+		flipped[i] ^= 4
+		for _, damaged := range [][]byte{data[:i], flipped} {
+			// The header of gzip has bytes that mean nothing.
+			if r, err := DecodeRecords(damaged); err == nil && !reflect.DeepEqual(r, x.Records()) {
+				t.Fatalf("damage at byte %d went unnoticed", i)
+			}
+		}
+	}
+}

@@ -1,0 +1,132 @@
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+)
+
+// maxRecordsBytes exceeds the JSON of a full index, even if every byte of its keys and labels is escaped.
+const maxRecordsBytes = 64 << 20
+
+// Records are a copy of an index, for a file or for another member.
+type Records struct {
+	coverage
+	Jobs       []record         `json:"jobs"`
+	Unrecorded [cellCount]int64 `json:"unrecorded"`
+}
+
+// Records returns a copy of the index.
+func (x *Index) Records() *Records {
+	r := &Records{coverage: x.coverage, Jobs: make([]record, 0, len(x.jobs)), Unrecorded: x.unrecorded}
+	for _, j := range x.jobs {
+		r.Jobs = append(r.Jobs, j.record)
+	}
+	return r
+}
+
+// Encode returns the stored form of the records.
+func (r *Records) Encode() []byte {
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	_ = json.NewEncoder(w).Encode(r) // it has only plain values, and a buffer takes every write
+	_ = w.Close()
+	return b.Bytes()
+}
+
+// DecodeRecords is the inverse of [Records.Encode].
+func DecodeRecords(data []byte) (*Records, error) {
+	var text []byte
+	unzipped, err := gzip.NewReader(bytes.NewReader(data))
+	if err == nil {
+		text, err = io.ReadAll(io.LimitReader(unzipped, maxRecordsBytes)) // only its end verifies the checksum
+	}
+
+	r := new(Records)
+	if err == nil {
+		err = json.Unmarshal(text, r)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("decode the records of jobs: %w", err)
+	}
+	return r, nil
+}
+
+// Index returns the index that the records are a copy of.
+func (r *Records) Index() *Index {
+	x := NewIndex()
+	x.coverage = r.coverage
+	x.Merge(r)
+	return x
+}
+
+// Merge adds the records of another member of the same cluster. If entries of the log lie between those that the two
+// cover, it does nothing and returns false.
+func (x *Index) Merge(other *Records) bool {
+	if other.Through < x.After || other.After > x.Through {
+		return false
+	}
+
+	if other.After <= x.After && other.Since != 0 {
+		x.After = other.After
+		x.Since = other.Since
+	}
+	x.Through = max(x.Through, other.Through)
+	x.Latest = max(x.Latest, other.Latest)
+
+	merged := x.mergeJobs(other)
+	for i, at := range other.Unrecorded {
+		x.unrecorded[i] = max(x.unrecorded[i], at)
+	}
+
+	// Inserting the jobs again, oldest first, restores the order of eviction.
+	clear(x.jobs)
+	x.scheduled = newPool(MaxScheduled)
+	x.unscheduled = newPool(MaxUnscheduled)
+	for _, r := range slices.SortedFunc(maps.Values(merged), func(a, b record) int { return cmp.Compare(a.SeenIndex, b.SeenIndex) }) {
+		x.put(&job{record: r})
+	}
+	return true
+}
+
+// mergeJobs returns the jobs of both sides, by key. A side that lacks a job contributes the cell of its key.
+func (x *Index) mergeJobs(other *Records) map[string]record {
+	merged := make(map[string]record, len(x.jobs))
+	for key, j := range x.jobs {
+		merged[key] = j.merge(record{UnrecordedAt: other.Unrecorded[cellOf([]byte(key))]})
+	}
+
+	for _, theirs := range other.Jobs {
+		ours := record{UnrecordedAt: x.unrecorded[cellOf([]byte(theirs.Key))]}
+		if j := x.jobs[theirs.Key]; j != nil {
+			ours = j.record
+		}
+		merged[theirs.Key] = theirs.merge(ours)
+	}
+	return merged
+}
+
+// merge combines two members' records of one job. It keeps the key of r.
+func (r record) merge(other record) record {
+	if other.SeenIndex > r.SeenIndex {
+		r.SeenIndex = other.SeenIndex
+		r.Identity = other.Identity
+	}
+
+	twoRuns := r.Run != nil && other.Run != nil && r.RunIndex != other.RunIndex
+	r.Repeated = r.Repeated || other.Repeated || twoRuns
+	r.Scheduled = r.Scheduled || other.Scheduled
+	if other.RunIndex > r.RunIndex {
+		r.Run = other.Run
+		r.RunIndex = other.RunIndex
+	}
+
+	r.SuccessAt = max(r.SuccessAt, other.SuccessAt)
+	r.UnrecordedAt = max(r.UnrecordedAt, other.UnrecordedAt)
+	return r
+}
