@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
-	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
@@ -77,15 +77,7 @@ func TestActivityNeedsTheQueryRight(t *testing.T) {
 	for _, team := range []string{"a", "b"} {
 		key := team + "/job"
 		s.clients.queued = append(s.clients.queued, activity.Waiter{Key: key, Identity: team, Label: "waiter-of-" + team})
-		for _, op := range []fsm.Op{
-			{Kind: fsm.KindGrant, Key: key, Lease: time.Minute, Label: "holder-of-" + team},
-			{Kind: fsm.KindRelease, Key: key, Token: s.table.LastToken() + 1},
-		} {
-			s.node.history.Apply(history.Entry{Index: s.index + 1, Appended: time.Now()}, func() fsm.Result {
-				s.apply(0, op)
-				return fsm.Result{}
-			})
-		}
+		s.runJob(key, "holder-of-"+team, jobs.Result{Kind: jobs.Succeeded})
 	}
 	proof := func(name string) string { return "secrets: ['" + secure.ProofOf([]byte(name)).String() + "']" }
 	s.setRules("clients: {a: {" + proof("a") + ", query: [a/]}, all: {" + proof("all") + ", query: ['*']}, oncall: {" + proof("oncall") + ", break: ['*']}}")
@@ -95,6 +87,7 @@ func TestActivityNeedsTheQueryRight(t *testing.T) {
 			for _, c := range [][2]string{
 				{"/locks", waiter}, {"/clients", waiter}, {"/history", holder}, {page, waiter}, {page, holder}, {page, "4,711"},
 				{"/v1/history", holder}, {"/v1/waiters", waiter}, {"/v1/clients", waiter}, {"/v1/contention", team + "/job"},
+				{"/jobs", holder}, {"/v1/jobs", holder}, {"/v1/jobs/metrics", team + "/job"},
 			} {
 				if _, body := s.getAs(who, c[0]); strings.Contains(body, c[1]) != strings.Contains(teams, team) {
 					t.Errorf("%q may query %q, and is wrongly shown or not shown %s on %s", who, teams, c[1], c[0])
@@ -102,7 +95,7 @@ func TestActivityNeedsTheQueryRight(t *testing.T) {
 			}
 		}
 	}
-	for _, path := range []string{"/v1/history?key=b/job", "/v1/waiters?key=b/job"} {
+	for _, path := range []string{"/v1/history?key=b/job", "/v1/waiters?key=b/job", "/v1/jobs?key=b/job", "/v1/jobs/metrics?key=b/job"} {
 		if code, _ := s.getAs("a", path); code != http.StatusForbidden {
 			t.Errorf("%s: status %d", path, code)
 		}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -246,11 +247,7 @@ func (h *handler) routes() http.Handler {
 			return e.path == route && (direct || e.relayable())
 		})
 		if i < 0 {
-			paths := make([]string, len(endpoints))
-			for i, e := range endpoints {
-				paths[i] = e.path
-			}
-			writeError(w, http.StatusNotFound, "unknown path %s: valid paths are %v", printable(r.URL.Path), paths)
+			writeError(w, http.StatusNotFound, "unknown path %s: valid paths are %v", printable(r.URL.Path), typedPaths(endpoints))
 			return
 		}
 		e := endpoints[i]
@@ -285,6 +282,18 @@ func (h *handler) routes() http.Handler {
 			e.serve(w, r)
 		}
 	})
+}
+
+// typedPaths returns the paths that a person may have meant. It omits the status page's assets and the targets of its forms.
+func typedPaths(endpoints []endpoint) (paths []string) {
+	for _, e := range endpoints {
+		isAsset := path.Ext(e.path) != ""
+		isFormTarget := e.mutates && e.open
+		if !isAsset && !isFormTarget {
+			paths = append(paths, e.path)
+		}
+	}
+	return paths
 }
 
 // connLimit enforces the total and per-address connection limits. It evicts the connection that has

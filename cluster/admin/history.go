@@ -28,7 +28,7 @@ func (h *handler) oldestGrants(r *http.Request, q history.Query) (grants []fsm.G
 		defer view.Release()
 
 		view.Grants(func(g fsm.Grant) bool {
-			selected := strings.HasPrefix(g.Key, q.Prefix) && g.Deadline > view.Clock() && q.Visible(g.Key)
+			selected := strings.HasPrefix(g.Key, q.Prefix) && g.Deadline > view.Clock() && q.Visible(g.Key) && !q.HidesKey(g.Key)
 			if !selected {
 				return true
 			}
@@ -50,9 +50,10 @@ func (h *handler) oldestGrants(r *http.Request, q history.Query) (grants []fsm.G
 	return grants, total, err
 }
 
-var historyParams = []string{"key", "prefix", "since", "until", "ended", "before", "limit"}
+var historyParams = []string{"key", "prefix", "since", "until", "ended", "all", "before", "limit"}
 
-func parseHistoryQuery(params url.Values) (q history.Query, err error) {
+// parseHistoryQuery parses a request for the history. all is the default of the parameter with that name.
+func parseHistoryQuery(params url.Values, all bool) (q history.Query, err error) {
 	if q.Key, q.Prefix, err = parseKeys(params); err != nil {
 		return q, err
 	}
@@ -73,6 +74,13 @@ func parseHistoryQuery(params url.Values) (q history.Query, err error) {
 		return q, fmt.Errorf("parameter ended is %s: use released, expired or broken", printable(q.Ended))
 	}
 
+	if params.Has("all") {
+		if all, err = strconv.ParseBool(params.Get("all")); err != nil {
+			return q, fmt.Errorf("parameter all is %s: use true or false", printable(params.Get("all")))
+		}
+	}
+	q.RunsOnly = !all
+
 	if text := params.Get("before"); text != "" {
 		if q.Before, err = history.ParseCursor(text); err != nil {
 			return q, fmt.Errorf("parameter before is %s: use the field next of the previous page", printable(text))
@@ -83,7 +91,7 @@ func parseHistoryQuery(params url.Values) (q history.Query, err error) {
 }
 
 func (h *handler) history(w http.ResponseWriter, r *http.Request) {
-	q, err := parseHistoryQuery(r.URL.Query())
+	q, err := parseHistoryQuery(r.URL.Query(), true)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, "%v", err)
 		return
@@ -93,15 +101,24 @@ func (h *handler) history(w http.ResponseWriter, r *http.Request) {
 	writeResult(w, list, err)
 }
 
+// recorder returns the node's history, or an error if it keeps none.
+func (h *handler) recorder() (*history.Recorder, error) {
+	if recorder := h.cfg.Node.History(); recorder != nil {
+		return recorder, nil
+	}
+	text := fmt.Sprintf("node %s keeps no history: start it with a --history-bytes above 0", h.cfg.Node.Status().NodeID)
+	return nil, &statusError{http.StatusConflict, text}
+}
+
 func (h *handler) listHistory(r *http.Request, q history.Query) (list history.List, err error) {
 	status := h.cfg.Node.Status()
-	recorder := h.cfg.Node.History()
 	list = history.List{Node: status.NodeID, Stale: status.Role != cluster.RoleLeader, Held: []history.Grant{}}
 	if q.Visible, err = h.keysToQuery(r, q.Key); err != nil {
 		return list, err
 	}
-	if recorder == nil {
-		return list, &statusError{http.StatusConflict, fmt.Sprintf("node %s keeps no history: start it with a --history-bytes above 0", status.NodeID)}
+	recorder, err := h.recorder()
+	if err != nil {
+		return list, err
 	}
 
 	firstPage := q.Before == (history.Cursor{})

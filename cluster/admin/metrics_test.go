@@ -24,7 +24,7 @@ func documented(t *testing.T) (rows []string) {
 	}
 	row := regexp.MustCompile("(?m)^\\| `(holdfast_[a-z_]+)` \\| (gauge|counter|histogram) \\|([^|]*)\\|")
 	for _, m := range row.FindAllStringSubmatch(string(raw), -1) {
-		if regexp.MustCompile("^holdfast_(http|redis|prefix)_").MatchString(m[1]) { // other packages export these
+		if regexp.MustCompile("^holdfast_(http|redis|prefix|job)_").MatchString(m[1]) { // other packages or routes export these
 			continue
 		}
 		labels := strings.ReplaceAll(strings.TrimSpace(m[3]), "`", "")

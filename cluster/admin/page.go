@@ -22,7 +22,7 @@ var webFiles embed.FS
 // pageTemplate is parsed on first use, because every command of the program would otherwise spend a millisecond on it.
 var pageTemplate = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("page.html").Funcs(template.FuncMap{
-		"visible": escape.Text, "count": formatCount, "percent": percent,
+		"visible": escape.Text, "count": formatCount, "percent": percent, "ago": activity.FormatAgo,
 		"millis": activity.FormatMillis, "rate": activity.FormatRate, "mode": activity.DescribeMode,
 		"endings": func() []string { return history.Endings },
 	}).ParseFS(webFiles, "web/*.html"))
@@ -90,8 +90,7 @@ func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	for _, e := range o.Events {
-		age := max(data.Now.Sub(e.At), 0)
-		data.Events = append(data.Events, eventRow{e, activity.FormatMillis(age.Milliseconds()) + " ago"})
+		data.Events = append(data.Events, eventRow{e, activity.FormatAgo(data.Now, e.At)})
 	}
 	h.render(w, http.StatusOK, "page.html", data)
 }

@@ -63,7 +63,7 @@ type errorData struct {
 type link struct{ Text, URL string }
 
 // pagePaths are the routes that respond with a page about one node.
-var pagePaths = []string{"/", "/locks", "/clients", "/history"}
+var pagePaths = []string{"/", "/locks", "/jobs", "/clients", "/history"}
 
 // errorPage responds with the error that was caught, if any, as a page with links that lead on.
 func (h *handler) errorPage(caught *errorCatcher, r *http.Request) {

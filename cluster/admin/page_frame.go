@@ -58,11 +58,12 @@ func (h *handler) frameOf(r *http.Request, o adminapi.Overview, tab string) fram
 		f.OnLeader = withQuery(nodesPath+leader+"/"+tab, params)
 	}
 
-	// The history of several keys lists those that the identity may query. If there are none, it says so itself.
+	// The jobs and the history of several keys list those that the identity may query. If there are none, the page says so itself.
 	selected := params.Get("prefix") + params.Get("key")
 	queryRestriction := scope.Restriction(scope.Query, selected)
 	f.QueriesSome = queryRestriction != ""
-	if tab != "history" || params.Get("key") != "" {
+	listsQueryable := tab == "jobs" || (tab == "history" && params.Get("key") == "")
+	if !listsQueryable {
 		f.Restriction = scope.Restriction(scope.Locks, selected)
 	} else if len(scope.Query) > 0 {
 		f.Restriction = queryRestriction

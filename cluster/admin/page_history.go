@@ -47,7 +47,7 @@ func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {
 	data := historyData{frame: h.newFrame(r, "history"), Params: r.URL.Query()}
 	code := http.StatusOK
 	var list history.List
-	q, err := parseHistoryQuery(data.Params)
+	q, err := parseHistoryQuery(data.Params, false)
 	if err != nil { // show it beside the form
 		code = http.StatusBadRequest
 	} else {
@@ -115,12 +115,12 @@ type timeline struct {
 
 // timelineRow is a grant or a gap.
 type timelineRow struct {
-	Grant   *history.Grant
-	Gap     *history.Gap
-	Class   string    // held, gap, or how the grant ended
-	Detail  string    // completes Class
-	EndedAt time.Time // zero if it is held
-	X, W    float64   // the bar, in percent of the axis
+	Grant  *history.Grant
+	Gap    *history.Gap
+	Ended  *history.Row // nil for a gap, or if the grant is held
+	Class  string       // held, gap, or how the grant ended
+	Detail string       // completes Class
+	X, W   float64      // the bar, in percent of the axis
 
 	from *time.Time
 	to   time.Time
@@ -138,7 +138,7 @@ func newTimeline(list history.List, now time.Time) (t timeline) {
 		} else {
 			detail := strings.TrimLeft(strings.TrimPrefix(item.Outcome(), item.Ended), ", ")
 			t.Rows = append(t.Rows, timelineRow{
-				Grant: &item.Grant, Class: item.Ended, Detail: detail, EndedAt: item.EndedAt,
+				Grant: &item.Grant, Class: item.Ended, Detail: detail, Ended: item.Row,
 				from: item.StartedAt, to: item.EndedAt,
 			})
 		}

@@ -131,13 +131,17 @@ func queries(t *testing.T) (all []string) {
 // startPrometheus scrapes the targets as the job holdfast. ruleFile is an absolute path, or empty.
 func startPrometheus(t *testing.T, ruleFile string, targets ...string) (process *clustertest.Process, addr string) {
 	t.Helper()
+	return runPrometheus(t, fmt.Sprintf(`rule_files: [%s]
+scrape_configs: [{job_name: holdfast, scrape_interval: 500ms, static_configs: [{targets: [%s]}]}]
+`, ruleFile, strings.Join(targets, ", ")))
+}
+
+func runPrometheus(t *testing.T, config string) (process *clustertest.Process, addr string) {
+	t.Helper()
 	path, err := exec.LookPath("prometheus")
 	if err != nil {
 		untested(t, "prometheus is not installed")
 	}
-	config := fmt.Sprintf(`rule_files: [%s]
-scrape_configs: [{job_name: holdfast, scrape_interval: 500ms, static_configs: [{targets: [%s]}]}]
-`, ruleFile, strings.Join(targets, ", "))
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "prometheus.yaml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)

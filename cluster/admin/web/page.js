@@ -118,9 +118,10 @@ let typing = 0;
 document.addEventListener('input', event => {
   if (event.target.id !== 'prefix') return;
   const prefix = event.target.value;
+  const page = event.target.form.getAttribute('action');
   clearTimeout(typing);
   typing = setTimeout(() => {
-    history.replaceState(null, '', prefix ? 'locks?' + new URLSearchParams({prefix}) : 'locks');
+    history.replaceState(null, '', prefix ? `${page}?${new URLSearchParams({prefix})}` : page);
     poll();
   }, 200);
 });

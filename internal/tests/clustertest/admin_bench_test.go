@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -24,6 +25,24 @@ func BenchmarkAdmin(b *testing.B) {
 				benchmarkCommands(b, node, locks)
 			})
 		}
+	}
+}
+
+// BenchmarkJobs measures the list of a full index of jobs, beside 100,000 locks.
+func BenchmarkJobs(b *testing.B) {
+	node := startBusy(b, Binary(b), 100_000)
+	conn, _ := node.dial2(b)
+	for i := range jobs.MaxScheduled + jobs.MaxUnscheduled {
+		key := fmt.Sprintf("team%d/nightly-report-%d", i%20, i)
+		result := jobs.Result{Kind: jobs.Succeeded, Scheduled: i < jobs.MaxScheduled}
+		conn.answer(wire.Request{Op: wire.OpReport, Text: []byte(key), Token: conn.Lock(key, 60), Result: result.Pack()}, wire.OpReleased)
+	}
+
+	for _, path := range []string{"/jobs", "/v1/jobs", "/v1/jobs/metrics"} {
+		benchmarkRoute(b, node, path)
+	}
+	for _, line := range []string{"jobs", "jobs -o json", "jobs team7/nightly-report-7 --max-age 1h"} {
+		benchmarkCommand(b, node, line, strings.Fields(line))
 	}
 }
 
@@ -86,6 +105,14 @@ func measureNode(b *testing.B, node *Node, name string, op func(b *testing.B)) {
 	})
 }
 
+func benchmarkRoute(b *testing.B, node *Node, path string) {
+	measureNode(b, node, "GET "+path, func(b *testing.B) {
+		if code, body, err := node.Get(path); code != http.StatusOK {
+			b.Fatal(code, body, err)
+		}
+	})
+}
+
 func benchmarkRoutes(b *testing.B, node *Node, locks int) {
 	for _, path := range []string{
 		"/", "/locks", "/locks?prefix=shared", "/clients", "/history", "/history?key=shared", "/history?prefix=tenant7/",
@@ -94,11 +121,7 @@ func benchmarkRoutes(b *testing.B, node *Node, locks int) {
 		"/v1/history", "/v1/history?key=old/7", "/v1/history?since=1h&limit=1000", "/v1/waiters", "/v1/waiters?key=shared",
 		"/v1/clients", "/v1/contention",
 	} {
-		measureNode(b, node, "GET "+path, func(b *testing.B) {
-			if code, body, err := node.Get(path); code != http.StatusOK {
-				b.Fatal(code, body, err)
-			}
-		})
+		benchmarkRoute(b, node, path)
 	}
 
 	for _, limit := range []int{100, 1000} {
@@ -127,14 +150,18 @@ func benchmarkCommands(b *testing.B, node *Node, locks int) {
 		"history", "history --limit ALL", "query shared", "break --prefix tenant --dry-run", "snapshot save BACKUP",
 	} {
 		args := strings.Fields(strings.NewReplacer("ALL", fmt.Sprint(locks), "BACKUP", backup).Replace(line))
-		env := []string{"HOLDFAST_ADMIN_ENDPOINTS=" + node.Admin, "HOLDFAST_ENDPOINTS=" + node.Client}
-		measureNode(b, node, line, func(b *testing.B) {
-			command := StartProcess(b, env, node.Program, args...)
-			if code := command.Wait(4 * Patience); code != 0 {
-				b.Fatalf("exit code %d: %s", code, command.Err)
-			}
-			state := command.cmd.ProcessState
-			b.ReportMetric((state.UserTime()+state.SystemTime()).Seconds()*1000, "command-ms/op")
-		})
+		benchmarkCommand(b, node, line, args)
 	}
+}
+
+func benchmarkCommand(b *testing.B, node *Node, name string, args []string) {
+	env := []string{"HOLDFAST_ADMIN_ENDPOINTS=" + node.Admin, "HOLDFAST_ENDPOINTS=" + node.Client}
+	measureNode(b, node, name, func(b *testing.B) {
+		command := StartProcess(b, env, node.Program, args...)
+		if code := command.Wait(4 * Patience); code != 0 {
+			b.Fatalf("exit code %d: %s", code, command.Err)
+		}
+		state := command.cmd.ProcessState
+		b.ReportMetric((state.UserTime()+state.SystemTime()).Seconds()*1000, "command-ms/op")
+	})
 }

@@ -18,7 +18,7 @@ func TestCommandsNeedOnlyAQuorum(t *testing.T) {
 	// TOKEN is that of the key "held", and ABSENT and FOLLOWER are node IDs.
 	cases := map[string][]string{
 		"plain": {
-			"status", "ping", "locks", "waiters", "clients", "contention", "history", "top", "member list", "init",
+			"status", "ping", "locks", "waiters", "clients", "contention", "history", "jobs", "top", "member list", "init",
 			"query held", "keep held TOKEN --lease 255s", "release held TOKEN",
 			"acquire k --lease 15s", "break k --now", "lock k -- true", "bench --duration 100ms", "leader transfer FOLLOWER",
 			"member remove ABSENT",

@@ -22,6 +22,22 @@ var historyMutants = []mutant{
 	{"an outage spans an installed snapshot", "cluster/internal/replica/recordingfsm.go",
 		"rp.outages.Reset()", "",
 		"./internal/tests/systemtest", "TestRoutineEventsAreNoOutage"},
+	// After a lost index, "holdfast jobs --max-age" reports a failure for a job that has succeeded.
+	{"a snapshot leaves no gap in the jobs", "internal/history/recorder.go",
+		"r.jobs.SkipTo(index)", "",
+		"./internal/history", "TestJobsAfterLosingTheirFile"},
+	// Each run of a job under --once counts as a success, even if it fails.
+	{"a probe of the marker is a success", "internal/history/jobs.go",
+		`jobKey != "" && strings.HasPrefix(g.Value, jobs.MarkerDone)`, `jobKey != ""`,
+		"./internal/history", "TestLastRunAndSuccess"},
+	// After the leader's clock was ahead, a job that has stopped running passes its check.
+	{"a success in the future is kept", "internal/jobs/index.go",
+		"j.record = j.asOf(now)", "_ = j",
+		"./internal/history", "TestJobsWithAWrongClock"},
+	// Once every node has been replaced, all jobs are unknown.
+	{"members do not exchange their jobs", "cluster/node/drift.go",
+		"go syncJobs(ctx, m.Node)", "",
+		"./cmd/holdfast/internal/operatorcmd", "TestJobsOutliveTheirNodes"},
 	// A client reads the history of another team's keys.
 	{"the history ignores the access rules", "internal/history/query.go",
 		"return s.Visible == nil || s.Visible(string(r.key))", "return true",

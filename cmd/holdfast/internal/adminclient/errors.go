@@ -26,6 +26,9 @@ var (
 // ErrForbidden is the kind of refusal that concerns the sender or its credentials, and not the request.
 var ErrForbidden = Errorf(ErrRefused, "forbidden")
 
+// ErrNotServed is the kind of ErrUnavailable of a node that lacks a route, or has turned off what the route reports.
+var ErrNotServed = Errorf(ErrUnavailable, "not served")
+
 // Refusals that a wrong TLS setting causes.
 var (
 	ErrNodeRequiresTLS = Errorf(ErrRefused, "the node requires TLS: set --tls-ca")
@@ -39,7 +42,7 @@ func isTLSMismatch(err error) bool {
 
 // Error is a failed call.
 type Error struct {
-	Kind error // ErrUnavailable, ErrRefused, ErrForbidden, ErrIndeterminate or ErrNotHeld
+	Kind error // ErrUnavailable, ErrNotServed, ErrRefused, ErrForbidden, ErrIndeterminate or ErrNotHeld
 	Text string
 }
 
@@ -61,6 +64,8 @@ func nodeError(addr string, err error) error {
 		kind = ErrForbidden
 	case errors.Is(err, ErrRefused):
 		kind = ErrRefused
+	case errors.Is(err, ErrNotServed):
+		kind = ErrNotServed
 	}
 	return Errorf(kind, "%s: %v", redact.URL(addr), err)
 }
@@ -86,6 +91,9 @@ func responseError(code int, body []byte) error {
 	}
 	if code == http.StatusBadRequest && json.Valid(body) { // an invalid parameter, such as a key that is too long
 		return Errorf(ErrRefused, "%s", errorText(body))
+	}
+	if (code == http.StatusNotFound || code == http.StatusConflict) && json.Valid(body) {
+		return Errorf(ErrNotServed, "HTTP %d: %s", code, errorText(body))
 	}
 	return fmt.Errorf("HTTP %d: %s", code, errorText(body))
 }

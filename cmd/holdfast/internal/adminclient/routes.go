@@ -3,6 +3,7 @@ package adminclient
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -26,17 +27,24 @@ type Query struct {
 	// For History:
 	Since, Until time.Time
 	Ended        string // one of history.Endings
+	RunsOnly     bool   // omit skips and the markers of --once
 	Before       string // a cursor
 	Node         string // the member to ask instead of the leader
 }
 
-// encode returns the query of a URL for limit rows.
+// encode returns the query of a URL for limit rows. limit is 0 for a route that has none.
 func (q Query) encode(limit int) string {
 	v := url.Values{
 		"limit": {fmt.Sprint(limit)}, "key": {q.Key}, "prefix": {q.Prefix}, "by": {q.By}, "after": {q.After},
 		"ended": {q.Ended}, "before": {q.Before},
 	}
 	maps.DeleteFunc(v, func(_ string, values []string) bool { return values[0] == "" })
+	if limit == 0 {
+		v.Del("limit")
+	}
+	if q.RunsOnly {
+		v.Set("all", "false")
+	}
 	for name, t := range map[string]time.Time{"since": q.Since, "until": q.Until} {
 		if !t.IsZero() {
 			v.Set(name, t.UTC().Format(time.RFC3339Nano))
@@ -115,9 +123,18 @@ func (c *Client) Waiters(ctx context.Context, q Query) (activity.WaiterList, err
 func (c *Client) History(ctx context.Context, q Query) (all history.List, err error) {
 	for ; ; q.Node, q.Before = all.Node, all.Next {
 		var page history.List
-		if err := c.readMember(ctx, q.Node, "/v1/history?"+q.encode(min(q.Limit-len(all.Rows), PageRows)), &page); err != nil {
+		read := func() error {
+			return c.readMember(ctx, q.Node, "/v1/history?"+q.encode(min(q.Limit-len(all.Rows), PageRows)), &page)
+		}
+		err := read()
+		if q.RunsOnly && errors.Is(err, ErrRefused) { // a node of release 0.18 refuses the parameter
+			q.RunsOnly = false
+			err = read()
+		}
+		if err != nil {
 			return all, err
 		}
+
 		if all.Node == "" {
 			all = page
 		} else {

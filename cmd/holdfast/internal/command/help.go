@@ -134,14 +134,14 @@ var exitCodes = []struct {
 	meaning string
 }{
 	{exit.OK, "success"},
-	{exit.NotHeld, "not held: the token is not the key's active grant;\nquery: the key is free; healthcheck: the node is unhealthy;\nbench: a request failed; drill: the verdict is not passed;\nleader transfer --each: a voter failed"},
+	{exit.NotHeld, "not held: the token is not the key's active grant;\nquery: the key is free; jobs --max-age: no recent success;\nhealthcheck: the node is unhealthy;\nbench: a request failed; drill: the verdict is not passed;\nleader transfer --each: a voter failed"},
 	{exit.Usage, "usage: invalid command line"},
 	{exit.Unavailable, "unavailable: no leader could be reached, and the request had no effect;\na command with several steps, such as drill or break, may have taken earlier ones"},
 	{exit.Failed, "failure: the node stopped after a storage failure or another fatal error;\nother commands: a file or the output could not be read or written"},
 	{exit.Busy, "busy: rejected because a capacity limit was reached or grants are paused"},
 	{exit.Lost, "the lock was lost while the command ran, regardless of its exit code,\nor the command was terminated by --at-most"},
 	{exit.Timeout, "timeout: the lock was not acquired within --wait;\nbreak: it is in force, but the lease lasts for over 5 minutes"},
-	{exit.Indeterminate, "indeterminate: the request may or may not have taken effect"},
+	{exit.Indeterminate, "indeterminate: the request may or may not have taken effect;\njobs --max-age: the records cannot tell"},
 	{exit.Refused, "refused: the request was invalid or not permitted, authentication failed,\nthe node belongs to another cluster, or the cluster is too old for it"},
 	{exit.Config, "invalid configuration"},
 	{exit.CannotRun, "lock: the command is not executable"},

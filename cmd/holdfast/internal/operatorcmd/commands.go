@@ -17,6 +17,7 @@ func Commands(env *cli.Env) []*cobra.Command {
 		newTop(env),
 		newLocks(env),
 		newWaiters(env),
+		newJobs(env),
 		newHistory(env),
 		newClients(env),
 		newContention(env),

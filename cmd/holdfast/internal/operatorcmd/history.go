@@ -23,6 +23,9 @@ func newHistory(env *cli.Env) *cobra.Command {
 long, and whether it was released, expired, or broken and by whom. For a KEY, a
 prefix or a period, current holders come first, as "still held". Times are local.
 
+RESULT says how a job of "holdfast lock" has ended. Skips and the markers of --once
+are shown only with --all.
+
 --since and --until select the grants that were held at some time in that period.
 Each takes a duration before now (90m, 2d), a time of day (03:15), today or
 yesterday with an optional time of day, or a date such as "2026-01-31 03:15" or
@@ -40,15 +43,20 @@ records. Another node may have them: see --node.`,
 	q := adminclient.Query{Limit: 100}
 	since := ""
 	until := ""
+	all := false
 	t := env.Flags(cmd)
 	t.String(&q.Prefix, "prefix", "text", "Show only keys with this prefix")
 	t.String(&since, "since", "time", "Show only grants that were held at or after this time")
 	t.String(&until, "until", "time", "Show only grants that were held at or before this time")
 	t.Choice(&q.Ended, "ended", "Show only grants that ended this way", history.Endings...)
+	t.Bool(&all, "all", "Also show skips and the markers of --once")
 	t.Int(&q.Limit, "limit", "Maximum number of ended grants to show, 1 to 100000")
 	t.String(&q.Before, "before", "cursor", "Continue where an earlier call reached its --limit")
 	t.String(&q.Node, "node", "name", "Show this member's history instead of the leader's")
-	cmd.Args = cobra.MatchAll(cmd.Args, func(*cobra.Command, []string) error { return setPeriod(&q, since, until, time.Now()) })
+	cmd.Args = cobra.MatchAll(cmd.Args, func(*cobra.Command, []string) error {
+		q.RunsOnly = !all
+		return setPeriod(&q, since, until, time.Now())
+	})
 	return listing(env, cmd, &q, maxListRows, (*adminclient.Client).History, func(list history.List) (lines, notes []string) {
 		if period := history.DescribePeriod(q.Since, q.Until, time.Local); period != "" {
 			notes = append(notes, "showing grants held "+period)
@@ -97,9 +105,9 @@ func historyNotes(list history.List, node string) (notes []string) {
 
 // historyLines renders a history as a table with a line for each gap.
 func historyLines(list history.List) []string {
-	t := table.New("KEY", "TOKEN", "HOLDER", "MODE", "START", "DURATION", "ENDED")
+	t := table.New("KEY", "TOKEN", "HOLDER", "MODE", "START", "DURATION", "ENDED", "RESULT")
 	rows := 0
-	add := func(g history.Grant, outcome string) {
+	add := func(g history.Grant, outcome, result string) {
 		rows++
 		start := "unknown"
 		held := "unknown"
@@ -107,28 +115,30 @@ func historyLines(list history.List) []string {
 			start = localTime(*g.StartedAt)
 			held = activity.FormatMillis(*g.DurationMS)
 		}
-		t.Add(g.Key, g.Token, clientName(g.HolderLabel, g.HolderIdentity, g.HolderAddr), g.ModeText(), start, held, outcome)
+		t.Add(g.Key, g.Token, clientName(g.HolderLabel, g.HolderIdentity, g.HolderAddr), g.ModeText(), start, held, outcome, result)
 	}
 	for _, g := range list.Held {
 		if g.Delayed {
-			add(g, "released, but its delay still blocks the key")
+			add(g, "released, but its delay still blocks the key", "")
 		} else {
-			add(g, "still held")
+			add(g, "still held", "")
 		}
 	}
 	gaps := map[int][]string{} // by the line that they follow
 	for _, item := range list.Items() {
 		switch gap := item.Gap; {
 		case gap == nil && item.StartedAt == nil:
-			add(item.Grant, item.Outcome()+" at "+localTime(item.EndedAt))
+			add(item.Grant, item.Outcome()+" at "+localTime(item.EndedAt), item.ResultText())
 		case gap == nil:
-			add(item.Grant, item.Outcome())
+			add(item.Grant, item.Outcome(), item.ResultText())
 		case gap.From == nil:
 			gaps[rows] = append(gaps[rows], fmt.Sprintf("gap: %s before %s", gap.What(), localTime(gap.To)))
 		default:
 			gaps[rows] = append(gaps[rows], fmt.Sprintf("gap: %s from %s to %s", gap.What(), localTime(*gap.From), localTime(gap.To)))
 		}
 	}
+	t.DropIfAll("", "RESULT")
+
 	var lines []string
 	for i, line := range t.Lines(0) {
 		lines = append(append(lines, line), gaps[i]...)

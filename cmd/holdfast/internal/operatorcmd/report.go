@@ -61,15 +61,10 @@ func printReport[T any](out *cli.Output, result T, render renderer[T]) error {
 func listing[T any](env *cli.Env, cmd *cobra.Command, q *adminclient.Query, maxLimit int,
 	list func(*adminclient.Client, context.Context, adminclient.Query) (T, error), render renderer[T]) *cobra.Command {
 	cmd.Args = cobra.MatchAll(cmd.Args, func(_ *cobra.Command, args []string) error {
-		q.Key = strings.Join(args, "")
-		switch {
-		case len(args) > 0 && q.Key == "":
-			return exit.Usagef("KEY is empty: leave it out to show all keys")
-		case q.Key != "" && q.Prefix != "":
-			return exit.Usagef("give either KEY or --prefix, not both")
-		case len(q.Key+q.Prefix) > fsm.MaxKeyLen || !utf8.ValidString(q.Key+q.Prefix):
-			return exit.Usagef("a key or prefix must be UTF-8 of at most %d bytes", fsm.MaxKeyLen)
-		case q.Limit < 1 || q.Limit > maxLimit:
+		if err := selectKeys(q, args); err != nil {
+			return err
+		}
+		if q.Limit < 1 || q.Limit > maxLimit {
 			return exit.Usagef("--limit is %d: use 1 to %d", q.Limit, maxLimit)
 		}
 		return nil
@@ -81,6 +76,20 @@ func listing[T any](env *cli.Env, cmd *cobra.Command, q *adminclient.Query, maxL
 		}
 		return result, err
 	}, render)
+}
+
+// selectKeys sets q.Key from the optional argument, and validates it and q.Prefix.
+func selectKeys(q *adminclient.Query, args []string) error {
+	q.Key = strings.Join(args, "")
+	switch {
+	case len(args) > 0 && q.Key == "":
+		return exit.Usagef("KEY is empty: leave it out to show all keys")
+	case q.Key != "" && q.Prefix != "":
+		return exit.Usagef("give either KEY or --prefix, not both")
+	case len(q.Key+q.Prefix) > fsm.MaxKeyLen || !utf8.ValidString(q.Key+q.Prefix):
+		return exit.Usagef("a key or prefix must be UTF-8 of at most %d bytes", fsm.MaxKeyLen)
+	}
+	return nil
 }
 
 // noMatch returns the note for an empty listing. It names the key, which may not be what the operator meant.

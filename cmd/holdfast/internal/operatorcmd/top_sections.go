@@ -34,6 +34,7 @@ func readTopActivity(ctx context.Context, o *adminclient.Client) (a topActivity)
 	if a.contention, errs[0] = o.Contention(ctx, q); !errors.Is(errs[0], adminclient.ErrRefused) {
 		a.clients, errs[1] = o.Clients(ctx, q)
 		a.waiters, errs[2] = o.Waiters(ctx, q)
+		q.RunsOnly = true
 		a.history, errs[3] = o.History(ctx, q)
 	}
 	a.restriction = lockRestriction(ctx, o, "")
@@ -97,7 +98,7 @@ func (a topActivity) historyLines(columns int) []string {
 		if item.DurationMS != nil {
 			held = activity.FormatMillis(*item.DurationMS)
 		}
-		t.Add(item.Key, item.EndedAt.Local().Format(time.TimeOnly), held, cmp.Or(item.HolderLabel, item.HolderAddr), item.Outcome())
+		t.Add(item.Key, item.EndedAt.Local().Format(time.TimeOnly), held, cmp.Or(item.HolderLabel, item.HolderAddr), cmp.Or(item.ResultText(), item.Outcome()))
 	}
 	return t.Lines(columns)
 }

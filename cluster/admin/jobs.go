@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+)
+
+var jobsParams = []string{"key", "prefix"}
+
+func (h *handler) jobs(w http.ResponseWriter, r *http.Request) {
+	list, err := h.listJobs(r)
+	writeResult(w, list, err)
+}
+
+// listJobs returns the jobs that the request selects and may query, by key.
+func (h *handler) listJobs(r *http.Request) (list jobs.List, err error) {
+	key, prefix, err := parseKeys(r.URL.Query())
+	if err != nil {
+		return list, &statusError{http.StatusBadRequest, err.Error()}
+	}
+	visible, err := h.keysToQuery(r, key)
+	if err != nil {
+		return list, err
+	}
+
+	// Read the readiness first: a node that has just caught up must not vouch for an earlier state of its index.
+	status := h.cfg.Node.Status()
+	stale := h.cfg.Node.Ready() != nil || status.Replaying
+	recorder, err := h.recorder()
+	if err != nil {
+		return list, err
+	}
+
+	list = recorder.Jobs(key, prefix)
+	list.Node = status.NodeID
+	list.Stale = stale
+	list.Jobs = slices.DeleteFunc(list.Jobs, func(j jobs.Job) bool { return !visible(j.Key) })
+	slices.SortFunc(list.Jobs, func(a, b jobs.Job) int { return strings.Compare(a.Key, b.Key) })
+	if !stale {
+		for i := range list.Jobs {
+			h.addRunning(&list.Jobs[i])
+		}
+	}
+	return list, nil
+}
+
+// addRunning says whether a job runs now. A job under --at-least has ended while its delayed release keeps the key.
+func (h *handler) addRunning(j *jobs.Job) {
+	oldest, held := h.cfg.Locks.Lookup(j.Key)
+	if held && oldest.Released {
+		for _, g := range h.cfg.Locks.Holders(j.Key, oldest.Token, math.MaxInt).Grants {
+			if !g.Released {
+				oldest = g
+				break
+			}
+		}
+	}
+
+	j.Running = new(held && !oldest.Released)
+	if *j.Running {
+		age, _ := h.cfg.Monitor.GrantAge(oldest.Token)
+		j.RunningMS = age.Milliseconds()
+	}
+}
+
+// jobRows is the most jobs that the page shows.
+const jobRows = 200
+
+// jobsData is the input of jobs.html.
+type jobsData struct {
+	frame
+	Prefix string
+	Jobs   section[jobs.List]
+	More   int // jobs beyond jobRows
+}
+
+func (h *handler) jobsPage(w http.ResponseWriter, r *http.Request) {
+	data := jobsData{frame: h.newFrame(r, "jobs"), Prefix: r.URL.Query().Get("prefix")}
+	data.JSON = withQuery("v1/jobs", r.URL.Query())
+
+	list, err := h.listJobs(r)
+	var failing, others []jobs.Job
+	for _, j := range list.Jobs {
+		if j.Failing() {
+			failing = append(failing, j)
+		} else {
+			others = append(others, j)
+		}
+	}
+
+	data.More = max(len(list.Jobs)-jobRows, 0)
+	list.Jobs = append(failing, others...)[:len(list.Jobs)-data.More]
+	data.Jobs = newSection(list, err)
+	h.render(w, http.StatusOK, "jobs.html", data)
+}

@@ -1,0 +1,60 @@
+package admin
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+)
+
+var (
+	jobSuccessDesc  = jobDesc("holdfast_job_last_success_timestamp_seconds", "When the job last succeeded.")
+	jobEndDesc      = jobDesc("holdfast_job_last_run_timestamp_seconds", "When the job's last run ended.")
+	jobDurationDesc = jobDesc("holdfast_job_last_run_duration_seconds", "How long the job's last run held its key.")
+	jobResultDesc   = jobDesc("holdfast_job_last_run_result", "1, with the result of the job's last run.", "result")
+)
+
+func jobDesc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc(name, help, append([]string{"key"}, labels...), nil)
+}
+
+// jobMetrics serves the jobs that the caller may query. They stay out of /metrics, which is open to anonymous callers.
+func (h *handler) jobMetrics(w http.ResponseWriter, r *http.Request) {
+	list, err := h.listJobs(r)
+	if err != nil {
+		writeResult(w, nil, err)
+		return
+	}
+
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
+		for _, j := range list.Jobs {
+			collectJob(out, j, list.Stale)
+		}
+	}))
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+}
+
+// collectJob omits what is unknown. A stale node's success is still a success, but its last run may not be the last.
+func collectJob(out chan<- prometheus.Metric, j jobs.Job, stale bool) {
+	export := func(desc *prometheus.Desc, value float64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(desc, gauge, value, append([]string{j.Key}, labels...)...)
+	}
+	seconds := func(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
+
+	if j.LastSuccessAt != nil {
+		export(jobSuccessDesc, seconds(*j.LastSuccessAt))
+	}
+	if j.LastRun == nil || stale {
+		return
+	}
+
+	export(jobEndDesc, seconds(j.LastRun.EndedAt))
+	export(jobResultDesc, 1, j.LastRun.Result)
+	if ms := j.LastRun.DurationMS; ms != nil {
+		export(jobDurationDesc, float64(*ms)/1000)
+	}
+}

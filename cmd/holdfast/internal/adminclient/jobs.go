@@ -1,0 +1,36 @@
+package adminclient
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+)
+
+// Jobs lists the jobs that q.Key or q.Prefix selects. Each member's list includes what the others knew, so it asks only
+// the leader, unless that cannot answer. The error matches ErrNotServed if the members that respond keep no records.
+func (c *Client) Jobs(ctx context.Context, q Query) (jobs.List, error) {
+	path := "/v1/jobs?" + q.encode(0)
+	list, err := get[jobs.List](ctx, c.read, path)
+	if !errors.Is(err, ErrUnavailable) {
+		return list, err
+	}
+
+	nodes, _ := c.UsableNodes(ctx) // without them, the first error stands
+	i := slices.IndexFunc(nodes, func(s NodeStatus) bool { return !s.isOutsider() })
+	if i < 0 {
+		return list, err
+	}
+	for _, m := range nodes[i].Members {
+		memberErr := c.readMember(ctx, m.Node, path, &list)
+		if memberErr == nil {
+			return list, nil
+		}
+		if errors.Is(memberErr, ErrNotServed) {
+			err = Errorf(ErrNotServed, "no member that responds keeps records of jobs: upgrade the nodes from 0.18, "+
+				"and start them with a --history-bytes above 0")
+		}
+	}
+	return list, err
+}

@@ -1,0 +1,119 @@
+package operatorcmd
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
+)
+
+func newJobs(env *cli.Env) *cobra.Command {
+	var q adminclient.Query
+	cmd := &cobra.Command{
+		Use:   "jobs [KEY]",
+		Short: "Show each job's last run and last success, or check one",
+		Long: `Show each key under which "holdfast lock" has run a job: whether it runs now, how
+its last run ended, and when it last succeeded. A skip is no run. Times are local.
+
+With --max-age, print one line about KEY, and exit with:
+
+   0  the job has succeeded within that time
+   1  it has not
+  76  unknown: the records do not reach back so far, or a release in that time
+      had no result
+  69  no node answered`,
+		Example: `  holdfast jobs --prefix billing/
+  holdfast jobs billing/report --max-age 26h`,
+		Args: cobra.MatchAll(cli.RangeArgs(0, "KEY"), func(_ *cobra.Command, args []string) error { return selectKeys(&q, args) }),
+	}
+	var maxAge time.Duration
+	t := env.Flags(cmd)
+	t.String(&q.Prefix, "prefix", "text", "Show only keys with this prefix")
+	t.Duration(&maxAge, "max-age", "Check that the job KEY has succeeded within this time")
+	o := connect.RetryFlags(env, cmd, 0)
+	out := cli.OutputFlag(env, cmd)
+
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		checks := cmd.Flags().Changed("max-age")
+		switch {
+		case checks && q.Key == "":
+			return exit.Usagef("--max-age checks one job: name its KEY")
+		case checks && maxAge <= 0:
+			return exit.Usagef("--max-age is 0: use the job's interval plus its longest run, such as 26h")
+		}
+
+		ctx := cmd.Context()
+		var list jobs.List
+		err := o.Retry(ctx, func() (err error) {
+			list, err = o.Jobs(ctx, q)
+			return err
+		})
+		if checks {
+			return printCheck(out, q.Key, maxAge, list, err)
+		}
+		if err != nil {
+			return err
+		}
+
+		warnIf(env, queryRestriction(ctx, o, q.Key+q.Prefix))
+		return printReport(out, list, func(list jobs.List) (lines, notes []string) { return jobLines(list), jobNotes(list, q) })
+	}
+	return cmd
+}
+
+func jobLines(list jobs.List) []string {
+	t := table.New("KEY", "NOW", "LAST-RUN", "RESULT", "DURATION", "HOLDER", "LAST-SUCCESS")
+	for _, j := range list.Jobs {
+		var ended, result, duration, holder, success string
+		if run := j.LastRun; run != nil {
+			ended = localTime(run.EndedAt)
+			result = run.ResultText()
+			holder = clientName(run.HolderLabel, run.HolderIdentity, run.HolderAddr)
+			if run.DurationMS != nil {
+				duration = activity.FormatMillis(*run.DurationMS)
+			}
+		}
+		if j.LastSuccessAt != nil {
+			success = localTime(*j.LastSuccessAt)
+		}
+		t.Add(j.Key, activityOf(j), ended, result, duration, holder, success)
+	}
+	return t.Lines(0)
+}
+
+func activityOf(j jobs.Job) string {
+	switch {
+	case j.Running == nil:
+		return "unknown"
+	case *j.Running:
+		return "running for " + activity.FormatMillis(j.RunningMS)
+	}
+	return "idle"
+}
+
+// jobNotes says what a table of jobs does not show.
+func jobNotes(list jobs.List, q adminclient.Query) (notes []string) {
+	lacksSuccess := len(list.Jobs) == 0
+	for _, j := range list.Jobs {
+		lacksSuccess = lacksSuccess || j.LastSuccessAt == nil
+	}
+
+	if len(list.Jobs) == 0 {
+		notes = append(notes, noMatch("results", q)...)
+	}
+	if lacksSuccess && list.CompleteSince != nil {
+		notes = append(notes, "the records are complete since "+localTime(*list.CompleteSince))
+	}
+	if list.Stale {
+		notes = append(notes, fmt.Sprintf("reported by %s, which is not ready; the latest runs may be missing", list.Node))
+	}
+	return notes
+}

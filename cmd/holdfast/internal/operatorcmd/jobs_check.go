@@ -1,0 +1,104 @@
+package operatorcmd
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
+)
+
+// exitNoSuccess is the exit code of a check that finds no success.
+const exitNoSuccess = 1
+
+// jobCheck is the result of "jobs --max-age".
+type jobCheck struct {
+	Key    string    `json:"key"`
+	Status string    `json:"status"` // one of checkStatuses
+	Detail string    `json:"detail"`
+	Job    *jobs.Job `json:"job"` // nil if none is recorded
+}
+
+// checkStatuses names the exit codes of a check.
+var checkStatuses = map[int]string{exit.OK: "ok", exitNoSuccess: "overdue", exit.Indeterminate: "unknown"}
+
+// printCheck prints one line about a job, and returns the check's exit code. fetchErr is the error of the request for list.
+func printCheck(out *cli.Output, key string, maxAge time.Duration, list jobs.List, fetchErr error) error {
+	check := jobCheck{Key: key}
+	var code int
+	switch {
+	case errors.Is(fetchErr, adminclient.ErrNotServed):
+		code = exit.Indeterminate
+		check.Detail = fetchErr.Error()
+	case fetchErr != nil:
+		return fetchErr
+	default:
+		code, check.Detail = judgeJob(list, maxAge)
+	}
+
+	check.Status = checkStatuses[code]
+	if len(list.Jobs) > 0 {
+		check.Job = &list.Jobs[0]
+	}
+	if err := out.Printf(check, "%s: %q: %s", check.Status, key, check.Detail); err != nil {
+		return err
+	}
+	return &exit.Error{Code: code}
+}
+
+// judgeJob returns the exit code for the list of one key, and the reason.
+func judgeJob(list jobs.List, maxAge time.Duration) (code int, detail string) {
+	var job jobs.Job
+	if len(list.Jobs) > 0 {
+		job = list.Jobs[0]
+	}
+
+	verdict := list.Check(maxAge)
+	state := describeJob(job, list.Now)
+	within := settings.FormatDuration(maxAge)
+	switch verdict {
+	case jobs.Success:
+		return exit.OK, state
+	case jobs.NoSuccess:
+		return exitNoSuccess, fmt.Sprintf("no success within %s; %s", within, state)
+	}
+	return exit.Indeterminate, fmt.Sprintf("no success is known within %s, but %s; %s", within, describeDoubt(verdict, list), state)
+}
+
+// describeDoubt says why a list cannot rule out a success.
+func describeDoubt(verdict jobs.Verdict, list jobs.List) string {
+	switch {
+	case verdict == jobs.NotCurrent:
+		return list.Node + " is not ready, and may lack the latest runs"
+	case verdict == jobs.Unrecorded:
+		return "a result may be missing up to " + localTime(*list.UnrecordedAt) + ", as after a release by a library or by 0.18"
+	case list.CompleteSince == nil:
+		return list.Node + " has no complete records"
+	}
+	return "the records are complete only since " + localTime(*list.CompleteSince)
+}
+
+// describeJob says what is recorded of a job, which is nothing for the zero Job.
+func describeJob(j jobs.Job, now time.Time) string {
+	text := "no success is recorded"
+	if j.LastSuccessAt != nil {
+		text = "last success " + activity.FormatAgo(now, *j.LastSuccessAt)
+	}
+
+	switch run := j.LastRun; {
+	case run == nil && j.LastSuccessAt == nil:
+		text = "no run is recorded"
+	case run != nil && run.Result != jobs.Succeeded.String():
+		text += fmt.Sprintf("; last run %s: %s", activity.FormatAgo(now, run.EndedAt), run.ResultText())
+	}
+
+	if j.IsRunning() {
+		text += "; " + activityOf(j)
+	}
+	return text
+}

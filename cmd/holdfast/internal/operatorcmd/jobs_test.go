@@ -1,0 +1,147 @@
+package operatorcmd
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// runJob holds a key for a second, and reports a result.
+func (o operator) runJob(key string, result jobs.Result, delay time.Duration) {
+	o.t.Helper()
+	conn, _ := o.c.WaitReady().Dial2()
+	token := conn.Lock(key, 10)
+	time.Sleep(time.Second)
+	request := wire.Request{Op: wire.OpReport, Text: []byte(key), Token: token, Result: result.Pack(), DelayMS: uint32(delay.Milliseconds())}
+	if reply := conn.Ask(request); reply.Op != wire.OpReleased {
+		o.t.Fatalf("the report was answered %q", reply.Op)
+	}
+}
+
+var (
+	succeeded = jobs.Result{Kind: jobs.Succeeded}
+	failed    = jobs.Result{Kind: jobs.Failed, ExitCode: 3}
+)
+
+func TestJobsCommand(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		const date = `\d{4}-\d\d-\d\d [\d:]{8}`
+		all.exits(0, "jobs report", `found no results for the key "report"`, "the records are complete since "+date)
+		all.exits(exit.Indeterminate, "jobs report --max-age 1m", `\Aunknown: "report": no success is known within 1m, but the records are complete only since .*; no run is recorded\n\z`)
+
+		all.runJob("report", succeeded, 0)
+		all.runJob("report", failed, 0)
+		all.runJob("report", jobs.Result{Kind: jobs.Skipped}, 0)
+		all.runJob("digest\x1b[2J", succeeded, time.Hour)
+		c.Leader().Dial().Lock("report", 250) // it hangs
+		time.Sleep(2 * time.Minute)
+
+		for _, o := range []operator{all, all.at(c.Others(c.Leader())[0])} {
+			o.exits(0, "jobs", `\AKEY +NOW +LAST-RUN +RESULT +DURATION +HOLDER +LAST-SUCCESS\n`+
+				`digest\\u\{1b\}\[2J +idle +`+date+` +succeeded +1s +web1/test/1 \S+ +`+date+`\n`+
+				`report +running for 2m0s +`+date+` +failed with exit code 3 +1s .* `+date+`\n\z`)
+			o.exits(0, "jobs --prefix rep -o json", `"running": true`, `"exit_code": 3`)
+			o.exits(0, "jobs report --max-age 1h", `\Aok: "report": last success 2m3s ago; last run 2m2s ago: failed with exit code 3; running for 2m0s\n\z`)
+			o.exits(1, "jobs report --max-age 1m", `\Aoverdue: "report": no success within 1m; last success 2m3s ago`)
+			o.exits(1, "jobs report --max-age 1m -o json", `"status": "overdue"`, `"last_success_at": "`)
+			o.exits(1, "jobs misspelled --max-age 1m", "no run is recorded")
+		}
+
+		all.exits(0, "history --prefix rep", `RESULT\n.*still held +-\n.*released +failed with exit code 3\n.*released +succeeded\n\z`)
+		all.exits(0, "history report --all", `still held +-\n.*released +skipped\n`)
+
+		conn := c.Leader().Dial()
+		conn.Release("library", conn.Lock("library", 10))
+		all.exits(exit.Indeterminate, "jobs library --max-age 1m", "a result may be missing up to "+date)
+
+		all.exits(exit.Usage, "jobs --max-age 1h", "name its KEY")
+		all.exits(exit.Usage, "jobs report --max-age 0s", "--max-age is 0")
+		all.exits(exit.Usage, "jobs report --prefix r", "not both")
+	})
+}
+
+// The index keeps a job's success through all that happens to a cluster, or else says that it does not know.
+func TestJobsOutliveTheirNodes(t *testing.T) {
+	t.Parallel()
+	tune := func(cfg *node.Config) {
+		cfg.Cluster.SnapshotThreshold = 16
+		cfg.Cluster.SnapshotInterval = time.Second
+		cfg.Cluster.TrailingLogs = 64
+	}
+	virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
+		all := operator{t, c, []string{c.Nodes[0].Admin, c.Nodes[1].Admin, c.Nodes[2].Admin}}
+		compactLog := func() {
+			conn := c.WaitReady().Dial()
+			for i := range 40 {
+				conn.Release(fmt.Sprint("other", i), conn.Lock(fmt.Sprint("other", i), 10))
+			}
+			time.Sleep(5 * time.Second)
+		}
+		began := time.Now()
+		expectTruth := func() {
+			t.Helper()
+			c.WaitReady()
+			all.exits(0, "jobs monthly --max-age 31d")
+			all.exits(1, "jobs monthly --max-age 5s")
+			all.exits(1, fmt.Sprint("jobs failing --max-age ", time.Since(began)), "failed with exit code 3")
+		}
+		all.runJob("monthly", succeeded, 0)
+		all.runJob("failing", failed, 0)
+		compactLog()
+
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		all.exits(exit.Unavailable, "jobs monthly --max-age 31d", "no node is reachable")
+		c.Nodes[0].Start()
+		all.exits(0, "jobs monthly --max-age 31d")
+		all.exits(exit.Indeterminate, "jobs failing --max-age 5s", "n1 is not ready")
+		all.exits(0, "jobs", `^failing +unknown `, "reported by n1, which is not ready")
+		c.Nodes[1].Start()
+		c.Nodes[2].Start()
+		expectTruth()
+
+		for _, n := range c.Nodes {
+			n.Kill()
+			n.WipeDisk()
+			compactLog()
+			n.Start()
+			c.WaitReady()
+			time.Sleep(time.Second)
+			c.Transfer(n)
+			expectTruth()
+		}
+
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		c.Nodes[0].Recover()
+		c.Nodes[0].Start()
+		c.WaitLeader()
+		all.exits(exit.Indeterminate, "jobs monthly --max-age 31d", "the records are complete only since")
+	})
+}
+
+func TestJobsOnNodesWithoutAHistory(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		all.runJob("report", succeeded, 0)
+		for i, n := range c.Nodes {
+			n.Stop()
+			n.Config.Cluster.HistoryBytes = 0
+			n.Start()
+			c.WaitReady()
+			c.Transfer(n)
+			if i < len(c.Nodes)-1 {
+				all.at(n).exits(0, "jobs report --max-age 1h")
+			}
+		}
+		all.exits(exit.Indeterminate, "jobs report --max-age 1h", `\Aunknown: .*--history-bytes above 0\n\z`)
+		all.exits(exit.Unavailable, "jobs", "--history-bytes above 0")
+	})
+}
