@@ -117,6 +117,7 @@ func TestAccessMatrix(t *testing.T) {
 		wire.OpShorten:      {"keep", wire.OpNotHeld},
 		wire.OpRegrant:      {"keep", wire.OpNotHeld},
 		wire.OpAbandon:      {"release", wire.OpNotHeld},
+		wire.OpReport:       {"release", wire.OpNotHeld},
 		wire.OpFind:         {"query", wire.OpState},
 	}
 	unkeyed := map[wire.Op]bool{wire.OpCancel: true, wire.OpHello: true, wire.OpSecret: true}

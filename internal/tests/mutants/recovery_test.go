@@ -24,7 +24,7 @@ var recoveryMutants = []mutant{
 		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
 	// A job runs nowhere, because another caller was checking its marker.
 	{"a probe counts as a success", "cmd/holdfast/internal/lockcmd/marker.go",
-		"strings.HasPrefix(holders.List[0].Value, doneValue)", `strings.HasPrefix(holders.List[0].Value, "once: ")`,
+		"strings.HasPrefix(holders.List[0].Value, jobs.MarkerDone)", `strings.HasPrefix(holders.List[0].Value, "once: ")`,
 		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
 	// A restore cuts short the pause that an operator has chosen.
 	{"a restore shortens a pause", "cluster/admin/pause.go",
