@@ -397,8 +397,9 @@ func runOnce(
 				continue
 			}
 			// A marker from a backup has no exact age, and may be older than the period.
-			started, _ := time.Parse("once: done, started "+time.RFC3339, holders.List[0].Value)
-			if holders.List[0].AgeExact || time.Since(started) < period {
+			words := strings.Fields(holders.List[0].Value)
+			ended, _ := time.Parse(time.RFC3339, words[len(words)-1])
+			if holders.List[0].AgeExact || time.Since(ended) < period {
 				skip()
 			}
 		}
@@ -426,6 +427,7 @@ func runOnce(
 			return err
 		}
 		// Record the success. Use ctx, because an outage cancels held.
+		done += ", ended " + time.Now().UTC().Format(time.RFC3339Nano)
 		return cl.Do(ctx, marker, nothing,
 			client.WithValue(done), client.WithAtLeast(period), client.WithWait(time.Hour))
 	}, client.WithWait(time.Hour))

@@ -8,13 +8,16 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // The marker's values are an interface: other releases and the guide's recipe use them too.
 const (
-	// doneLayout is the time layout of the whole value. Readers must accept a value without the time.
-	doneLayout = jobs.MarkerDone + ", started " + time.RFC3339
+	// In the record of a success, each of these follows jobs.MarkerDone, with a time. Readers must accept a value without
+	// them: release 0.18 writes only the first.
+	startedField = ", started "
+	endedField   = ", ended "
 	// probeValue is the value of a grant that only proves that the marker is free.
 	probeValue = "once: checking"
 )
@@ -51,9 +54,10 @@ func (m marker) check(ctx context.Context, lease time.Duration) (*client.Holder,
 	return nil, err
 }
 
-// record records the success of the run that began at started.
-func (m marker) record(ctx context.Context, started time.Time) error {
-	_, err := m.take(ctx, started.UTC().Format(doneLayout), m.period)
+// record records the success of a run.
+func (m marker) record(ctx context.Context, started, ended time.Time) error {
+	value := jobs.MarkerDone + startedField + started.UTC().Format(time.RFC3339) + endedField + ended.UTC().Format(time.RFC3339Nano)
+	_, err := m.take(ctx, value, m.period)
 	if err != nil && !errors.Is(err, client.ErrTimeout) { // an earlier attempt may hold the marker
 		return err
 	}
@@ -110,11 +114,36 @@ func successIn(holders client.Holders) *client.Holder {
 }
 
 // covers reports whether a record is known to be younger than the period. A marker from a backup starts its time again,
-// however old the backup is, and the cluster does not know its age. Only a grant of the job's key lets such a one decide.
+// however old the backup is, and the cluster does not know its age. The times in its value must then tell.
 func (m marker) covers(done *client.Holder, calledAt time.Time) bool {
 	if done == nil {
 		return false
 	}
-	started, err := time.Parse(doneLayout, done.Value)
-	return done.AgeExact || (err == nil && calledAt.Sub(started) < m.period)
+	isRecent := func(field string) bool {
+		at, known := timeIn(done, field)
+		return known && calledAt.Sub(at) < m.period
+	}
+	return done.AgeExact || isRecent(endedField) || isRecent(startedField)
+}
+
+// checkCurrent returns an error if a record, which may be nil, is known to be older than the period. The run is then due,
+// but could not record its success before that marker has expired.
+func (m marker) checkCurrent(done *client.Holder, calledAt time.Time) error {
+	if done == nil || m.covers(done, calledAt) {
+		return nil
+	}
+	ended, known := timeIn(done, endedField)
+	if !known { // a long run may have ended just now
+		return nil
+	}
+	return exit.Errorf(exit.Timeout, "the marker is from a run that ended at %s, as after a restore; raise --wait to outlast it, or run: holdfast break -- %s",
+		ended.Format(time.RFC3339), escape.ShellWord(m.key))
+}
+
+// timeIn returns a time in the record of a success.
+func timeIn(done *client.Holder, field string) (at time.Time, known bool) {
+	_, rest, _ := strings.Cut(done.Value, field)
+	text, _, _ := strings.Cut(rest, ",")
+	at, err := time.Parse(time.RFC3339, text)
+	return at, err == nil
 }

@@ -146,6 +146,10 @@ func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 		var done *client.Holder // the record of an earlier success, if any
 		err = retryUntil(ctx, l.waiter.until, []int{exit.Refused, exit.Busy}, func() (err error) {
 			done, err = l.marker.check(ctx, l.cfg.lease)
+			if outdated := l.marker.checkCurrent(done, l.calledAt()); outdated != nil {
+				done = nil
+				return outdated
+			}
 			return err
 		})
 		if errors.Is(err, client.ErrBusy) {
@@ -185,8 +189,7 @@ func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 // skipNotice returns the message for a job that is skipped after a wait for its key. It is empty for an ordinary skip
 // under cron.
 func (l *onceLocker) skipNotice(done *client.Holder, waited time.Duration) string {
-	started, err := time.Parse(doneLayout, done.Value)
-	startIsKnown := err == nil
+	started, startIsKnown := timeIn(done, startedField)
 	when := ""
 	if startIsKnown {
 		when = " (started " + started.Format(time.RFC3339) + ")"
@@ -223,6 +226,7 @@ func (l *onceLocker) calledAt() time.Time { return l.waiter.until.Add(-l.cfg.wai
 
 // recordSuccess records this caller's run. It waits through an outage as long as a waiter does.
 func (l *onceLocker) recordSuccess(ctx context.Context) error {
+	ended := time.Now()
 	limit := max(l.cfg.wait, minRecordTime)
 	notice := time.AfterFunc(releaseTimeout, func() {
 		l.env.Warnf("%q: the command succeeded; trying for up to %s to record that",
@@ -230,7 +234,7 @@ func (l *onceLocker) recordSuccess(ctx context.Context) error {
 	})
 	defer notice.Stop()
 	return retryUntil(ctx, time.Now().Add(limit), []int{exit.Refused}, func() error {
-		return l.marker.record(ctx, l.calledAt())
+		return l.marker.record(ctx, l.calledAt(), ended)
 	})
 }
 

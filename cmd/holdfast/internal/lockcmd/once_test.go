@@ -2,6 +2,7 @@ package lockcmd
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"sync"
@@ -362,33 +363,59 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 	}
 }
 
-// A recovery gives each marker its whole time again, as a restore does, and pauses grants.
+// A recovery gives each marker its whole time again, as a restore does, and may pause grants. The period is a minute.
 func TestOnceWithAMarkerFromOldData(t *testing.T) {
+	const pause, due = 10 * time.Minute, 3 * time.Minute
 	for name, tc := range map[string]struct {
-		down time.Duration
-		runs bool
+		took, down, pause, wait time.Duration
+		runs                    int32
+		code                    int
 	}{
-		"the next run is due": {down: 3 * time.Minute, runs: true},
-		"within the period":   {down: time.Second},
+		"due":                              {down: due, pause: pause, runs: 1},
+		"due, without a pause":             {down: due, runs: 1},
+		"due, after a short pause":         {down: due, pause: 10 * time.Second, runs: 1},
+		"due, with a short wait":           {down: due, wait: 5 * time.Second, code: exit.Timeout},
+		"within the period":                {pause: pause},
+		"within the period, with no pause": {},
+		"just after a long run":            {took: 5 * time.Minute, pause: pause},
+		"after a long run, with no pause":  {took: 5 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
-				if err := virtualOnce(c).recordSuccess(t.Context()); err != nil {
+				first := virtualOnce(c)
+				time.Sleep(tc.took)
+				if err := first.recordSuccess(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 				n := c.Nodes[0]
 				n.Stop()
 				time.Sleep(tc.down)
-				n.RecoverWithPause(10 * time.Minute)
+				n.RecoverWithPause(tc.pause)
 				n.Start()
 				c.WaitReady()
 
-				lock, err := virtualOnce(c).Acquire(t.Context())
-				if (err == nil) != tc.runs || exit.Of(err).Code != exit.OK {
-					t.Fatalf("got %v, want a run: %v", err, tc.runs)
+				var runs atomic.Int32
+				var callers sync.WaitGroup
+				for _, l := range []*onceLocker{virtualOnce(c), virtualOnce(c), virtualOnce(c)} {
+					if tc.wait > 0 {
+						l.cfg.wait = tc.wait
+						l.waiter.until = time.Now().Add(tc.wait)
+					}
+					callers.Go(func() {
+						lock, err := l.Acquire(t.Context())
+						if err == nil {
+							runs.Add(1)
+							err = errors.Join(l.recordSuccess(t.Context()), lock.ReleaseAfter(t.Context(), 0))
+						}
+						if exit.Of(err).Code != tc.code {
+							t.Errorf("got %v, want exit code %d", err, tc.code)
+						}
+					})
 				}
-				if err == nil {
-					_ = lock.ReleaseAfter(t.Context(), 0)
+				callers.Wait()
+				if runs.Load() != tc.runs {
+					t.Errorf("the job ran %d times, want %d", runs.Load(), tc.runs)
 				}
 			})
 		})
