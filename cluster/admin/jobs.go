@@ -4,6 +4,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/internal/jobs"
@@ -27,20 +28,20 @@ func (h *handler) listJobs(r *http.Request) (list jobs.List, err error) {
 		return list, err
 	}
 
-	// Read the readiness first: a node that has just caught up must not vouch for an earlier state of its index.
-	status := h.cfg.Node.Status()
-	stale := h.cfg.Node.Ready() != nil || status.Replaying
+	// Read the role first: a node that has just become the leader must not vouch for an earlier state of its index.
+	source := h.source()
+	ready := h.cfg.Node.Ready() == nil
 	recorder, err := h.recorder()
 	if err != nil {
 		return list, err
 	}
 
 	list = recorder.Jobs(key, prefix)
-	list.Node = status.NodeID
-	list.Stale = stale
+	list.Node = source.Node
+	list.Stale = source.Stale || !ready
 	list.Jobs = slices.DeleteFunc(list.Jobs, func(j jobs.Job) bool { return !visible(j.Key) })
 	slices.SortFunc(list.Jobs, func(a, b jobs.Job) int { return strings.Compare(a.Key, b.Key) })
-	if !stale {
+	if ready {
 		for i := range list.Jobs {
 			h.addRunning(&list.Jobs[i])
 		}
@@ -58,6 +59,11 @@ func (h *handler) addRunning(j *jobs.Job) {
 				break
 			}
 		}
+	}
+
+	mayBeStopping := held && j.LastRun != nil && j.LastRun.Result == jobs.Broken && j.LastRun.Token == strconv.FormatUint(oldest.Token, 10)
+	if mayBeStopping {
+		return
 	}
 
 	j.Running = new(held && !oldest.Released)

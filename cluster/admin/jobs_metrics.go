@@ -29,17 +29,18 @@ func (h *handler) jobMetrics(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	ready := h.cfg.Node.Ready() == nil
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		for _, j := range list.Jobs {
-			collectJob(out, j, list.Stale)
+			collectJob(out, j, ready)
 		}
 	}))
 	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 }
 
-// collectJob omits what is unknown. A stale node's success is still a success, but its last run may not be the last.
-func collectJob(out chan<- prometheus.Metric, j jobs.Job, stale bool) {
+// collectJob omits what is unknown. On a node that is not ready, a success still counts, but the last run may be outdated.
+func collectJob(out chan<- prometheus.Metric, j jobs.Job, ready bool) {
 	export := func(desc *prometheus.Desc, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(desc, gauge, value, append([]string{j.Key}, labels...)...)
 	}
@@ -48,7 +49,7 @@ func collectJob(out chan<- prometheus.Metric, j jobs.Job, stale bool) {
 	if j.LastSuccessAt != nil {
 		export(jobSuccessDesc, seconds(*j.LastSuccessAt))
 	}
-	if j.LastRun == nil || stale {
+	if j.LastRun == nil || !ready {
 		return
 	}
 

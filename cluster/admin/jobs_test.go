@@ -105,3 +105,14 @@ func TestHistoryPageHidesSkips(t *testing.T) {
 	}
 	s.get("/v1/history?all=maybe", http.StatusBadRequest)
 }
+
+func TestJobMayRunOnAfterAGracefulBreak(t *testing.T) {
+	s := newSite(t)
+	s.record()
+	s.runJob("job", "web1", jobs.Result{Kind: jobs.Succeeded})
+	s.applyRecorded(fsm.Op{Kind: fsm.KindGrant, Key: "job", Lease: time.Minute})
+	s.applyRecorded(fsm.BreakNote("ops", 1), fsm.Op{Kind: fsm.KindRelease, Key: "job", Token: s.table.LastToken(), Delay: time.Minute})
+	if body := s.get("/v1/jobs", http.StatusOK); !strings.Contains(body, `"running": null`) {
+		t.Error(body)
+	}
+}

@@ -20,9 +20,9 @@ type jobsReport struct {
 }
 
 const (
-	jobSyncPoll    = 250 * time.Millisecond // for a new gap or a new member; it sends nothing
-	jobSyncRetry   = 10 * time.Second
-	jobSyncTimeout = 10 * time.Second
+	jobSyncPoll     = 250 * time.Millisecond // for a new gap or a new member; it sends nothing
+	jobSyncMaxPause = 10 * time.Second       // between attempts on a member that is down, or runs release 0.18
+	jobSyncTimeout  = 10 * time.Second
 )
 
 // jobSync fills the gap that a snapshot has left in this member's index of jobs, from the index of each other member.
@@ -34,7 +34,8 @@ type jobSync struct {
 
 // jobSyncState is what a jobSync has got from one member.
 type jobSyncState struct {
-	mergedGap uint64 // the gap that this member's records have been merged into
+	mergedGap uint64        // the gap that this member's records have been merged into
+	pause     time.Duration // after the latest failure
 	retryAt   time.Time
 }
 
@@ -63,9 +64,10 @@ func (s *jobSync) askMembers(ctx context.Context) {
 		}
 
 		if s.merge(ctx, m.NodeID) {
-			peer.mergedGap = gap
+			peer = jobSyncState{mergedGap: gap}
 		} else {
-			peer.retryAt = time.Now().Add(jobSyncRetry)
+			peer.pause = min(2*peer.pause+jobSyncPoll, jobSyncMaxPause)
+			peer.retryAt = time.Now().Add(peer.pause)
 		}
 		s.peers[m.Incarnation] = peer
 	}

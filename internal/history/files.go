@@ -160,6 +160,9 @@ func (w *writer) run() {
 			// Even a block without rows is written, because it shows that its entries are no gap.
 			w.sealIf(func(*block) bool { return true })
 			stopping = true
+			if records := w.JobRecords(); records.Through > 0 { // after a downgrade, the log may no longer have its entries
+				w.warn(w.saveJobs(records))
+			}
 		}
 
 		for w.writeNext() {

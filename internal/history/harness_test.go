@@ -22,6 +22,7 @@ type node struct {
 	table    *fsm.Table
 	rec      *Recorder
 	began    time.Time
+	cluster  [16]byte
 	skew     time.Duration // of the wall clock
 	stopped  time.Duration // for which the cluster clock has stood still
 	log      []logEntry
@@ -36,7 +37,7 @@ type logEntry struct {
 
 func withNode(t *testing.T, test func(*node)) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &node{t: t, began: time.Now()}
+		n := &node{t: t, began: time.Now(), cluster: [16]byte{1}}
 		n.cfg = Config{Dir: filepath.Join(t.TempDir(), "history"), MaxBytes: MinBytes, Logger: slog.New(slog.NewTextHandler(&n.warnings, nil))}
 		n.start()
 		defer n.stop()
@@ -129,7 +130,7 @@ func (n *node) apply(ops ...fsm.Op) []fsm.Outcome {
 func (n *node) elect(outage time.Duration) {
 	time.Sleep(outage)
 	n.stopped += outage
-	n.apply(fsm.Op{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1", TokenFloor: 100}})
+	n.apply(fsm.Op{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1", TokenFloor: 100, ClusterID: n.cluster}})
 }
 
 func grant(key string) fsm.Op {

@@ -26,8 +26,25 @@ func (r *Recorder) granted(g fsm.Grant) {
 	}
 }
 
+// bindJobs discards an index that another cluster has left in the directory, as soon as the table has its cluster's ID.
+// applied is the log index up to which the table was built without this call.
+func (r *Recorder) bindJobs(applied uint64) {
+	if r.jobsBound {
+		return
+	}
+
+	id := r.table.ClusterID()
+	r.jobsBound = id != [16]byte{}
+	if r.jobsBound && !r.jobs.BindTo(id) {
+		r.jobs = jobs.NewIndex()
+		r.jobs.BindTo(id)
+		r.jobs.SkipTo(applied)
+	}
+}
+
 // indexEntry passes the markers and endings of the entry that has been applied to the index of jobs.
 func (r *Recorder) indexEntry() {
+	r.bindJobs(r.index - 1)
 	if !r.jobs.Advance(r.index, r.now) {
 		return
 	}

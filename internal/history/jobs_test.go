@@ -125,6 +125,10 @@ func TestLastRunAndSuccess(t *testing.T) {
 		"an orphan after a success": {afterSuccess(func(n *node, token uint64) {
 			n.report("job", token, jobs.Result{Kind: jobs.NotStarted}, 0)
 		}), "job: succeeded at 59s success at 59s"},
+		"a crash that ignores the marker": {afterSuccess(func(n *node, token uint64) {
+			time.Sleep(time.Minute)
+			n.apply(end(fsm.KindExpire, "job", token))
+		}), "job: expired at 2m0s success at 59s"},
 		"a run that ignores the marker": {afterSuccess(func(n *node, token uint64) {
 			n.report("job", token, failed, 0)
 		}), "job: failed with exit code 3 at 1m0s success at 59s"},
@@ -186,6 +190,37 @@ func TestJobsAfterLosingTheirFile(t *testing.T) {
 					t.Errorf("verdict %d after a merge and a crash", got)
 				}
 			})
+		})
+	}
+}
+
+// Release 0.18 does not delete the index when it forms a new cluster in the directory.
+func TestJobsOfAnotherCluster(t *testing.T) {
+	for _, fromSnapshot := range []bool{false, true} {
+		withNode(t, func(n *node) {
+			for range 5 {
+				n.run("old", succeeded)
+			}
+			n.stop()
+			left := map[string][]byte{jobsFile: n.files()[jobsFile]}
+
+			n.cluster[0]++
+			n.log = nil
+			n.setFiles(nil)
+			n.start()
+			n.elect(0)
+			if fromSnapshot {
+				n.takeSnapshot()
+			}
+			n.stop()
+			n.setFiles(left)
+
+			n.start()
+			defer n.stop()
+			n.run("new", succeeded)
+			if got := n.describeJobs(); got != "new: succeeded at 6s success at 6s" {
+				t.Errorf("from a snapshot %t: got %q", fromSnapshot, got)
+			}
 		})
 	}
 }

@@ -92,6 +92,7 @@ type Recorder struct {
 	dropped    uint64
 
 	jobs        *jobs.Index
+	jobsBound   bool          // see bindJobs
 	markers     []marker      // of the entry being applied
 	unsavedJobs *jobs.Records // the next content of the jobs file, if any
 	jobsSize    int64
@@ -241,6 +242,7 @@ func (r *Recorder) Restored() {
 
 	r.starts.recount(r.table)
 	index := r.table.AppliedIndex()
+	r.bindJobs(index)
 	r.jobs.SkipTo(index)
 	r.checkpoint()
 

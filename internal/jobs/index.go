@@ -11,7 +11,8 @@ const maxSkew = 5000
 // Index holds the last run and the last success of each job. It is not safe for concurrent use.
 type Index struct {
 	coverage
-	jobs map[string]*job
+	cluster [16]byte // the ID of the cluster whose log it covers; zero until that is known
+	jobs    map[string]*job
 	// unrecorded stands in for record.UnrecordedAt of all keys that are not jobs, which share its cells. A collision
 	// can only turn a failure into an unknown.
 	unrecorded [cellCount]int64
@@ -107,6 +108,14 @@ func (x *Index) SkipTo(index uint64) {
 	}
 }
 
+// BindTo ties the index to a cluster. It returns false if the index belongs to another one, whose log indexes mean nothing here.
+func (x *Index) BindTo(cluster [16]byte) bool {
+	if x.cluster == ([16]byte{}) {
+		x.cluster = cluster
+	}
+	return x.cluster == cluster
+}
+
 // Gap returns the log index up to which entries are missing, or 0 if none is.
 func (x *Index) Gap() uint64 { return x.After }
 
@@ -157,22 +166,21 @@ func (x *Index) Ended(e Ending) {
 	j.SeenIndex = x.Through
 	defer x.put(j)
 
-	// The marker also speaks for the callers that report nothing: programs, release 0.18, and a waiter that has died.
-	mayBeSkip := e.Result.Kind == Unreported || e.Result.Kind == NotStarted
-	if e.Result.Kind == Skipped || (mayBeSkip && e.MarkedBefore) {
-		return
-	}
-	if e.Run.Result == Unknown && e.MarkedDuring {
-		e.Run.Result = Succeeded.String()
-	}
-
-	j.Repeated = j.Repeated || j.Run != nil
-	j.Run = &e.Run
-	j.RunIndex = x.Through
+	// The marker speaks for the callers that report nothing: programs, and release 0.18.
 	switch {
 	case e.Result.isSuccess():
 		j.succeed(now)
-	case e.Run.Result == Unknown:
+	case e.Run.Result == Unknown && e.MarkedDuring:
+		e.Run.Result = Succeeded.String()
+	case e.Run.Result == Unknown: // even behind a success, because a caller may ignore the marker
 		j.UnrecordedAt = max(j.UnrecordedAt, now)
 	}
+
+	mayBeSkip := e.Run.Result == Unknown || e.Result.Kind == NotStarted
+	if e.Result.Kind == Skipped || (mayBeSkip && e.MarkedBefore) {
+		return
+	}
+	j.Repeated = j.Repeated || j.Run != nil
+	j.Run = &e.Run
+	j.RunIndex = x.Through
 }

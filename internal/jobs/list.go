@@ -32,8 +32,8 @@ func (r Run) ResultText() string { return Describe(r.Result, r.ExitCode) }
 // Job is a row of a List.
 type Job struct {
 	Key string `json:"key"`
-	// Running is nil in a stale list. RunningMS is the age of the oldest running grant, or
-	// a lower bound of it.
+	// Running is nil if the node is not ready, or while the holder of a broken grant may still be stopping. RunningMS is
+	// the age of the oldest running grant, or a lower bound of it.
 	Running   *bool `json:"running"`
 	RunningMS int64 `json:"running_ms,omitempty"`
 
@@ -52,7 +52,7 @@ func (j Job) IsRunning() bool { return j.Running != nil && *j.Running }
 // List is the body of /v1/jobs.
 type List struct {
 	Node string `json:"node"`
-	// Stale is true if that node is not in contact with a leader, so that the latest runs may be missing.
+	// Stale is true if that node is not the leader, so that the latest runs may be missing.
 	Stale bool      `json:"stale"`
 	Now   time.Time `json:"now"` // on the clock that dates the runs
 

@@ -12,7 +12,8 @@ from holdfast._core import options, wire
 
 GOLDEN = {path.stem: bytes.fromhex(re.sub("#.*", "", path.read_text()))
           for path in sorted((ROOT / "wire/testdata/golden").glob("*.hex"))}
-REQUESTS = [name for name in GOLDEN if re.match("request_(?!query|shorten|abandon|regrant|report)", name)]  # that it sends
+# The requests that this client sends.
+REQUESTS = [name for name in GOLDEN if re.match("request_(?!query|shorten|abandon|regrant|report)", name)]
 REPLIES = [name for name in GOLDEN if name.startswith("reply") and name != "reply_hello"]  # that is for version 1
 
 

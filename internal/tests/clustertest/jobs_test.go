@@ -170,6 +170,10 @@ func TestJobsBesideRelease(t *testing.T) {
 	run(Binary(t), "plain")
 	c.WaitApplied(c.Nodes[0])
 	c.expectJob("old-once", "succeeded", true)
+	run(Binary(t), "new-once", "--once", "1m")
+	if again := StartProcess(t, []string{"HOLDFAST_ENDPOINTS=" + c.Endpoints()}, old, "lock", "new-once", "--once", "1m", "--", "false"); again.Wait(Patience) != 0 {
+		t.Errorf("the release has not skipped a job that this version has completed: %s", again.Err)
+	}
 	expectUnknown("plain")
 
 	// The leader changes under a running job, in both directions.

@@ -44,7 +44,7 @@ func TestVersionsOnOneNode(t *testing.T) {
 		node := cluster.Nodes[0]
 		c, welcome := node.Dial2()
 		if id := hex.EncodeToString(welcome.ClusterID[:]); welcome.Text != cluster.Name || id != node.Status().ClusterID || welcome.Version != 2 {
-			t.Errorf("welcome to %q with ID %s and oldest version %d", welcome.Text, id, welcome.Version)
+			t.Errorf("welcome to %q with ID %s and revision %d", welcome.Text, id, welcome.Version)
 		}
 		token := c.Lock("held", 60)
 		before := list(t, c, "held")

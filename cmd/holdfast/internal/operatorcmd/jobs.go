@@ -26,7 +26,7 @@ its last run ended, and when it last succeeded. A skip is no run. Times are loca
 With --max-age, print one line about KEY, and exit with:
 
    0  the job has succeeded within that time
-   1  it has not
+   1  no run has reported a success in that time
   76  unknown: the records do not reach back so far, or a release in that time
       had no result
   69  no node answered`,
@@ -113,7 +113,7 @@ func jobNotes(list jobs.List, q adminclient.Query) (notes []string) {
 		notes = append(notes, "the records are complete since "+localTime(*list.CompleteSince))
 	}
 	if list.Stale {
-		notes = append(notes, fmt.Sprintf("reported by %s, which is not ready; the latest runs may be missing", list.Node))
+		notes = append(notes, fmt.Sprintf("reported by %s, which is not the leader; the latest runs may be missing", list.Node))
 	}
 	return notes
 }

@@ -74,9 +74,9 @@ func judgeJob(list jobs.List, maxAge time.Duration) (code int, detail string) {
 func describeDoubt(verdict jobs.Verdict, list jobs.List) string {
 	switch {
 	case verdict == jobs.NotCurrent:
-		return list.Node + " is not ready, and may lack the latest runs"
+		return list.Node + " is not the leader, and may lack the latest runs"
 	case verdict == jobs.Unrecorded:
-		return "a result may be missing up to " + localTime(*list.UnrecordedAt) + ", as after a release by a library or by 0.18"
+		return "a result may be missing up to " + localTime(*list.UnrecordedAt) + ", as after a release by a client library or an eviction"
 	case list.CompleteSince == nil:
 		return list.Node + " has no complete records"
 	}
@@ -92,7 +92,7 @@ func describeJob(j jobs.Job, now time.Time) string {
 
 	switch run := j.LastRun; {
 	case run == nil && j.LastSuccessAt == nil:
-		text = "no run is recorded"
+		text = "no result is recorded"
 	case run != nil && run.Result != jobs.Succeeded.String():
 		text += fmt.Sprintf("; last run %s: %s", activity.FormatAgo(now, run.EndedAt), run.ResultText())
 	}

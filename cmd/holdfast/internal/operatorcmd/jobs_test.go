@@ -33,7 +33,7 @@ func TestJobsCommand(t *testing.T) {
 	operate(t, func(all operator, c *virtual.Cluster) {
 		const date = `\d{4}-\d\d-\d\d [\d:]{8}`
 		all.exits(0, "jobs report", `found no results for the key "report"`, "the records are complete since "+date)
-		all.exits(exit.Indeterminate, "jobs report --max-age 1m", `\Aunknown: "report": no success is known within 1m, but the records are complete only since .*; no run is recorded\n\z`)
+		all.exits(exit.Indeterminate, "jobs report --max-age 1m", `\Aunknown: "report": no success is known within 1m, but the records are complete only since .*; no result is recorded\n\z`)
 
 		all.runJob("report", succeeded, 0)
 		all.runJob("report", failed, 0)
@@ -50,7 +50,7 @@ func TestJobsCommand(t *testing.T) {
 			o.exits(0, "jobs report --max-age 1h", `\Aok: "report": last success 2m3s ago; last run 2m2s ago: failed with exit code 3; running for 2m0s\n\z`)
 			o.exits(1, "jobs report --max-age 1m", `\Aoverdue: "report": no success within 1m; last success 2m3s ago`)
 			o.exits(1, "jobs report --max-age 1m -o json", `"status": "overdue"`, `"last_success_at": "`)
-			o.exits(1, "jobs misspelled --max-age 1m", "no run is recorded")
+			o.exits(1, "jobs misspelled --max-age 1m", "no result is recorded")
 		}
 
 		all.exits(0, "history --prefix rep", `RESULT\n.*still held +-\n.*released +failed with exit code 3\n.*released +succeeded\n\z`)
@@ -101,8 +101,8 @@ func TestJobsOutliveTheirNodes(t *testing.T) {
 		all.exits(exit.Unavailable, "jobs monthly --max-age 31d", "no node is reachable")
 		c.Nodes[0].Start()
 		all.exits(0, "jobs monthly --max-age 31d")
-		all.exits(exit.Indeterminate, "jobs failing --max-age 5s", "n1 is not ready")
-		all.exits(0, "jobs", `^failing +unknown `, "reported by n1, which is not ready")
+		all.exits(exit.Indeterminate, "jobs failing --max-age 5s", "n1 is not the leader")
+		all.exits(0, "jobs", `^failing +unknown `, "reported by n1, which is not the leader")
 		c.Nodes[1].Start()
 		c.Nodes[2].Start()
 		expectTruth()
@@ -139,6 +139,7 @@ func TestJobsOnNodesWithoutAHistory(t *testing.T) {
 			c.Transfer(n)
 			if i < len(c.Nodes)-1 {
 				all.at(n).exits(0, "jobs report --max-age 1h")
+				all.at(n).exits(exit.Indeterminate, "jobs other --max-age 1s", "is not the leader") // a follower learns of a commit later
 			}
 		}
 		all.exits(exit.Indeterminate, "jobs report --max-age 1h", `\Aunknown: .*--history-bytes above 0\n\z`)
