@@ -67,6 +67,12 @@ func replace(s, keep string, markLimit int, escape escapeFunc) string {
 	copied := 0
 	marks := 0
 	for i := 0; i < len(s); {
+		if ' ' <= s[i] && s[i] <= '~' { // most text, and never escaped
+			marks = 0
+			i++
+			continue
+		}
+
 		r, size := utf8.DecodeRuneInString(s[i:])
 		marks++
 		if r < 0x300 || !unicode.In(r, unicode.Mn, unicode.Me) {

@@ -63,13 +63,22 @@ func (t *Table) DropIfAll(text string, titles ...string) {
 	}
 }
 
+// widthOf returns the number of columns that text takes on a terminal. Splitting it into graphemes is slow, and needless
+// for printable ASCII.
+func widthOf(text string) int {
+	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return uniseg.StringWidth(text)
+	}
+	return len(text)
+}
+
 // measure returns the width of each column and of the whole table.
 func (t *Table) measure() (widths []int, total int) {
 	widths = make([]int, len(t.rows[0]))
 	total = Gap * (len(widths) - 1)
 	for i := range widths {
 		for _, row := range t.rows {
-			widths[i] = max(widths[i], uniseg.StringWidth(row[i]))
+			widths[i] = max(widths[i], widthOf(row[i]))
 		}
 		total += widths[i]
 	}
@@ -98,7 +107,7 @@ func (t *Table) Lines(columns int) (lines []string) {
 			cell = Shorten(cmp.Or(cell, t.Blank), widths[i])
 			b.WriteString(cell)
 			if i < len(row)-1 {
-				b.WriteString(strings.Repeat(" ", widths[i]-uniseg.StringWidth(cell)+Gap))
+				b.WriteString(strings.Repeat(" ", widths[i]-widthOf(cell)+Gap))
 			}
 		}
 		lines = append(lines, b.String())

@@ -14,11 +14,11 @@ const ellipsis = "…"
 // Shorten replaces the middle of s with an ellipsis if s is wider than width. It keeps both ends, because
 // long keys often share a prefix.
 func Shorten(s string, width int) string {
-	if uniseg.StringWidth(s) <= width {
+	if widthOf(s) <= width {
 		return s
 	}
 	head, tail := cutAt(s, width/2)
-	for excess := uniseg.StringWidth(head+ellipsis) + uniseg.StringWidth(tail) - width; excess > 0 && tail != ""; {
+	for excess := widthOf(head+ellipsis) + widthOf(tail) - width; excess > 0 && tail != ""; {
 		var w int
 		_, tail, w, _ = uniseg.FirstGraphemeClusterInString(tail, -1)
 		excess -= w
@@ -39,7 +39,7 @@ func ShortenWords(s string, width int) string {
 	words := strings.Split(s, " ")
 	var widths []int
 	for _, word := range words {
-		widths = append(widths, uniseg.StringWidth(word))
+		widths = append(widths, widthOf(word))
 	}
 	overflows := func(limit int) bool {
 		total := len(words) - 1
@@ -54,7 +54,7 @@ func ShortenWords(s string, width int) string {
 	}
 
 	s = strings.Join(words, " ")
-	if uniseg.StringWidth(s) > width {
+	if widthOf(s) > width {
 		return Wrap(s, width-2)[0] + " " + ellipsis
 	}
 	return s
@@ -62,7 +62,7 @@ func ShortenWords(s string, width int) string {
 
 // Clip replaces the end of s with an ellipsis if s is wider than width.
 func Clip(s string, width int) string {
-	if uniseg.StringWidth(s) <= width {
+	if widthOf(s) <= width {
 		return s
 	}
 	head, _ := cutAt(s, width-1)
