@@ -136,7 +136,7 @@ func (m marker) checkCurrent(done *client.Holder, calledAt time.Time) error {
 	if !known { // a long run may have ended just now
 		return nil
 	}
-	return exit.Errorf(exit.Timeout, "the marker is from a run that ended at %s, as after a restore; raise --wait to outlast it, or run: holdfast break -- %s",
+	return exit.Errorf(exit.Timeout, "the marker of a run that ended at %s has yet to expire, as after a restore; to end it now: holdfast break -- %s",
 		ended.Format(time.RFC3339), escape.ShellWord(m.key))
 }
 

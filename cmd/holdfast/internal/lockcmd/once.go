@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -132,6 +133,7 @@ func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 	defer stopWatching()
 	go absence.watch(watchCtx, l.Client, l.cfg.keys[0])
 
+	var announceWait sync.Once
 	for {
 		// If the job succeeds during an outage, the key must keep the waiters out until that is recorded.
 		locks, err := l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease())
@@ -148,6 +150,7 @@ func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 			done, err = l.marker.check(ctx, l.cfg.lease)
 			if outdated := l.marker.checkCurrent(done, l.calledAt()); outdated != nil {
 				done = nil
+				announceWait.Do(func() { l.env.Warnf("%q: waiting, because %v", l.cfg.name(), outdated) })
 				return outdated
 			}
 			return err

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -397,7 +398,9 @@ func TestOnceWithAMarkerFromOldData(t *testing.T) {
 
 				var runs atomic.Int32
 				var callers sync.WaitGroup
+				var stderr clustertest.Log
 				for _, l := range []*onceLocker{virtualOnce(c), virtualOnce(c), virtualOnce(c)} {
+					l.env = cli.New(nil, nil, io.Discard, &stderr)
 					if tc.wait > 0 {
 						l.cfg.wait = tc.wait
 						l.waiter.until = time.Now().Add(tc.wait)
@@ -416,6 +419,10 @@ func TestOnceWithAMarkerFromOldData(t *testing.T) {
 				callers.Wait()
 				if runs.Load() != tc.runs {
 					t.Errorf("the job ran %d times, want %d", runs.Load(), tc.runs)
+				}
+				waitsForMarker := tc.down == due && tc.pause != pause
+				if stderr.Has("waiting, because the marker") != waitsForMarker {
+					t.Errorf("stderr is %q", &stderr)
 				}
 			})
 		})
