@@ -17,7 +17,7 @@ import (
 
 // record gives the site a history.
 func (s *site) record() {
-	s.node.history = history.Open(history.Config{Dir: s.t.TempDir(), MaxBytes: history.MinBytes, Logger: slog.New(slog.DiscardHandler)}, s.table)
+	s.node.history = history.Open(history.Config{Dir: s.t.TempDir(), MaxBytes: history.MinBytes, Logger: slog.New(slog.DiscardHandler), ClusterID: s.table.ClusterID}, s.table)
 	s.t.Cleanup(func() { s.node.history.Close(context.Background()) })
 }
 

@@ -17,7 +17,7 @@ func BenchmarkApply(b *testing.B) {
 			table := seeded.NewTable()
 			var rec *Recorder
 			if recorded {
-				rec = Open(Config{Dir: b.TempDir(), MaxBytes: 256 << 20, Logger: slog.Default()}, table)
+				rec = Open(Config{Dir: b.TempDir(), MaxBytes: 256 << 20, Logger: slog.Default(), ClusterID: table.ClusterID}, table)
 				defer rec.Close(b.Context())
 			}
 			var data []byte
@@ -48,7 +48,8 @@ func BenchmarkApply(b *testing.B) {
 
 // BenchmarkQuery measures searches that find nothing in 96 MiB of short locks, the default share.
 func BenchmarkQuery(b *testing.B) {
-	rec := Open(Config{Dir: b.TempDir(), MaxBytes: 256 << 20, Logger: slog.Default()}, seeded.NewTable())
+	table := seeded.NewTable()
+	rec := Open(Config{Dir: b.TempDir(), MaxBytes: 256 << 20, Logger: slog.Default(), ClusterID: table.ClusterID}, table)
 	rec.Close(b.Context())
 	w := writer{Recorder: rec}
 	var rows rowWriter

@@ -39,6 +39,7 @@ func withNode(t *testing.T, test func(*node)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{t: t, began: time.Now(), cluster: [16]byte{1}}
 		n.cfg = Config{Dir: filepath.Join(t.TempDir(), "history"), MaxBytes: MinBytes, Logger: slog.New(slog.NewTextHandler(&n.warnings, nil))}
+		n.cfg.ClusterID = func() [16]byte { return n.cluster }
 		n.start()
 		defer n.stop()
 		n.elect(0)
@@ -130,7 +131,7 @@ func (n *node) apply(ops ...fsm.Op) []fsm.Outcome {
 func (n *node) elect(outage time.Duration) {
 	time.Sleep(outage)
 	n.stopped += outage
-	n.apply(fsm.Op{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1", TokenFloor: 100, ClusterID: n.cluster}})
+	n.apply(fsm.Op{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1", TokenFloor: 100}})
 }
 
 func grant(key string) fsm.Op {

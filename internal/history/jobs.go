@@ -26,25 +26,8 @@ func (r *Recorder) granted(g fsm.Grant) {
 	}
 }
 
-// bindJobs discards an index that another cluster has left in the directory, as soon as the table has its cluster's ID.
-// applied is the log index up to which the table was built without this call.
-func (r *Recorder) bindJobs(applied uint64) {
-	if r.jobsBound {
-		return
-	}
-
-	id := r.table.ClusterID()
-	r.jobsBound = id != [16]byte{}
-	if r.jobsBound && !r.jobs.BindTo(id) {
-		r.jobs = jobs.NewIndex()
-		r.jobs.BindTo(id)
-		r.jobs.SkipTo(applied)
-	}
-}
-
 // indexEntry passes the markers and endings of the entry that has been applied to the index of jobs.
 func (r *Recorder) indexEntry() {
-	r.bindJobs(r.index - 1)
 	if !r.jobs.Advance(r.index, r.now) {
 		return
 	}
@@ -141,12 +124,15 @@ func (r *Recorder) loadJobs() error {
 	if err != nil {
 		return err
 	}
-	r.jobs = records.Index()
+	if records.Cluster == r.cfg.ClusterID() { // release 0.18 leaves the file behind when it forms another cluster
+		r.jobs = records.Index()
+	}
 	return nil
 }
 
 // saveJobs replaces the file of the index of jobs. The streams give way to it.
 func (w *writer) saveJobs(records *jobs.Records) error {
+	records.Cluster = w.cfg.ClusterID()
 	data := records.Encode()
 	size := int64(len(data))
 	if size > w.budget()/4 {

@@ -194,35 +194,25 @@ func TestJobsAfterLosingTheirFile(t *testing.T) {
 	}
 }
 
-// Release 0.18 does not delete the index when it forms a new cluster in the directory.
 func TestJobsOfAnotherCluster(t *testing.T) {
-	for _, fromSnapshot := range []bool{false, true} {
-		withNode(t, func(n *node) {
-			for range 5 {
-				n.run("old", succeeded)
-			}
-			n.stop()
-			left := map[string][]byte{jobsFile: n.files()[jobsFile]}
+	withNode(t, func(n *node) {
+		n.run("old", succeeded)
+		n.stop()
+		n.setFiles(map[string][]byte{jobsFile: n.files()[jobsFile]})
 
-			n.cluster[0]++
-			n.log = nil
-			n.setFiles(nil)
-			n.start()
-			n.elect(0)
-			if fromSnapshot {
-				n.takeSnapshot()
-			}
-			n.stop()
-			n.setFiles(left)
-
-			n.start()
-			defer n.stop()
-			n.run("new", succeeded)
-			if got := n.describeJobs(); got != "new: succeeded at 6s success at 6s" {
-				t.Errorf("from a snapshot %t: got %q", fromSnapshot, got)
-			}
-		})
-	}
+		n.cluster[0]++
+		n.log = nil
+		n.start()
+		defer n.stop()
+		if got := n.describeJobs(); got != "" {
+			t.Errorf("before the first entry, the jobs are %q", got)
+		}
+		n.elect(0)
+		n.run("new", succeeded)
+		if got := n.describeJobs(); got != "new: succeeded at 2s success at 2s" {
+			t.Errorf("the jobs are %q", got)
+		}
+	})
 }
 
 // The node's own clock is right, and the leader's is not.

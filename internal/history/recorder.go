@@ -53,6 +53,8 @@ type Config struct {
 	Dir      string // created when it is needed
 	MaxBytes int64  // MinBytes to MaxBytes
 	Logger   *slog.Logger
+	// ClusterID returns the ID of the node's cluster, or zero until it has joined one.
+	ClusterID func() [16]byte
 
 	measureDisk func(dir string) advisory.Disk // nil outside tests
 }
@@ -92,7 +94,6 @@ type Recorder struct {
 	dropped    uint64
 
 	jobs        *jobs.Index
-	jobsBound   bool          // see bindJobs
 	markers     []marker      // of the entry being applied
 	unsavedJobs *jobs.Records // the next content of the jobs file, if any
 	jobsSize    int64
@@ -242,7 +243,6 @@ func (r *Recorder) Restored() {
 
 	r.starts.recount(r.table)
 	index := r.table.AppliedIndex()
-	r.bindJobs(index)
 	r.jobs.SkipTo(index)
 	r.checkpoint()
 

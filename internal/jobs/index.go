@@ -11,8 +11,7 @@ const maxSkew = 5000
 // Index holds the last run and the last success of each job. It is not safe for concurrent use.
 type Index struct {
 	coverage
-	cluster [16]byte // the ID of the cluster whose log it covers; zero until that is known
-	jobs    map[string]*job
+	jobs map[string]*job
 	// unrecorded stands in for record.UnrecordedAt of all keys that are not jobs, which share its cells. A collision
 	// can only turn a failure into an unknown.
 	unrecorded [cellCount]int64
@@ -106,14 +105,6 @@ func (x *Index) SkipTo(index uint64) {
 	if index > x.Through {
 		x.coverage = coverage{After: index, Through: index, Latest: x.Latest}
 	}
-}
-
-// BindTo ties the index to a cluster. It returns false if the index belongs to another one, whose log indexes mean nothing here.
-func (x *Index) BindTo(cluster [16]byte) bool {
-	if x.cluster == ([16]byte{}) {
-		x.cluster = cluster
-	}
-	return x.cluster == cluster
 }
 
 // Gap returns the log index up to which entries are missing, or 0 if none is.

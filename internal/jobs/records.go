@@ -17,14 +17,14 @@ const maxRecordsBytes = 64 << 20
 // Records are a copy of an index, for a file or for another member.
 type Records struct {
 	coverage
-	Cluster    [16]byte         `json:"cluster"`
+	Cluster    [16]byte         `json:"cluster"` // only in a file: the ID of the cluster whose log they cover
 	Jobs       []record         `json:"jobs"`
 	Unrecorded [cellCount]int64 `json:"unrecorded"`
 }
 
 // Records returns a copy of the index.
 func (x *Index) Records() *Records {
-	r := &Records{coverage: x.coverage, Cluster: x.cluster, Jobs: make([]record, 0, len(x.jobs)), Unrecorded: x.unrecorded}
+	r := &Records{coverage: x.coverage, Jobs: make([]record, 0, len(x.jobs)), Unrecorded: x.unrecorded}
 	for _, j := range x.jobs {
 		r.Jobs = append(r.Jobs, j.record)
 	}
@@ -62,7 +62,6 @@ func DecodeRecords(data []byte) (*Records, error) {
 func (r *Records) Index() *Index {
 	x := NewIndex()
 	x.coverage = r.coverage
-	x.cluster = r.Cluster
 	x.Merge(r)
 	return x
 }

@@ -83,7 +83,9 @@ func (rp *Replica) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
 	}
 
 	if rp.cfg.HistoryBytes > 0 {
-		rp.history = history.Open(history.Config{Dir: dir, MaxBytes: int64(rp.cfg.HistoryBytes), Logger: rp.log}, rp.table)
+		rp.history = history.Open(history.Config{
+			Dir: dir, MaxBytes: int64(rp.cfg.HistoryBytes), Logger: rp.log, ClusterID: func() [16]byte { return rp.ClusterID() },
+		}, rp.table)
 	}
 	return recordingFSM{adapter, rp.history, rp}
 }
