@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
@@ -17,6 +18,9 @@ func init() {
 	}
 	clienthook.WithResults = func(result func(key string, token uint64) uint32) any {
 		return Option(func(c *config) { c.results = result })
+	}
+	clienthook.HoldersAfter = func(ctx context.Context, client any, key string, after uint64) (any, int, error) {
+		return client.(*Client).holdersAfter(ctx, key, after)
 	}
 	clienthook.HeldLock = func(client any, token uint64) any {
 		c := client.(*Client)

@@ -159,6 +159,21 @@ func (c *Client) listHolders(ctx context.Context, key string, known uint64) (Hol
 	}
 }
 
+// holdersAfter returns one page of the holders, those with tokens above after, and the number of all.
+func (c *Client) holdersAfter(ctx context.Context, key string, after uint64) (holders Holders, total int, err error) {
+	k := &call{op: wire.OpHolders, key: key, selector: selector{after: after}, attemptTimeout: maxAttemptTimeout}
+	if err := c.request(ctx, k, wire.ValidKey(key)); err != nil {
+		return Holders{}, 0, err
+	}
+
+	page, err := wire.ParsePage(k.reply.Text)
+	holders = Holders{Waiters: int(k.reply.Waiters), Version: k.reply.HoldersVersion}
+	for _, h := range page {
+		holders.List = append(holders.List, holderOf(h))
+	}
+	return holders, int(k.reply.Holders), err
+}
+
 func holderOf(h wire.Holder) Holder {
 	holder := Holder{
 		Token: h.Token, Owner: h.Owner, Slot: int(h.Slot), Shared: h.Limit == wire.Unlimited, Released: h.Released,

@@ -4,6 +4,7 @@
 package clienthook
 
 import (
+	"context"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire/tcp"
@@ -20,6 +21,10 @@ var WithNetwork func(dialer *tcp.Dialer) any
 // WithResults returns a client.Option with which every release reports a job's result, also one that the client makes by
 // itself. result is called under the client's mutex, whenever a release is written, and returns 0 to report nothing.
 var WithResults func(result func(key string, token uint64) uint32) any
+
+// HoldersAfter returns a client.Holders with one page of a key's holders, those with tokens above after, and the number
+// of all. Unlike Client.Holders, its cost does not depend on that number.
+var HoldersAfter func(ctx context.Context, client any, key string, after uint64) (holders any, total int, err error)
 
 // HeldLock returns the *client.Lock that a *client.Client holds with a token. The pointer is nil if there is none.
 var HeldLock func(client any, token uint64) any

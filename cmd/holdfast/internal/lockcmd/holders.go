@@ -57,18 +57,19 @@ func newKeyInfo(key string, holders client.Holders) keyInfo {
 	return info
 }
 
-// describeHolders returns "free" or "held by ...", naming at most limit holders. The result is escaped.
-func describeHolders(list []client.Holder, limit int) string {
+// describeHolders returns "free" or "held by ...", with the holders in list and the number of the rest of total.
+// The result is escaped.
+func describeHolders(list []client.Holder, total int) string {
 	if len(list) == 0 {
 		return "free"
 	}
 
 	var names []string
-	for _, h := range list[:min(len(list), limit)] {
+	for _, h := range list {
 		names = append(names, describeHolder(h))
 	}
 	text := "held by " + strings.Join(names, ", ")
-	if more := len(list) - len(names); more > 0 {
+	if more := total - len(names); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return escape.Text(text)

@@ -92,7 +92,7 @@ func (m marker) findRecord(ctx context.Context) (*client.Holder, error) {
 		return nil, exit.Errorf(exit.Timeout, "another caller was checking the marker %q; raise --wait", m.key)
 	}
 	return nil, exit.Errorf(exit.Refused, "the marker %q is in use as an ordinary key, %s; rename one of the keys",
-		m.key, describeHolders(holders.List, namedHolders))
+		m.key, holdersPage{holders, len(holders.List)}.describe())
 }
 
 // awaitSuccess watches the marker until it records a success that covers a call at this time. It returns nil once ctx is done, or if the leader refuses the watch.

@@ -94,7 +94,7 @@ func newOnceLocker(l *clientLocker, env *cli.Env, cfg *lockConfig) *onceLocker {
 // without waiting for the key: a pause of grants can withhold the key until the record has expired.
 func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 	// A short wait could end before the watch has its first answer.
-	if done := successIn(lookUpHolders(ctx, l.Client, l.marker.key)); l.marker.covers(done, l.calledAt()) {
+	if done := successIn(lookUpHolders(ctx, l.Client, l.marker.key, 0).Holders); l.marker.covers(done, l.calledAt()) {
 		return nil, l.skip(done)
 	}
 

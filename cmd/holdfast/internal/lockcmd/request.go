@@ -118,7 +118,7 @@ func (r *lockRequest) quiet() bool { return r.given(conflictFlagName) }
 
 // explainConflict rewrites err if it is the leader's answer that the key is held. Any other failure is never
 // silenced. holders may return none.
-func (r *lockRequest) explainConflict(err error, holders func(key string) client.Holders) error {
+func (r *lockRequest) explainConflict(err error, holders func(key string) holdersPage) error {
 	var failed *client.Error
 	isConflict := errors.As(err, &failed) && errors.Is(failed.Kind, client.ErrTimeout)
 	if !isConflict {
@@ -130,7 +130,7 @@ func (r *lockRequest) explainConflict(err error, holders func(key string) client
 
 	held := "held by another client"
 	if h := holders(failed.Key); len(h.List) > 0 {
-		held = describeHolders(h.List, namedHolders)
+		held = h.describe()
 		if h.Waiters > 0 { // a queue keeps out even a request that fits beside the holders
 			held += ", with " + plural.Count(h.Waiters, "waiter") + " in its queue"
 		}

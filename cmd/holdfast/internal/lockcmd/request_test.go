@@ -24,7 +24,7 @@ func TestConflictExitCodeSilencesOnlyAHeldKey(t *testing.T) {
 		{Kind: client.ErrIndeterminate}: exit.Indeterminate,
 		{Kind: client.ErrBusy}:          exit.Busy,
 	} {
-		if e := exit.Of(r.explainConflict(err, func(string) client.Holders { return client.Holders{} })); e.Code != want || (e.Text == "") != (want == 0) {
+		if e := exit.Of(r.explainConflict(err, func(string) holdersPage { return holdersPage{} })); e.Code != want || (e.Text == "") != (want == 0) {
 			t.Errorf("%v: code %d, want %d; message %q", err, e.Code, want, e.Text)
 		}
 	}
@@ -35,7 +35,7 @@ func TestTimeoutMentionsTheQueue(t *testing.T) {
 	r := &lockRequest{cmd: new(cobra.Command)}
 	for waiters, want := range []string{"shared); raise", "shared), with 1 waiter in its queue; raise", "with 2 waiters"} {
 		holders := client.Holders{List: []client.Holder{{Token: 7, Shared: true}}, Waiters: waiters}
-		err := r.explainConflict(&client.Error{Kind: client.ErrTimeout}, func(string) client.Holders { return holders })
+		err := r.explainConflict(&client.Error{Kind: client.ErrTimeout}, func(string) holdersPage { return holdersPage{holders, len(holders.List)} })
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%d waiters: %q does not contain %q", waiters, err, want)
 		}

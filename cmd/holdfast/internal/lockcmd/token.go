@@ -249,7 +249,7 @@ func explainNotHeld(ctx context.Context, cl *client.Client, key string, token ui
 	if !errors.Is(err, client.ErrNotHeld) {
 		return err
 	}
-	for _, h := range lookUpHolders(ctx, cl, key).List {
+	for _, h := range lookUpHolders(ctx, cl, key, token-1).List {
 		if h.Token == token && h.Released {
 			left := h.Remaining.Truncate(time.Second) + time.Second
 			return fmt.Errorf("%w: the lock was broken, or released with a delay, and is free in %s, at %s",

@@ -70,7 +70,7 @@ func (w *waiter) acquire(ctx context.Context, cl *client.Client, opts ...client.
 	locks, err := cl.AcquireAll(ctx, r.keys, append(r.acquireOptions(w.until), opts...)...)
 	stopAnnouncing()
 
-	return locks, r.explainConflict(err, func(key string) client.Holders { return lookUpHolders(ctx, cl, key) })
+	return locks, r.explainConflict(err, func(key string) holdersPage { return lookUpHolders(ctx, cl, key, 0) })
 }
 
 // announce prints one line for each key that keeps the caller waiting, and one for each pause of grants, until ctx is
@@ -95,8 +95,8 @@ func (w *waiter) announce(ctx context.Context, cl *client.Client) {
 		isNewKey := next > announced
 		if isNewKey {
 			announced = next
-			if holders := lookUpHolders(ctx, cl, keys[next]); len(holders.List) > 0 {
-				reasons = append(reasons, describeHolders(holders.List, namedHolders)+describeAge(holders.List),
+			if holders := lookUpHolders(ctx, cl, keys[next], 0); len(holders.List) > 0 {
+				reasons = append(reasons, holders.describe()+describeAge(holders.List),
 					plural.Count(holders.Waiters, "waiter"))
 			}
 		}
@@ -144,10 +144,22 @@ func describeAge(list []client.Holder) string {
 	return ""
 }
 
-// lookUpHolders returns no holders if it fails, for example because the caller lacks the query permission.
-func lookUpHolders(ctx context.Context, cl *client.Client, key string) client.Holders {
+// holdersPage has some of a key's holders, oldest first.
+type holdersPage struct {
+	client.Holders
+	total int
+}
+
+// describe names the first holders, and counts the others.
+func (p holdersPage) describe() string {
+	return describeHolders(p.List[:min(len(p.List), namedHolders)], p.total)
+}
+
+// lookUpHolders returns the oldest holders whose tokens are above after. It returns none if it fails, for example
+// because the caller lacks the query permission.
+func lookUpHolders(ctx context.Context, cl *client.Client, key string, after uint64) holdersPage {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	holders, _ := cl.Holders(ctx, key)
-	return holders
+	holders, total, _ := clienthook.HoldersAfter(ctx, cl, key, after)
+	return holdersPage{holders.(client.Holders), total}
 }
