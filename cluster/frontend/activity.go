@@ -1,10 +1,7 @@
 package frontend
 
 import (
-	"iter"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -45,45 +42,6 @@ func (s *session) nameClient() {
 	s.srv.clients.Leave(previous, now)
 }
 
-// scanStep is roughly how many keys and waiters the sequencer visits at a time for an operator.
-const scanStep = 1024
-
-// scanQueues calls visit, on the sequencer's goroutine, for each key that has waiters. Requests are served between
-// the steps of the scan, so a queue that is created meanwhile may be missed or, rarely, visited twice. If only
-// is not empty, it looks at that key alone.
-func (s *Server) scanQueues(only string, visit func(*keyState)) {
-	if only != "" {
-		s.do(func() {
-			if k := s.q.keys[only]; k != nil && k.waiters() > 0 {
-				visit(k)
-			}
-		})
-		return
-	}
-
-	// resetTerm assigns s.q.keys, so the field must not be read here. The closure reads it in the first call of next,
-	// which the sequencer makes.
-	next, stop := iter.Pull(func(yield func(*keyState) bool) { maps.Values(s.q.keys)(yield) })
-	defer stop()
-
-	for more := true; more; {
-		more = false // stays false if the server has stopped
-		s.do(func() {
-			for work := 0; work < scanStep; work++ {
-				var k *keyState
-				k, more = next()
-				if !more {
-					return
-				}
-				if k.waiters() > 0 {
-					visit(k)
-					work += k.n
-				}
-			}
-		})
-	}
-}
-
 // queue yields the acquires that wait for a holder of the key, in order.
 func (k *keyState) queue(yield func(*waiter) bool) {
 	for w := k.head; w != nil; w = w.next {
@@ -93,43 +51,17 @@ func (k *keyState) queue(yield func(*waiter) bool) {
 	}
 }
 
-// queueLengths returns the keys that scanQueues visits, in no particular order.
-func (s *Server) queueLengths(only string) (keys []HotKey) {
-	s.scanQueues(only, func(k *keyState) { keys = append(keys, HotKey{k.key, k.waiters()}) })
-	return keys
-}
-
 // Contention returns the keys that have waiters or were recently contended, most contended first. If only is not
-// empty, it looks at that key alone.
+// empty, it looks at that key alone. The caller must not modify the result.
 func (s *Server) Contention(only string) []activity.ContendedKey {
-	keys := map[string]activity.Waiting{}
-	s.do(func() { keys = s.q.contention.Sum(s.q.mono) })
-	maps.DeleteFunc(keys, func(key string, _ activity.Waiting) bool { return only != "" && key != only })
-
-	// The sums include only waits that have ended, so add those that are in progress.
-	s.scanQueues(only, func(k *keyState) {
-		sum := keys[k.key]
-		sum.Waiters = k.waiters()
-		for w := range k.queue {
-			sum.Waited += s.q.mono - w.enqueuedAt
-		}
-		keys[k.key] = sum
-	})
-	return activity.Rank(keys)
+	return s.surveyQueues(only, false).ranked()
 }
 
 // ClientActivity returns the recent clients without their grants, in no particular order. A client may have several
 // elements, which activity.Group adds up.
 func (s *Server) ClientActivity() []activity.Client {
-	waiters := make(map[*session]int)
-	s.scanQueues("", func(k *keyState) {
-		for w := range k.queue {
-			waiters[w.sess]++
-		}
-	})
-
 	list := s.clients.List(s.mono())
-	for sess, n := range waiters {
+	for sess, n := range s.surveyQueues("", false).bySession {
 		list = append(list, activity.Client{Name: activity.NameOf(*sess.label.Load(), sess.identity, sess.addr), Waiters: n})
 	}
 	return list
@@ -162,12 +94,10 @@ type expiry struct {
 	at    time.Duration
 }
 
-// View returns the n keys with the most waiters and the recent expiries. It scans every key with waiters, so
-// call it about once a second and share the result.
+// View returns the n keys with the most waiters and the recent expiries. The caller must not modify View.Hot.
 func (s *Server) View(n int) (v View) {
-	hot := s.queueLengths("")
-	slices.SortFunc(hot, compareHotKeys)
-	v.Hot = append(v.Hot, hot[:min(n, len(hot))]...)
+	hot := s.surveyQueues("", false).byLength()
+	v.Hot = hot[:min(n, len(hot))]
 
 	s.do(func() {
 		now := time.Now()
@@ -176,13 +106,6 @@ func (s *Server) View(n int) (v View) {
 		}
 	})
 	return v
-}
-
-func compareHotKeys(a, b HotKey) int {
-	if a.Waiters != b.Waiters {
-		return b.Waiters - a.Waiters
-	}
-	return strings.Compare(a.Key, b.Key)
 }
 
 // recordExpiry remembers an expired grant for View, and logs it.

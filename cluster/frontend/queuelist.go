@@ -1,70 +1,64 @@
 package frontend
 
 import (
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
-// sortedQueues returns the length of key's queue or, if key is empty, of all queues by key. The later pages of a list
-// use an earlier scan to find where they start. The caller must not modify the result.
-func (s *Server) sortedQueues(key string, laterPage bool) []HotKey {
-	if key != "" {
-		return s.queueLengths(key)
-	}
-	if keys := s.queueScan.Load(); laterPage && keys != nil {
-		return *keys
-	}
-
-	keys := s.queueLengths("")
-	slices.SortFunc(keys, func(a, b HotKey) int { return strings.Compare(a.Key, b.Key) })
-	keys = slices.CompactFunc(keys, func(a, b HotKey) bool { return a.Key == b.Key }) // the scan may visit a key twice
-	s.queueScan.Store(&keys)
-	return keys
-}
-
 // Queues returns at most limit waiters of the keys that match, by key and then in queue order, after skipping offset
 // of them. total counts them all. If key is not empty, only that key can match, which spares a scan.
 func (s *Server) Queues(key string, match func(key string) bool, offset, limit int) (list []activity.Waiter, total int) {
 	// Skip whole queues here, so that the sequencer walks only those that are listed.
-	sorted := s.sortedQueues(key, offset > 0)
-	keys := make([]HotKey, 0, len(sorted))
+	queues := s.surveyQueues(key, offset > 0).queues
+	first := 0 // the queue in which the page begins
 	skipped := 0
-	for _, k := range sorted {
+	for i, k := range queues {
 		if !match(k.Key) {
 			continue
 		}
 		total += k.Waiters
 		if total <= offset {
 			skipped = total
-		} else { // even beyond the limit, so that the page is full if the first queues have emptied
-			keys = append(keys, k)
+			first = i + 1
 		}
 	}
 	offset -= skipped
 
+	// Read on until the page is full, because queues may have emptied since the scan.
 	list = []activity.Waiter{} // not nil, which JSON would encode as null
-	s.do(func() {
-		now := time.Now()
-		for i := 0; i < len(keys) && len(list) < limit; i++ {
-			if k := s.q.keys[keys[i].Key]; k != nil { // the queue may have emptied since the scan
-				position := 0
-				for w := range k.queue {
-					if len(list) == limit {
-						break
-					}
-					position++
-					if position > offset {
-						list = append(list, s.q.describe(w, position, now))
-					}
+	for queues = queues[first:]; len(queues) > 0 && len(list) < limit; {
+		var keys []string
+		for ; len(queues) > 0 && len(keys) < limit; queues = queues[1:] {
+			if match(queues[0].Key) {
+				keys = append(keys, queues[0].Key)
+			}
+		}
+		s.do(func() { list = s.q.appendWaiters(list, keys, offset, limit) })
+		offset = 0
+	}
+	return list, total
+}
+
+// appendWaiters appends the waiters of keys until list has limit of them. It skips offset waiters of the first key.
+func (q *sequencer) appendWaiters(list []activity.Waiter, keys []string, offset, limit int) []activity.Waiter {
+	now := time.Now()
+	for _, key := range keys {
+		if k := q.keys[key]; k != nil {
+			position := 0
+			for w := range k.queue {
+				if len(list) == limit {
+					return list
+				}
+				position++
+				if position > offset {
+					list = append(list, q.describe(w, position, now))
 				}
 			}
-			offset = 0 // it applies to the first queue only
 		}
-	})
-	return list, total
+		offset = 0
+	}
+	return list
 }
 
 func (q *sequencer) describe(w *waiter, position int, now time.Time) activity.Waiter {

@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,4 +84,31 @@ func TestLaterPageOfWaitersIsFullAfterQueuesHaveEmptied(t *testing.T) {
 		}
 		time.Sleep(11 * time.Second)
 	})
+}
+
+// Few queues are scanned for each request. Many are scanned once a second, however many operators ask.
+func TestOperatorsShareAScanOfManyQueues(t *testing.T) {
+	for _, queues := range []int{3, manyQueues} {
+		inBubble(t, nil, func(b *harness) {
+			p := b.dial()
+			queue := func(i int) {
+				p.send(acquire(uint64(2*i+1), fmt.Sprint("k", i), 0, 10))
+				p.next(wire.OpAcquired, uint64(2*i+1))
+				p.send(acquire(uint64(2*i+2), fmt.Sprint("k", i), 200, 1))
+			}
+			for i := range queues {
+				queue(i)
+			}
+			synctest.Wait()
+			b.srv.View(1)
+
+			queue(queues)
+			synctest.Wait()
+			isShared := len(b.srv.View(math.MaxInt).Hot) == queues
+			time.Sleep(lastscan.Life)
+			if later := len(b.srv.View(math.MaxInt).Hot); isShared != (queues == manyQueues) || later != queues+1 {
+				t.Errorf("%d queues: shared %t, and %d a second later", queues, isShared, later)
+			}
+		})
+	}
 }

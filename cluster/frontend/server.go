@@ -57,7 +57,7 @@ type Server struct {
 	log        *slog.Logger
 	stats      counters
 	clients    activity.Clients
-	queueScan  lastscan.Cache[[]HotKey]
+	queueScan  lastscan.Cache[queueSurvey]
 	audience   audience.Tracker
 	clocks
 	q *sequencer // owned by run

@@ -152,6 +152,13 @@ func benchmarkCommands(b *testing.B, node *Node, locks int) {
 		args := strings.Fields(strings.NewReplacer("ALL", fmt.Sprint(locks), "BACKUP", backup).Replace(line))
 		benchmarkCommand(b, node, line, args)
 	}
+
+	measureNode(b, node, "lock times out on a shared key", func(b *testing.B) {
+		command := StartProcess(b, nil, node.Program, "lock", "shared", "--wait", "0s", "--endpoints", node.Client, "--", "true")
+		if code := command.Wait(Patience); code != 75 {
+			b.Fatalf("exit code %d: %s", code, command.Err)
+		}
+	})
 }
 
 func benchmarkCommand(b *testing.B, node *Node, name string, args []string) {

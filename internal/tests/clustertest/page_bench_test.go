@@ -1,0 +1,79 @@
+//go:build integration && linux
+
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/sleep"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// BenchmarkAcquireBesidePages measures the latency of acquires on a node with 100,000 locks, while ten operators watch
+// it. The watchers take turns, so that a change of the machine's speed affects them alike. It reports the median
+// of the turns' percentiles, because the disk stalls now and then with or without watchers.
+func BenchmarkAcquireBesidePages(b *testing.B) {
+	node := startBusy(b, Binary(b), 100_000)
+	watchers := []struct {
+		name     string
+		interval time.Duration // as in page.js and "holdfast top"
+		paths    []string
+	}{
+		{"alone", time.Second, nil},
+		{"overview", 2 * time.Second, []string{"/"}},
+		{"locks", 2 * time.Second, []string{"/locks"}},
+		{"top", time.Second, []string{
+			"/v1/overview", "/v1/locks?limit=60", "/v1/contention?limit=5", "/v1/clients?limit=5", "/v1/waiters?limit=5", "/v1/history?limit=5",
+		}},
+	}
+
+	conn := node.Dial()
+	percentiles := make(map[string][]time.Duration)
+	for b.Loop() {
+		for _, w := range watchers {
+			ctx, cancel := context.WithTimeout(b.Context(), 4*time.Second)
+			var watching sync.WaitGroup
+			for n := range time.Duration(10) {
+				watching.Go(func() {
+					for pause := w.interval * n / 10; sleep.For(ctx, pause); pause = w.interval {
+						for _, path := range w.paths {
+							if code, _, err := node.Get(path); code != http.StatusOK {
+								b.Error(path, code, err)
+							}
+						}
+					}
+				})
+			}
+			latencies := acquireSteadily(ctx, conn)
+			cancel()
+			watching.Wait()
+
+			slices.Sort(latencies)
+			for _, p := range []int{50, 99} {
+				name := fmt.Sprintf("%s-p%d-ms", w.name, p)
+				percentiles[name] = append(percentiles[name], latencies[len(latencies)*p/100])
+			}
+		}
+	}
+
+	for name, turns := range percentiles {
+		slices.Sort(turns)
+		b.ReportMetric(turns[len(turns)/2].Seconds()*1000, name)
+	}
+}
+
+// acquireSteadily takes a lock every 5 ms until ctx ends. A stall counts for each acquire that was due during it.
+func acquireSteadily(ctx context.Context, conn *Conn) (latencies []time.Duration) {
+	for due := time.Now(); sleep.For(ctx, time.Until(due)); due = due.Add(5 * time.Millisecond) {
+		token := conn.Lock("measured", 10)
+		latencies = append(latencies, time.Since(due))
+		conn.answer(wire.Request{Op: wire.OpRelease, Text: []byte("measured"), Token: token}, wire.OpReleased)
+	}
+	return latencies
+}
