@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -16,11 +17,14 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
 
-// oldestGrants returns the q.Limit oldest grants of the keys that q selects, and the number of all.
-func (h *handler) oldestGrants(r *http.Request, q history.Query) (grants []fsm.Grant, total int, err error) {
+// oldestGrants returns the q.Limit oldest grants of the keys that q selects, and the number of all. It considers only
+// the tokens below end.
+func (h *handler) oldestGrants(r *http.Request, q history.Query, end uint64) (grants []fsm.Grant, total int, err error) {
 	if q.Key != "" {
-		holders := h.cfg.Locks.Holders(q.Key, 0, q.Limit)
-		return holders.Grants, holders.Count, nil
+		oldest := h.cfg.Locks.Holders(q.Key, 0, q.Limit)
+		tooNew := h.cfg.Locks.Holders(q.Key, end-1, math.MaxInt)
+		grants = slices.DeleteFunc(oldest.Grants, func(g fsm.Grant) bool { return g.Token >= end })
+		return grants, max(oldest.Count-len(tooNew.Grants), len(grants)), nil
 	}
 
 	err = withSlot(r, h.scan, func() error {
@@ -29,7 +33,7 @@ func (h *handler) oldestGrants(r *http.Request, q history.Query) (grants []fsm.G
 
 		view.Grants(func(g fsm.Grant) bool {
 			selected := strings.HasPrefix(g.Key, q.Prefix) && g.Deadline > view.Clock() && q.Visible(g.Key) && !q.HidesKey(g.Key)
-			if !selected {
+			if !selected || g.Token >= end {
 				return true
 			}
 			total++
@@ -131,20 +135,18 @@ func (h *handler) listHistory(r *http.Request, q history.Query) (list history.Li
 		if err := checkReplayed(status); err != nil {
 			return list, fmt.Errorf("%w; to list only grants that have ended, say how they ended (--ended)", err)
 		}
-		grants, total, err := h.oldestGrants(r, q)
+		end := uint64(math.MaxUint64)
+		if !q.Until.IsZero() {
+			end = recorder.FirstTokenAfter(q.Until)
+		}
+		grants, total, err := h.oldestGrants(r, q, end)
 		if err != nil {
 			return list, err
 		}
 
 		list.MoreHeld = total - len(grants)
 		for _, g := range slices.Backward(grants) {
-			held := recorder.Held(g)
-			beganAfterPeriod := !q.Until.IsZero() && held.StartedAt != nil && held.StartedAt.After(q.Until)
-			if beganAfterPeriod {
-				list.MoreHeld = 0 // the grants beyond the limit began later still
-			} else {
-				list.Held = append(list.Held, held)
-			}
+			list.Held = append(list.Held, recorder.Held(g))
 		}
 	}
 

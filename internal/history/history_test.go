@@ -387,3 +387,62 @@ func TestAgeIgnoresThisNodesWallClock(t *testing.T) {
 		})
 	}
 }
+
+// A break that ends a delay has a row of its own. The row that began the delay no longer reaches a later period.
+func TestPeriodExcludesCutDelays(t *testing.T) {
+	for _, graceful := range []bool{false, true} {
+		withNode(t, func(n *node) {
+			delay := func(key string) uint64 {
+				ops := []fsm.Op{{Kind: fsm.KindRelease, Key: key, Token: n.acquire(key), Delay: time.Hour}}
+				if graceful {
+					ops = slices.Insert(ops, 0, fsm.BreakNote("ops", 1))
+				}
+				n.apply(ops...)
+				return ops[len(ops)-1].Token
+			}
+			cut := delay("cut")
+			delay("uncut")
+			time.Sleep(time.Minute)
+			n.apply(end(fsm.KindBreak, "cut", cut))
+			n.flood(3) // the rows are in different blocks
+			n.hold("cut", time.Second)
+
+			for since, want := range map[time.Duration]int{0: 2, time.Minute: 2, time.Minute + time.Millisecond: 0} {
+				got := map[string]int{}
+				for q := (Query{Since: n.began.Add(since), Limit: 50}); ; {
+					page := n.query(q)
+					for _, row := range page.Rows {
+						if row.DelayMS > 0 {
+							got[row.Key]++
+						}
+					}
+					if q.Before, _ = ParseCursor(page.Next); page.Next == "" {
+						break
+					}
+				}
+				if got["cut"] != want || got["uncut"] != 1 {
+					t.Errorf("graceful %t, since %v: the rows with a delay are %v", graceful, since, got)
+				}
+			}
+			if rows := n.query(Query{Key: "cut", Ended: Released, Since: n.began.Add(61 * time.Second)}).Rows; len(rows) != 1 {
+				t.Errorf("graceful %t: the releases after the break are %+v", graceful, rows)
+			}
+		})
+	}
+}
+
+func TestPeriodCountsItsOlderRows(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.hold("before", time.Second)
+		time.Sleep(time.Second)
+		since := time.Now()
+		n.flood(10)
+		n.hold("expired", time.Minute)
+		for _, limit := range []int{1, 150, 2001} {
+			page := n.query(Query{Since: since, Until: time.Now(), Limit: limit})
+			if len(page.Rows) != limit || page.MoreRows != 2001-limit || page.Rows[0].Key != "expired" {
+				t.Errorf("limit %d: %d rows, and %d more", limit, len(page.Rows), page.MoreRows)
+			}
+		}
+	})
+}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/jobs"
@@ -53,7 +54,29 @@ func (q Query) HidesKey(key string) bool {
 
 // Query returns the newest matching rows, and the gaps among them. It fails only when ctx ends.
 func (r *Recorder) Query(ctx context.Context, q Query) (Page, error) {
-	s := search{
+	s := newSearch(q)
+	s.counts = q.Before == (Cursor{}) && !q.Since.IsZero() && !q.Until.IsZero()
+	s.cutDelays = sync.OnceValue(func() map[uint64]bool { return r.cutDelays(ctx, q) })
+	s.scan(ctx, r)
+	return s.finish(), ctx.Err()
+}
+
+// cutDelays returns the tokens whose delays would reach q's period, had a break not ended them before it. That break
+// has a row of its own, which may be on another page, or not selected at all.
+func (r *Recorder) cutDelays(ctx context.Context, q Query) map[uint64]bool {
+	s := newSearch(Query{Key: q.Key, Prefix: q.Prefix, Since: q.Since, Ended: Broken, Limit: 1})
+	cut := make(map[uint64]bool)
+	s.observe = func(row *rawRow) {
+		if s.cutsDelay(row) && row.at < s.since {
+			cut[row.token] = true
+		}
+	}
+	s.scan(ctx, r)
+	return cut
+}
+
+func newSearch(q Query) *search {
+	s := &search{
 		Query: q, text: []byte(cmp.Or(q.Key, q.Prefix)), since: math.MinInt64, until: math.MaxInt64,
 		page: Page{Rows: []Row{}, Gaps: []Gap{}}, // non-nil slices encode as [], not null
 	}
@@ -66,7 +89,11 @@ func (r *Recorder) Query(ctx context.Context, q Query) (Page, error) {
 	if q.Before == (Cursor{}) {
 		s.Before = Cursor{math.MaxUint64, 0}
 	}
+	return s
+}
 
+// scan scans the streams that the query selects.
+func (s *search) scan(ctx context.Context, r *Recorder) {
 	// Scan a copy of the streams' state, because applying the log needs the lock and must not wait for file reads.
 	var all [streamCount]stream
 	r.mu.Lock()
@@ -77,7 +104,7 @@ func (r *Recorder) Query(ctx context.Context, q Query) (Page, error) {
 	r.mu.Unlock()
 
 	for i := range all {
-		if q.Ended == "" || q.Ended == streamKinds[i].ended {
+		if s.Ended == "" || s.Ended == streamKinds[i].ended {
 			s.stream = i
 			s.found = 0
 			s.newer = nil
@@ -85,7 +112,6 @@ func (r *Recorder) Query(ctx context.Context, q Query) (Page, error) {
 			s.scanStream(ctx, r, &all[i])
 		}
 	}
-	return s.finish(), ctx.Err()
 }
 
 // search is the state of one query.
@@ -95,6 +121,11 @@ type search struct {
 	since, until int64
 	page         Page
 	file         bytes.Buffer
+
+	cutDelays func() map[uint64]bool // see Recorder.cutDelays; scans on first use
+	observe   func(*rawRow)          // if not nil, it gets the rows in place of the page
+	counts    bool                   // go on beyond the page, for Page.MoreRows
+	matched   int                    // rows of all streams
 
 	stream   int
 	found    int    // rows of this stream
@@ -193,7 +224,7 @@ func (s *search) scanBlocks(blocks []block) bool {
 
 		// Carried rows lie in a gap that may belong on this page, and only the next older block shows where it begins.
 		gapPending := s.carried && !s.archived
-		if s.found > s.Limit && !gapPending {
+		if s.found > s.Limit && !gapPending && !s.counts {
 			return false
 		}
 	}
@@ -202,10 +233,21 @@ func (s *search) scanBlocks(blocks []block) bool {
 
 // scanRows adds a block's matching rows to the page, up to the log index last.
 func (s *search) scanRows(b *block, last uint64) {
+	if s.observe != nil {
+		b.eachRow(s.observe)
+		return
+	}
+
+	pageIsFull := s.found > s.Limit // of newer rows than this block has
 	b.eachRow(func(r *rawRow) {
 		// The rank includes the stream, because one entry can both release a grant with a delay and break it.
 		at := Cursor{r.index, r.token*streamCount + uint64(s.stream)}
-		if r.index <= last && at.compare(s.Before) < 0 && s.matches(r) {
+		if r.index > last || at.compare(s.Before) >= 0 || !s.matches(r) {
+			return
+		}
+
+		s.matched++
+		if !pageIsFull {
 			s.page.Rows = append(s.page.Rows, r.row(streamKinds[s.stream].ended, at))
 			s.found++
 		}
@@ -222,10 +264,7 @@ func (s *search) matches(r *rawRow) bool {
 		return false
 	}
 
-	// A delay blocks the key too, so it counts as held unless this row is the break that has cut it short.
-	cutsDelay := s.stream == brokenStream && r.lease == 0 // a graceful break has a lease, and starts its delay
-	delayReachesPeriod := !cutsDelay && r.at+int64(r.delay) >= s.since
-	endedBefore := r.at < s.since && !delayReachesPeriod
+	endedBefore := r.at < s.since && !s.delayReachesPeriod(r)
 	beganAfter := r.flags&hasHeld != 0 && r.at-r.held > s.until
 	if endedBefore || beganAfter {
 		return false
@@ -239,6 +278,14 @@ func (s *search) matches(r *rawRow) bool {
 	}
 	return s.Visible == nil || s.Visible(string(r.key))
 }
+
+// delayReachesPeriod reports whether a row's delay has blocked its key until the period, which counts as held.
+func (s *search) delayReachesPeriod(r *rawRow) bool {
+	return !s.cutsDelay(r) && r.at+int64(r.delay) >= s.since && !s.cutDelays()[r.token]
+}
+
+// cutsDelay reports whether a row is a break that has ended a delay. A graceful break has a lease, and starts its delay.
+func (s *search) cutsDelay(r *rawRow) bool { return s.stream == brokenStream && r.lease == 0 }
 
 // addGap records the gap between older, which is nil at the beginning of the stream, and s.newer.
 func (s *search) addGap(older *block) {
@@ -282,6 +329,9 @@ func (s *search) finish() Page {
 		last := p.Rows[s.Limit-1].at
 		p.Gaps = slices.DeleteFunc(p.Gaps, func(g Gap) bool { return g.at.compare(last) < 0 })
 		p.Next = last.String()
+	}
+	if s.counts {
+		p.MoreRows = s.matched - len(p.Rows)
 	}
 	return p
 }

@@ -3,6 +3,8 @@ package history
 import (
 	"context"
 	"log/slog"
+	"math"
+	"sort"
 	"strconv"
 	"sync"
 	"time"
@@ -329,6 +331,20 @@ func (r *Recorder) Held(g fsm.Grant) Grant {
 		held.DurationMS = new(max(r.leaderTime()-run.at, 0))
 	}
 	return held
+}
+
+// FirstTokenAfter returns the lowest token in the table that is known to have been granted after a time, or the highest
+// possible token.
+func (r *Recorder) FirstTokenAfter(t time.Time) uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	runs := r.starts.runs
+	i := sort.Search(len(runs), func(i int) bool { return runs[i].at > t.UnixMilli() })
+	if i == len(runs) {
+		return math.MaxUint64
+	}
+	return runs[i].first
 }
 
 // Age returns how long ago a token in the table was granted, if the history knows.

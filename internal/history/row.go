@@ -115,6 +115,9 @@ type Page struct {
 	Rows []Row  `json:"rows"`
 	Gaps []Gap  `json:"gaps"`
 	Next string `json:"next"` // the cursor for older rows; empty if there are none
+	// MoreRows is the number of older rows. Counting them takes a scan of the whole period, so only the first page of a
+	// period with both bounds has it.
+	MoreRows int `json:"more_rows,omitempty"`
 }
 
 // Item is either a row or a gap.

@@ -98,7 +98,11 @@ func historyNotes(list history.List, node string) (notes []string) {
 		notes = append(notes, fmt.Sprintf("%d newer grants are still held: holdfast locks lists them", list.MoreHeld))
 	}
 	if list.Next != "" {
-		notes = append(notes, fmt.Sprintf("there are older grants: raise --limit, or continue with --before %s", list.Next))
+		older := "there are older grants"
+		if list.MoreRows > 0 {
+			older = fmt.Sprintf("%s (%d)", older, list.MoreRows)
+		}
+		notes = append(notes, fmt.Sprintf("%s: raise --limit, or continue with --before %s", older, list.Next))
 	}
 	return notes
 }
