@@ -37,7 +37,8 @@ type Access struct {
 // rules is the parsed, immutable content of one file.
 type rules struct {
 	clients map[string]*client
-	owners  map[blindedProof]string
+	owners  map[blindedProof]Owner
+	number  uint64               // counts the loads of the file
 	revoked map[string]time.Time // see Access.RevokedBefore
 }
 
@@ -77,6 +78,9 @@ func (a *Access) load(files [][]byte) error {
 		return err
 	}
 
+	if previous := a.rules.Load(); previous != nil {
+		r.succeed(previous)
+	}
 	a.rules.Store(r)
 	if f := a.onChange.Load(); f != nil {
 		(*f)()
@@ -102,7 +106,7 @@ func parseRules(text []byte) (*rules, error) {
 		return nil, fmt.Errorf("revoked-certificates: %w", err)
 	}
 
-	r := &rules{clients: make(map[string]*client), owners: make(map[blindedProof]string), revoked: revoked}
+	r := &rules{clients: make(map[string]*client), owners: make(map[blindedProof]Owner), revoked: revoked}
 	for name, in := range doc.Clients {
 		if err := checkIdentity(name); err != nil {
 			return nil, err
@@ -138,9 +142,9 @@ func parseRules(text []byte) (*rules, error) {
 				return nil, fmt.Errorf("client %s: %w", name, err)
 			}
 			if other, taken := r.owners[sum.blinded()]; taken {
-				return nil, fmt.Errorf("clients %s and %s have the same secret; give each its own", other, name)
+				return nil, fmt.Errorf("clients %s and %s have the same secret; give each its own", other.Identity, name)
 			}
-			r.owners[sum.blinded()] = name
+			r.owners[sum.blinded()] = Owner{Identity: name}
 			c.proofs = append(c.proofs, sum)
 		}
 		r.clients[name] = c
