@@ -68,7 +68,7 @@ func withSlot(r *http.Request, slots chan struct{}, f func() error) error {
 
 // withFrontEnd calls f, which reads the front end, unless that does not respond. One such call runs at a time.
 func (h *handler) withFrontEnd(r *http.Request, f func()) error {
-	return withSlot(r, h.inspecting, func() error {
+	return withSlot(r, h.scan, func() error {
 		err := h.cfg.Clients.Alive(aliveTimeout)
 		if err == nil {
 			f()
@@ -182,12 +182,14 @@ func (h *handler) listContention(r *http.Request, q listQuery) (list activity.Co
 	}
 
 	err = h.withFrontEnd(r, func() {
-		excluded := func(k activity.ContendedKey) bool { return !q.matches(k.Key) || !visible(k.Key) }
-		keys := slices.DeleteFunc(h.cfg.Clients.Contention(q.key), excluded)
-		list = activity.ContentionList{
-			Source:   h.source(),
-			WindowMS: activity.ContentionWindow.Milliseconds(),
-			Keys:     slices.Clone(keys[:min(len(keys), q.limit)]),
+		list = activity.ContentionList{Source: h.source(), WindowMS: activity.ContentionWindow.Milliseconds(), Keys: []activity.ContendedKey{}}
+		for _, k := range h.cfg.Clients.Contention(q.key) {
+			if len(list.Keys) == q.limit {
+				break
+			}
+			if q.matches(k.Key) && visible(k.Key) {
+				list.Keys = append(list.Keys, k)
+			}
 		}
 	})
 	return list, err
@@ -219,7 +221,7 @@ func (h *handler) listClients(r *http.Request, q listQuery) (list activity.Clien
 	return list, err
 }
 
-// grantCounts caches the result of grantsByClient. The semaphore handler.inspecting guards it.
+// grantCounts caches the result of grantsByClient. The semaphore handler.scan guards it.
 type grantCounts struct {
 	clients []activity.Client
 	until   time.Time

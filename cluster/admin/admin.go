@@ -124,15 +124,14 @@ func New(cfg Config) (*Server, error) {
 	}
 
 	h := &handler{
-		cfg:        cfg,
-		cache:      viewCache{turn: make(chan struct{}, 1)},
-		relays:     make(chan struct{}, maxRelays),
-		scan:       make(chan struct{}, 1),
-		large:      make(chan struct{}, maxLargeLists),
-		saving:     make(chan struct{}, 1),
-		breaking:   make(chan struct{}, 1),
-		reading:    make(chan struct{}, 1),
-		inspecting: make(chan struct{}, 1),
+		cfg:      cfg,
+		cache:    viewCache{turn: make(chan struct{}, 1)},
+		relays:   make(chan struct{}, maxRelays),
+		scan:     make(chan struct{}, 1),
+		large:    make(chan struct{}, maxLargeLists),
+		saving:   make(chan struct{}, 1),
+		breaking: make(chan struct{}, 1),
+		reading:  make(chan struct{}, 1),
 	}
 	if err := register(h); err != nil {
 		return nil, fmt.Errorf("admin: %w", err)
@@ -161,7 +160,7 @@ type handler struct {
 	signIns    signInTable
 	pager      lockPager
 	relays     chan struct{} // semaphore of maxRelays: reads that other members serve
-	scan       chan struct{} // semaphore of 1: scans of the lock table
+	scan       chan struct{} // semaphore of 1: scans of the lock table or the queues, so that they leave a core to the grants
 	large      chan struct{} // semaphore of maxLargeLists: large lock lists being written
 	saving     chan struct{} // semaphore of 1: backups being sent
 	breaking   chan struct{} // semaphore of 1: breaks of many locks
@@ -170,9 +169,8 @@ type handler struct {
 	delay      readyDelay
 	lastBackup atomic.Int64 // Unix time of the last call of backupSaved; 0 if there was none
 
-	reading    chan struct{} // semaphore of 1: queries of the history
-	inspecting chan struct{} // semaphore of 1: lists of waiters, clients and contended keys
-	grants     grantCounts
+	reading chan struct{} // semaphore of 1: queries of the history
+	grants  grantCounts
 }
 
 // endpoint is one route and the query parameters that it accepts. Unless it is open or public, it refuses an anonymous
@@ -210,6 +208,7 @@ func (h *handler) endpoints() []endpoint {
 		{path: "/v1/members", serve: h.members, public: true},
 		{path: "/v1/quorum", serve: h.serveQuorum, public: true},
 		{path: "/v1/overview", serve: h.overview},
+		{path: stuckPath, serve: h.stuck},
 		{path: "/v1/locks", params: []string{"prefix", "after", "after_token", "limit"}, serve: h.locks},
 		{path: "/v1/identity", serve: h.identity},
 		{path: "/v1/settings", serve: h.settings, public: true},

@@ -29,15 +29,30 @@ func (s *site) rules() {
 
 func (s *site) setRules(text string) {
 	s.t.Helper()
+	s.reloadableRules(text)
+}
+
+// reloadableRules sets the access rules, and returns a function that changes their file and reloads it.
+func (s *site) reloadableRules(text string) (reload func(text string)) {
+	s.t.Helper()
 	file := filepath.Join(s.t.TempDir(), "access.yaml")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		s.t.Fatal(err)
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text+"\n"), 0o600); err != nil {
+			s.t.Fatal(err)
+		}
 	}
-	access, err := (&secure.Reloader{Log: slog.New(slog.DiscardHandler)}).Access(file)
+	write(text)
+
+	reloader := &secure.Reloader{Log: slog.New(slog.DiscardHandler)}
+	access, err := reloader.Access(file)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.srv.h.cfg.Access = access
+	return func(text string) {
+		write(text)
+		reloader.Look()
+	}
 }
 
 // TestChangesRequirePermission tries every change with every identity.

@@ -281,11 +281,12 @@ func (h *handler) audit(cmd command, done adminapi.Changed, err error) {
 	}
 
 	h.eventLog.add(adminapi.Event{
-		At:    time.Now(),
-		Kind:  adminapi.EventOperator,
-		Text:  fmt.Sprintf("%s, by %s", done.Done, who),
-		Key:   cmp.Or(c.Key, c.Prefix),
-		Token: c.Token,
+		At:     time.Now(),
+		Kind:   adminapi.EventOperator,
+		Text:   fmt.Sprintf("%s, by %s", done.Done, who),
+		Key:    c.Key,
+		Prefix: c.Prefix,
+		Token:  c.Token,
 	})
 }
 

@@ -27,7 +27,8 @@
 // A follower serves its own applied state and marks lock lists as stale. It does not redirect: the
 // operator usually wants to see that particular node, especially when there is no leader, and the
 // leader's admin port is often unreachable from the client. Instead, any node relays a read under
-// /nodes/ID/ to that member over the peer port. Pages therefore link to each other with relative URLs.
+// /nodes/ID/ to that member over the peer port. For that reason, and because a proxy may serve the port under a
+// path of its own, every URL on a page is relative (baseOf).
 //
 // # Status page
 //

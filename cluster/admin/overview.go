@@ -3,9 +3,11 @@ package admin
 import (
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,9 +26,15 @@ type viewCache struct {
 	at      time.Time
 	members []cluster.Member // before the lookup
 	roster  cluster.Roster
-	view    frontend.View
+	view    queueView
 
 	outdated atomic.Bool // a member has failed to respond since the last lookup began
+}
+
+// queueView is the front end's view, with all of its queues.
+type queueView struct {
+	frontend.View
+	byAge func() []frontend.HotKey // View.Hot by the oldest holder, built on first use
 }
 
 const (
@@ -34,7 +42,7 @@ const (
 	hotKeys = 10
 )
 
-func (h *handler) cachedView(ctx context.Context) (cluster.Roster, frontend.View) {
+func (h *handler) cachedView(ctx context.Context) (cluster.Roster, queueView) {
 	cache := &h.cache
 	cache.turn <- struct{}{}
 	defer releaseSlot(cache.turn)
@@ -46,10 +54,11 @@ func (h *handler) cachedView(ctx context.Context) (cluster.Roster, frontend.View
 		cache.members = members
 		// Other requests share the result, so this request's cancellation must not cut the lookup short.
 		cache.roster = h.cfg.Node.Roster(context.WithoutCancel(ctx))
-		cache.view = frontend.View{}
+		var view frontend.View
 		if h.cfg.Clients.Alive(aliveTimeout) == nil {
-			cache.view = h.cfg.Clients.View(hotKeys)
+			view = h.cfg.Clients.View(math.MaxInt)
 		}
+		cache.view = queueView{view, sync.OnceValue(func() []frontend.HotKey { return h.sortByAge(view.Hot) })}
 		cache.at = time.Now()
 	}
 	return cache.roster, cache.view
@@ -91,22 +100,32 @@ func (h *handler) overview(w http.ResponseWriter, r *http.Request) {
 func (h *handler) newOverview(r *http.Request) adminapi.Overview {
 	roster, view := h.cachedView(r.Context())
 	visible := h.keyFilter(r)
-	o := adminapi.Overview{Status: h.newStatus(), Members: h.newMembers(roster), Hot: []adminapi.HotKey{}}
-	for _, k := range view.Hot {
-		if visible(k.Key) {
-			o.Hot = append(o.Hot, adminapi.HotKey{Key: k.Key, Waiters: k.Waiters})
-		}
-	}
+	o := adminapi.Overview{Status: h.newStatus(), Members: h.newMembers(roster), Hot: firstVisible(view.Hot, hotKeys, visible)}
 
 	o.Rates, o.Events = h.eventLog.read(view.Lapsed)
-	o.Events = slices.DeleteFunc(o.Events, func(e adminapi.Event) bool { return e.Key != "" && !visible(e.Key) })
+	o.Events = slices.DeleteFunc(o.Events, func(e adminapi.Event) bool { return e.Key+e.Prefix != "" && !visible(e.Key+e.Prefix) })
 
-	voters := h.cfg.Node.Quorum().View()
-	o.Health = withWarnings(assessHealth(o, voters), rejectionWarning(o.Status.RejectedFiles),
-		driftWarning(h.cfg.Monitor.Drift().Differences), expiryWarning(o.Status.CertificatesDue))
-	o.Health = withProblems(o.Health, o.Status.Problems)
-	o.Health = withAdvisories(o.Health, o.Status.Advisories)
+	o.Health = h.healthOf(o)
 	return o
+}
+
+// firstVisible returns the first n queues whose keys are visible.
+func firstVisible(queues []frontend.HotKey, n int, visible func(key string) bool) []adminapi.HotKey {
+	list := []adminapi.HotKey{}
+	for i := 0; i < len(queues) && len(list) < n; i++ {
+		if k := queues[i]; visible(k.Key) {
+			list = append(list, adminapi.HotKey{Key: k.Key, Waiters: k.Waiters})
+		}
+	}
+	return list
+}
+
+// healthOf summarizes the quorum, and then all other problems.
+func (h *handler) healthOf(o adminapi.Overview) adminapi.Health {
+	health := withWarnings(assessHealth(o, h.cfg.Node.Quorum().View()), rejectionWarning(o.Status.RejectedFiles),
+		driftWarning(h.cfg.Monitor.Drift().Differences), expiryWarning(o.Status.CertificatesDue))
+	health = withProblems(health, o.Status.Problems)
+	return withAdvisories(health, o.Status.Advisories)
 }
 
 func newHealth(level, title, text string) adminapi.Health {

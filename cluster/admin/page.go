@@ -74,12 +74,12 @@ func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
 
 	o := h.newOverview(r)
 	f := h.frameOf(r, o, "")
-	hot, queuesKnown := h.longestQueues(r, o)
+	stuck, queuesKnown := h.leadersStuckKeys(r, o.Status)
 	data := overviewData{
 		frame: f, QueuesKnown: queuesKnown, Members: o.Members, Rows: memberRows(o),
 		Grants: newSparkline(o.Rates.Grants), Waits: newSparkline(o.Rates.Waits), Failed: newSparkline(o.Rates.Failed),
 		Outage:     h.recentOutage(h.cfg.Node.Status(), f.Now),
-		Stuck:      newSection(h.stuckLocks(r, f, hot, queuesKnown && f.Restriction == "")),
+		Stuck:      newSection(h.stuckLocks(r, f, stuck, queuesKnown)),
 		Tenants:    slices.DeleteFunc(h.listTenants(r), func(t activity.Tenant) bool { return t.Percent() < 90 }),
 		Contention: newSection(h.listContention(r, listQuery{limit: stuckRows})),
 	}
@@ -160,6 +160,9 @@ type clientsData struct {
 	Tenants []activity.Tenant
 	Clients section[activity.ClientList]
 }
+
+// LeftOut returns the number of clients that the page does not list.
+func (d clientsData) LeftOut() int { return d.Clients.List.Total - len(d.Clients.List.Clients) }
 
 func (h *handler) clientsPage(w http.ResponseWriter, r *http.Request) {
 	data := clientsData{

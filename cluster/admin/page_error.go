@@ -71,7 +71,7 @@ func (h *handler) errorPage(caught *errorCatcher, r *http.Request) {
 		return
 	}
 
-	data := errorData{Title: http.StatusText(caught.code), Message: caught.message()}
+	data := errorData{frame: frame{Base: baseOf(r)}, Title: http.StatusText(caught.code), Message: caught.message()}
 	if !web.ExpectedHost(r, h.cfg.Addr) { // another site may be reading, and every link would be refused too
 		h.render(caught.ResponseWriter, caught.code, "error.html", data)
 		return
@@ -82,37 +82,38 @@ func (h *handler) errorPage(caught *errorCatcher, r *http.Request) {
 	data.Framed = mayRead && h.mayRepeat(r)
 	if data.Framed {
 		data.frame = h.newFrame(r, "error")
-		data.Root = "/" // the request's path may be under another member, or under nothing
-		data.JSON = "/v1/overview"
+		data.Root = data.Base // the request's path may be under another member, or under nothing
+		data.JSON = data.Base + "v1/overview"
 		data.OnLeader = ""
 		data.Restriction = ""
 	}
 
 	if data.Framed && caught.code != http.StatusBadRequest {
-		data.Ways = samePageElsewhere(r, data.Status)
+		data.Ways = samePageElsewhere(r, data.frame)
 	}
 	refused := caught.code == http.StatusUnauthorized || caught.code == http.StatusForbidden
 	signInHelps := h.offersSignIn() && h.mayRepeat(r) // like polling, a sign-in is for plain reads only
 	if refused && signInHelps {
-		data.Ways = append(data.Ways, link{"Sign in", "/sign-in"})
+		data.Ways = append(data.Ways, link{"Sign in", h.signInURL(r)})
 	}
 	if mayRead || h.authEnabled() {
-		data.Ways = append(data.Ways, link{"Go to the overview", "/"})
+		data.Ways = append(data.Ways, link{"Go to the overview", data.Base})
 	} else {
-		data.Ways = append(data.Ways, link{"Show the node's public state", "/v1/status"})
+		data.Ways = append(data.Ways, link{"Show the node's public state", data.Base + "v1/status"})
 	}
 
 	h.render(caught.ResponseWriter, caught.code, "error.html", data)
 }
 
 // samePageElsewhere returns, for a page of another member, the links to that page on the leader and on this node.
-func samePageElsewhere(r *http.Request, s adminapi.Status) (links []link) {
+func samePageElsewhere(r *http.Request, f frame) (links []link) {
 	member, route := splitNodePath(r.URL.Path)
 	if member == "" || !slices.Contains(pagePaths, route) {
 		return nil
 	}
 
-	on := func(node string) string { return withQuery(nodesPath+node+route, r.URL.Query()) }
+	on := func(node string) string { return withQuery(f.NodeURL(node)+route[1:], r.URL.Query()) }
+	s := f.Status
 	leader := s.Leader.Node
 	if leader != "" && leader != member {
 		links = append(links, link{"Open this page on " + leader + ", the leader", on(leader)})

@@ -39,7 +39,7 @@ func TestErrorsArePagesForBrowsersAndJSONForPrograms(t *testing.T) {
 				t.Errorf("%+v: %d %s", c, code, page)
 			}
 			for _, way := range ways {
-				if code, _ := s.getFrom(c.from, way, accept); code != http.StatusOK {
+				if code, _ := s.getFrom(c.from, resolve(t, c.path, way), accept); code != http.StatusOK {
 					t.Errorf("%+v: the link to %s gives status %d", c, way, code)
 				}
 			}
@@ -48,9 +48,7 @@ func TestErrorsArePagesForBrowsersAndJSONForPrograms(t *testing.T) {
 					t.Errorf("%+v wrongly has or lacks %s", c, private)
 				}
 			}
-			for _, link := range matches(page, `href="([^"/#][^"]*)"`) {
-				t.Errorf("%+v: the link %s depends on the path that failed", c, link)
-			}
+			s.checkLinks(c.path, page)
 		}
 		for _, accept := range programs {
 			if code, body := s.getFrom(c.from, c.path, accept); code != c.code || !json.Valid([]byte(body)) {
@@ -85,6 +83,9 @@ func TestFailedRelayLeadsToTheSamePageOnOtherNodes(t *testing.T) {
 	} {
 		code, page := s.getFrom(here, path, fromBrowser)
 		got := matches(page, `class="button" href="([^"]+)"`)
+		for i := range got {
+			got[i] = resolve(t, path, got[i])
+		}
 		if code != http.StatusBadGateway || !slices.Equal(got, want) || !strings.Contains(page, "n2 is the leader") {
 			t.Errorf("%s: status %d, links %q", path, code, got)
 		}

@@ -1,11 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
 // frame is what every page shows around its content.
@@ -14,11 +18,15 @@ type frame struct {
 	Health adminapi.Health
 	Now    time.Time
 
+	Pause *pauseNotice // nil unless the cluster's grants are paused
+
 	Stale       bool      // the cluster may have granted or ended locks without this node's knowledge
 	LastContact time.Time // with a leader; zero if there was none, or if this node leads
 
 	Tab      string // the page's path, without the slash
-	Root     string // the URL of the overview, which the paths of the other pages follow
+	Base     string // see baseOf
+	Root     string // the URL of this node's overview, which the paths of its other pages follow
+	SignIn   string // the URL of the sign-in form, which leads back to the page
 	JSON     string // the URL of the page's data
 	OnLeader string // the URL of the same page on the leader; empty unless another node leads
 
@@ -26,6 +34,33 @@ type frame struct {
 	CanSignIn   bool
 	Restriction string // which keys the page leaves out for the identity
 	QueriesSome bool   // the identity may not query all the keys that the page selects
+}
+
+// pauseNotice describes the cluster's pause of grants.
+type pauseNotice struct {
+	Left  time.Duration
+	Until time.Time // if the cluster keeps a leader
+}
+
+// Headline returns the start of the page's title.
+func (f frame) Headline() string {
+	if f.Pause != nil && f.Health.Level == "ok" {
+		return problemTitles[problem.GrantsPaused]
+	}
+	return f.Health.Title
+}
+
+// NodeURL returns the URL of a member's overview.
+func (f frame) NodeURL(node string) string { return f.Base + nodesPath[1:] + node + "/" }
+
+// baseOf returns the URL, relative to the page, at which the browser reaches the root of the admin port. No page has an
+// absolute URL, because a reverse proxy may serve the port under a path of its own.
+func baseOf(r *http.Request) string {
+	depth := strings.Count(r.URL.EscapedPath(), "/") - 1
+	if isRelayed(r) { // the browser has asked for the path under /nodes/ID
+		depth += 2
+	}
+	return cmp.Or(strings.Repeat("../", max(depth, 0)), "./")
 }
 
 func (h *handler) newFrame(r *http.Request, tab string) frame {
@@ -38,13 +73,21 @@ func (h *handler) frameOf(r *http.Request, o adminapi.Overview, tab string) fram
 	scope := h.scopeOf(r)
 	f := frame{
 		Status: o.Status, Health: o.Health, Now: time.Now().UTC(),
-		Tab: tab, Root: "./", JSON: "v1/overview",
+		Tab: tab, Base: baseOf(r), Root: "./", JSON: "v1/overview", SignIn: h.signInURL(r),
 		Identity: scope.Identity, CanSignIn: h.offersSignIn(),
 	}
 
 	// A node stays ready until a timeout after it has lost its quorum, which new connections can show sooner.
 	seesNoQuorum := assessHealth(o, h.cfg.Node.Quorum().View()).Level == "bad"
 	f.Stale = seesNoQuorum || !o.Status.Ready
+	if left := o.Status.PauseLeft(); left > 0 {
+		f.Pause = &pauseNotice{Left: adminapi.RoundPause(left), Until: f.Now.Add(left)}
+
+		// The pause has its own notice, so the summary leaves it out.
+		isPause := func(p problem.Problem) bool { return p == adminapi.StoredPauseProblem(left) }
+		o.Status.Problems = slices.DeleteFunc(slices.Clone(o.Status.Problems), isPause)
+		f.Health = h.healthOf(o)
+	}
 	if !seesNoQuorum && !o.Status.Ready {
 		f.Health = withWarnings(f.Health, warning{o.Status.Node + " is not ready", []string{o.Status.NotReady}})
 	}
@@ -55,7 +98,7 @@ func (h *handler) frameOf(r *http.Request, o adminapi.Overview, tab string) fram
 		f.LastContact = f.Now.Add(-time.Duration(*ms) * time.Millisecond)
 	}
 	if leader != "" && !leads {
-		f.OnLeader = withQuery(nodesPath+leader+"/"+tab, params)
+		f.OnLeader = withQuery(f.NodeURL(leader)+tab, params)
 	}
 
 	// The jobs and the history of several keys list those that the identity may query. If there are none, the page says so itself.

@@ -72,7 +72,7 @@ func TestLinkToTheLeaderKeepsTheSearch(t *testing.T) {
 		"/history?key=a&since=1h": "/history?key=a&since=1h",
 	} {
 		got := matches(s.get(path, http.StatusOK), `href="([^"]*)">n2, the leader`)
-		if !slices.Equal(got, []string{"/nodes/n2" + want}) {
+		if len(got) != 1 || resolve(t, path, got[0]) != "/nodes/n2"+want {
 			t.Errorf("%s links to %q", path, got)
 		}
 	}

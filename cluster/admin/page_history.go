@@ -108,9 +108,10 @@ func (h *handler) describeKey(r *http.Request, data *historyData) {
 
 // timeline is a history with a bar for each row, on a common time axis.
 type timeline struct {
-	From, To time.Time
-	MoreHeld int
-	Rows     []timelineRow
+	From, To           time.Time
+	MoreHeld, MoreRows int
+	HasOlder           bool
+	Rows               []timelineRow
 }
 
 // timelineRow is a grant or a gap.
@@ -128,6 +129,8 @@ type timelineRow struct {
 
 func newTimeline(list history.List, now time.Time) (t timeline) {
 	t.MoreHeld = list.MoreHeld
+	t.MoreRows = list.MoreRows
+	t.HasOlder = list.Next != ""
 	for i := range list.Held {
 		g := &list.Held[i]
 		t.Rows = append(t.Rows, timelineRow{Grant: g, Class: "held", from: g.StartedAt, to: now})

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
@@ -17,66 +18,99 @@ import (
 // stuckRows is the number of locks on the overview.
 const stuckRows = 5
 
-// leaderWait limits how long a follower waits for the leader's overview, which takes a second if a member is silent.
+const stuckPath = "/v1/stuck"
+
+// leaderWait limits how long a follower waits for the leader's list, which takes a second if a member is silent.
 const leaderWait = 2 * time.Second
 
-// longestQueues returns the keys with the most waiters, among those that the sender may see. A follower asks the leader.
-func (h *handler) longestQueues(r *http.Request, own adminapi.Overview) (hot []adminapi.HotKey, known bool) {
-	leader := own.Status.Leader.Node
-	if leader == "" || leader == own.Status.Node {
-		return own.Hot, leader != ""
+// sortByAge returns those queues whose keys are held, ordered by their oldest holders.
+func (h *handler) sortByAge(queues []frontend.HotKey) []frontend.HotKey {
+	type heldQueue struct {
+		token uint64
+		index int
+	}
+	held := make([]heldQueue, 0, len(queues))
+	for i, k := range queues {
+		if g, found := h.cfg.Locks.Lookup(k.Key); found {
+			held = append(held, heldQueue{g.Token, i})
+		}
+	}
+	slices.SortFunc(held, func(a, b heldQueue) int { return cmp.Compare(a.token, b.token) })
+
+	sorted := make([]frontend.HotKey, len(held))
+	for i, q := range held {
+		sorted[i] = queues[q.index]
+	}
+	return sorted
+}
+
+// stuckKeys returns the keys with waiters that have been held longest, among those that the sender may see.
+func (h *handler) stuckKeys(r *http.Request) []adminapi.HotKey {
+	_, view := h.cachedView(r.Context())
+	return firstVisible(view.byAge(), stuckRows, h.keyFilter(r))
+}
+
+// stuck serves stuckKeys, mainly for a follower's overview.
+func (h *handler) stuck(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, adminapi.StuckList{Stale: h.source().Stale, Keys: h.stuckKeys(r)})
+}
+
+// leadersStuckKeys is stuckKeys on the leader, which alone has the queues.
+func (h *handler) leadersStuckKeys(r *http.Request, own adminapi.Status) (stuck []adminapi.HotKey, known bool) {
+	leader := own.Leader.Node
+	switch leader {
+	case "":
+		return nil, false
+	case own.Node:
+		return h.stuckKeys(r), true
 	}
 
 	ctx, cancel := context.WithTimeout(r.Context(), leaderWait)
 	defer cancel()
 	res := &relayedResponse{Headers: make(http.Header)}
-	h.relay(res, r.WithContext(ctx), leader, "/v1/overview")
+	h.relay(res, r.WithContext(ctx), leader, stuckPath)
 
-	var leaders adminapi.Overview
-	err := json.Unmarshal(res.Content, &leaders)
-	return leaders.Hot, err == nil && leaders.Status.Leader.Node == leader
+	var list adminapi.StuckList
+	err := json.Unmarshal(res.Content, &list)
+	return list.Keys, err == nil && res.Status == http.StatusOK && !list.Stale
 }
 
 // stuckLocks returns the locks that are most likely stuck: the oldest of those that have waiters, and then of all.
-// unfiltered means that hot has the longest of all queues, so that any other lock that gets a row has no waiters.
-func (h *handler) stuckLocks(r *http.Request, f frame, hot []adminapi.HotKey, unfiltered bool) (rows []lockRow, err error) {
+// If the queues are known, any other lock that gets a row has no waiters.
+func (h *handler) stuckLocks(r *http.Request, f frame, stuck []adminapi.HotKey, queuesKnown bool) (rows []lockRow, err error) {
 	if err := checkReplayed(h.cfg.Node.Status()); err != nil {
 		return nil, err
 	}
 
-	var grants []fsm.Grant
-	err = withSlot(r, h.scan, func() error {
-		view := h.cfg.Locks.Freeze()
-		defer view.Release()
-		grants = longestHeld(view, h.keyFilter(r))
-		return nil
-	})
-	for _, k := range hot {
-		grants = append(grants, h.cfg.Locks.Holders(k.Key, 0, 1).Grants...)
-	}
-	slices.SortFunc(grants, compareTokens)
-
-	waiters := h.waiters(grants, h.source().Stale)
-	for i, g := range grants {
-		row := h.newLockRow(h.heldLock(g, h.cfg.Locks.Clock()), f)
-		queue := slices.IndexFunc(hot, func(k adminapi.HotKey) bool { return k.Key == g.Key })
-		switch {
-		case waiters != nil:
-			row.Waiters = &waiters[i]
-		case queue >= 0:
-			row.Waiters = &hot[queue].Waiters
-		case unfiltered:
-			row.Waiters = new(int)
-		}
-
-		// Show only the oldest holder of each key.
+	// add shows only the oldest holder of each key.
+	add := func(g fsm.Grant, waiters *int) {
 		if !slices.ContainsFunc(rows, func(r lockRow) bool { return r.Key == g.Key }) {
+			row := h.newLockRow(h.heldLock(g, h.cfg.Locks.Clock()), f)
+			row.Waiters = waiters
 			rows = append(rows, row)
 		}
 	}
+	for _, k := range stuck {
+		if g, found := h.cfg.Locks.Lookup(k.Key); found {
+			add(g, &k.Waiters)
+		}
+	}
+	if len(rows) == stuckRows {
+		return rows, nil
+	}
 
-	// Move the locks with waiters to the front. The stable sort keeps both groups in order of age.
-	slices.SortStableFunc(rows, func(a, b lockRow) int { return min(b.Queue(), 1) - min(a.Queue(), 1) })
+	var none *int
+	if queuesKnown {
+		none = new(0)
+	}
+	err = withSlot(r, h.scan, func() error {
+		view := h.cfg.Locks.Freeze()
+		defer view.Release()
+		for _, g := range longestHeld(view, h.keyFilter(r)) {
+			add(g, none)
+		}
+		return nil
+	})
 	return rows[:min(len(rows), stuckRows)], err
 }
 

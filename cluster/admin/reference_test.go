@@ -87,7 +87,7 @@ func TestJSONFieldsAreDocumented(t *testing.T) {
 	}
 	for _, body := range []any{adminapi.Overview{}, adminapi.LockList{}, adminapi.Digest{}, adminapi.Change{},
 		adminapi.Changed{}, adminapi.ErrorBody{}, drift.Report{}, activity.Scope{},
-		history.List{}, jobs.List{}, activity.WaiterList{}, activity.ClientList{}, activity.ContentionList{}, adminapi.Quorum{}} {
+		history.List{}, jobs.List{}, activity.WaiterList{}, activity.ClientList{}, activity.ContentionList{}, adminapi.Quorum{}, adminapi.StuckList{}} {
 		walk(reflect.TypeOf(body))
 	}
 }

@@ -6,14 +6,15 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
 // A browser exchanges a secret for a random cookie, under which signInTable keeps the secret's hash. Each request looks the
-// hash up in the access rules, so removing the secret ends the sign-in. Browsers send cookies unasked, so routes accepts
-// one only for plain reads: never for a change, a backup or a profile.
+// hash up in the access rules, so removing the secret ends the sign-in, even if the secret is later put back. Browsers
+// send cookies unasked, so routes accepts one only for plain reads: never for a change, a backup or a profile.
 
 // cookieIdentity is the context key of the identity that a request's cookie proves.
 type cookieIdentity struct{}
@@ -41,11 +42,11 @@ func cookieOf(r *http.Request) string {
 
 // withCookie adds the identity of a valid cookie to the request.
 func (h *handler) withCookie(r *http.Request) *http.Request {
-	proof, signedIn := h.signIns.lookup(cookieOf(r))
-	if !signedIn || h.signInObstacle(r) != "" {
+	e, signedIn := h.signIns.lookup(cookieOf(r))
+	if !signedIn || h.signInObstacle(r) != "" || h.cfg.Access.OwnerOf(e.proof) != e.owner {
 		return r
 	}
-	return r.WithContext(context.WithValue(r.Context(), cookieIdentity{}, h.cfg.Access.Who(proof)))
+	return r.WithContext(context.WithValue(r.Context(), cookieIdentity{}, e.owner.Identity))
 }
 
 // offersSignIn reports whether a browser can sign in on this port. A plain port also speaks HTTPS if the peer port has TLS.
@@ -66,20 +67,37 @@ func (h *handler) signInObstacle(r *http.Request) string {
 	return ""
 }
 
+// signInURL returns the URL of the form for a sign-in that leads back to the requested page.
+func (h *handler) signInURL(r *http.Request) string {
+	next := r.URL.RequestURI()
+	if isRelayed(r) {
+		next = nodesPath + h.cfg.Node.Status().NodeID + next
+	}
+	return withQuery(baseOf(r)+"sign-in", url.Values{"next": {next}})
+}
+
+// redirect sends the browser to a path of the admin port. http.Redirect would make the URL absolute.
+func redirect(w http.ResponseWriter, r *http.Request, target string) {
+	w.Header().Set("Location", baseOf(r)+strings.TrimPrefix(target, "/"))
+	w.WriteHeader(http.StatusSeeOther)
+}
+
 // signInForm responds with the form, which leads to the page next.
 func (h *handler) signInForm(w http.ResponseWriter, r *http.Request, code int, next, problem string) {
-	h.render(w, code, "signin.html", struct{ Obstacle, Next, Problem string }{h.signInObstacle(r), next, problem})
+	h.render(w, code, "signin.html", struct{ Base, Obstacle, Next, Problem string }{baseOf(r), h.signInObstacle(r), next, problem})
 }
 
 func (h *handler) signInEndpoints() []endpoint {
 	sameOrigin := func(f http.HandlerFunc) http.HandlerFunc { return http.NewCrossOriginProtection().Handler(f).ServeHTTP }
 	return []endpoint{
-		{path: "/sign-in", open: true, serve: func(w http.ResponseWriter, r *http.Request) { h.signInForm(w, r, http.StatusOK, "/", "") }},
+		{path: "/sign-in", params: []string{"next"}, open: true, serve: func(w http.ResponseWriter, r *http.Request) {
+			h.signInForm(w, r, http.StatusOK, r.URL.Query().Get("next"), "")
+		}},
 		{path: "/session", open: true, mutates: true, serve: sameOrigin(h.signIn)},
 		{path: "/sign-out", open: true, mutates: true, serve: sameOrigin(func(w http.ResponseWriter, r *http.Request) {
 			h.signIns.end(cookieOf(r))
 			setCookie(w, r, "", -1)
-			http.Redirect(w, r, "/sign-in", http.StatusSeeOther)
+			redirect(w, r, "/sign-in")
 		})},
 	}
 }
@@ -87,20 +105,27 @@ func (h *handler) signInEndpoints() []endpoint {
 func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 	next := "/"
 	if u, err := url.Parse(r.PostFormValue("next")); err == nil {
-		// Redirect only to a path on this server. A browser would read two leading slashes as the start of a host.
-		local := url.URL{Path: "/" + strings.TrimLeft(u.Path, "/"), RawQuery: u.RawQuery}
+		// Redirect only to a path of this port. Behind a proxy, ".." could lead to another site's pages.
+		local := url.URL{Path: path.Clean("/" + u.Path), RawQuery: u.RawQuery}
+		if strings.HasSuffix(u.Path, "/") && local.Path != "/" {
+			local.Path += "/"
+		}
 		next = local.RequestURI()
 	}
 
 	proof := secure.ProofOf([]byte(strings.TrimSpace(r.PostFormValue("secret"))))
-	if h.signInObstacle(r) != "" || h.cfg.Access.Who(proof) == "" {
+	var owner secure.Owner
+	if h.signInObstacle(r) == "" {
+		owner = h.cfg.Access.OwnerOf(proof)
+	}
+	if owner.Identity == "" {
 		w.Header().Set("Connection", "close") // each guess costs a handshake
 		h.signInForm(w, r, http.StatusForbidden, next, "Unknown secret. Enter the secret itself, not its hash from the access file.")
 		return
 	}
 
-	h.cfg.Logger.Info("signed in to the status page", "identity", h.cfg.Access.Who(proof), "from", r.RemoteAddr)
+	h.cfg.Logger.Info("signed in to the status page", "identity", owner.Identity, "from", r.RemoteAddr)
 	h.signIns.end(cookieOf(r)) // the browser is about to lose this cookie, and could no longer sign out with it
-	setCookie(w, r, h.signIns.begin(proof), 0)
-	http.Redirect(w, r, next, http.StatusSeeOther)
+	setCookie(w, r, h.signIns.begin(proof, owner), 0)
+	redirect(w, r, next)
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-const (
-	signInLife = 12 * time.Hour
-	// maxSignIns is the most sign-ins with one secret. A further one ends the oldest, and never that of another secret.
-	maxSignIns = 256
-)
+// signInLife is a variable only for the build tag "faults".
+var signInLife = 12 * time.Hour
+
+// maxSignIns is the most sign-ins with one secret. A further one ends the oldest, and never that of another secret.
+const maxSignIns = 256
 
 // signInTable holds the sign-ins of this process. No other process knows them, so a sign-in is valid only where it can be
 // ended. The zero value is ready for use.
@@ -30,13 +30,14 @@ func keyOfCookie(cookie string) signInKey { return sha256.Sum256([]byte(cookie))
 
 type signInEntry struct {
 	proof secure.Proof
+	owner secure.Owner // of the secret, at the sign-in
 	began time.Time
 }
 
 func (e signInEntry) expired() bool { return time.Since(e.began) >= signInLife }
 
 // begin adds a sign-in, and returns its cookie.
-func (t *signInTable) begin(proof secure.Proof) string {
+func (t *signInTable) begin(proof secure.Proof, owner secure.Owner) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.entries == nil {
@@ -60,16 +61,16 @@ func (t *signInTable) begin(proof secure.Proof) string {
 	}
 
 	cookie := rand.Text()
-	t.entries[keyOfCookie(cookie)] = signInEntry{proof: proof, began: time.Now()}
+	t.entries[keyOfCookie(cookie)] = signInEntry{proof: proof, owner: owner, began: time.Now()}
 	return cookie
 }
 
-// lookup returns the proof of the secret with which a cookie was obtained, unless its sign-in has ended.
-func (t *signInTable) lookup(cookie string) (secure.Proof, bool) {
+// lookup returns the sign-in of a cookie, unless it has ended.
+func (t *signInTable) lookup(cookie string) (signInEntry, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e, found := t.entries[keyOfCookie(cookie)]
-	return e.proof, found && !e.expired()
+	return e, found && !e.expired()
 }
 
 // end ends the sign-in of a cookie, if it has one.

@@ -33,9 +33,12 @@ func TestSignInAllowsOnlyReads(t *testing.T) {
 		}
 		send("POST", "http://node/session", "secret=boss", http.StatusForbidden)
 		send("POST", "https://node/session", "secret=wrong", http.StatusForbidden)
-		for next, want := range map[string]string{"/history?key=a": "/history?key=a", "https://other//x": "/x", `/\other`: "/%5Cother", "": "/"} {
+		for next, want := range map[string]string{
+			"/history?key=a": "/history?key=a", "https://other//x": "/x", `/\other`: "/%5Cother", "": "/",
+			"/../other": "/other", "/%2e%2e/other": "/other", "/javascript:x": "/javascript:x", "/nodes/n2/": "/nodes/n2/",
+		} {
 			w := send("POST", "https://node/session", "secret=+boss%0A&next="+url.QueryEscape(next), http.StatusSeeOther)
-			if cookies = w.Result().Cookies(); w.Header().Get("Location") != want {
+			if cookies = w.Result().Cookies(); resolve(t, "/session", w.Header().Get("Location")) != want {
 				t.Errorf("%q leads to %s", next, w.Header().Get("Location"))
 			}
 		}
@@ -46,9 +49,6 @@ func TestSignInAllowsOnlyReads(t *testing.T) {
 				send("GET", "https://node"+e.path, "", http.StatusUnauthorized)
 			}
 		}
-		s.setRules("clients: {boss: {admin: true}}")
-		send("GET", "https://node/v1/waiters", "", http.StatusUnauthorized)
-		s.rules()
 		send("GET", "https://node/v1/waiters", "", http.StatusOK)
 		time.Sleep(signInLife)
 		send("GET", "https://node/v1/waiters", "", http.StatusUnauthorized)
@@ -146,8 +146,36 @@ func TestErrorPageOffersASignInOnlyWhereItHelps(t *testing.T) {
 	s.srv.h.cfg.Issuers.Peer = &secure.Port{}
 	for path, helps := range map[string]bool{"/v1/locks": true, "/v1/snapshot": false} {
 		code, page := s.getFrom(elsewhere, path, fromBrowser, "Authorization: Bearer wrong")
-		if code != http.StatusUnauthorized || strings.Contains(page, `href="/sign-in"`) != helps {
+		if code != http.StatusUnauthorized || strings.Contains(page, `sign-in?next=`) != helps {
 			t.Errorf("%s: %d %s", path, code, page)
+		}
+	}
+}
+
+func TestSignInStaysEndedWhenItsSecretReturns(t *testing.T) {
+	proof := secure.ProofOf([]byte("boss")).String()
+	original := "clients: {boss: {admin: true, secrets: ['" + proof + "']}}"
+	for name, rules := range map[string]string{
+		"removed":          "clients: {boss: {admin: true}}",
+		"given to another": "clients: {other: {admin: true, secrets: ['" + proof + "']}}",
+	} {
+		c := signInClient{newSite(t)}
+		reload := c.reloadableRules(original)
+		cookie := c.signIn("boss", nil)
+		unused := c.signIn("boss", nil) // the node does not see it meanwhile
+		reload(original + " # edited")
+		if !c.accepts(cookie) {
+			t.Errorf("%s: a reload that keeps the secret ends the sign-in", name)
+		}
+
+		reload(rules)
+		if c.accepts(cookie) {
+			t.Errorf("%s: the sign-in lasts", name)
+		}
+
+		reload(original)
+		if c.accepts(cookie) || c.accepts(unused) || !c.accepts(c.signIn("boss", nil)) {
+			t.Errorf("%s: an old sign-in works again, or a new one does not", name)
 		}
 	}
 }

@@ -25,6 +25,12 @@ type HotKey struct {
 	Waiters int    `json:"waiters"`
 }
 
+// StuckList is the body of /v1/stuck.
+type StuckList struct {
+	Stale bool     `json:"stale"` // the node is not the leader, and so knows no queues
+	Keys  []HotKey `json:"keys"`  // of the keys with waiters, those that have been held longest
+}
+
 // Rates are per-interval counts of this node's client requests, oldest first.
 type Rates struct {
 	IntervalMS int64    `json:"interval_ms"`
@@ -43,9 +49,10 @@ const (
 
 // Event is a recent event, as observed by this node.
 type Event struct {
-	At    time.Time `json:"at"`
-	Kind  string    `json:"kind"`
-	Text  string    `json:"text"`
-	Key   string    `json:"key,omitempty"`
-	Token string    `json:"token,omitempty"`
+	At     time.Time `json:"at"`
+	Kind   string    `json:"kind"`
+	Text   string    `json:"text"`
+	Key    string    `json:"key,omitempty"`
+	Prefix string    `json:"prefix,omitempty"` // of a break of many locks
+	Token  string    `json:"token,omitempty"`
 }

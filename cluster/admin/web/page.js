@@ -1,5 +1,5 @@
 // Polls the page and patches the differences into the DOM. The server has escaped everything. Unchanged
-// nodes are left alone, which preserves focus, selection and scroll position.
+// nodes are left alone, which preserves selection and scroll position.
 'use strict';
 
 // Times in ms. A node that falls silent is noticed after at most interval + patience.
@@ -9,7 +9,7 @@ const patience = 3000; // a node takes up to 2 s to respond while another member
 const requestLimit = 15000;
 
 // On a page of another member, the header names that member, but the node that falls silent is the one in the address bar.
-const polledNode = location.pathname.startsWith('/nodes/') ? `The node at ${location.host}` : 'This node';
+const polledNode = /\/nodes\/[^/]+\/[^/]*$/.test(location.pathname) ? `The node at ${location.host}` : 'This node';
 
 let paused = false;
 let silent = false;
@@ -35,6 +35,28 @@ function patch(have, want) {
   const old = [...have.childNodes], next = [...want.childNodes];
   next.forEach((n, i) => old[i] ? patch(old[i], n) : have.append(document.importNode(n, true)));
   old.slice(next.length).forEach(n => n.remove());
+}
+
+const focusable = 'a[href], button, input, select, [tabindex]';
+
+// identify says what a control stands for, wherever it is on the page.
+function identify(control) {
+  const place = [control.closest('[id]')?.id, control.closest('[data-row]')?.dataset.row];
+  return JSON.stringify([...place, control.tagName, control.name, control.getAttribute('href')]);
+}
+
+// patchAroundFocus is patch for a whole page. Rows move when others come and go, so the focus follows its control. If
+// that control is gone, the focus stays in its section.
+function patchAroundFocus(page) {
+  const focused = document.activeElement;
+  const identity = focused.matches(focusable) && identify(focused);
+  const section = focused.closest('section');
+  patch(document.body, page.body);
+  if (!identity || (focused.isConnected && identify(focused) === identity)) return;
+
+  const moved = [...document.querySelectorAll(focusable)].find(control => identify(control) === identity);
+  const fallback = focused.isConnected ? focused : section?.querySelector(focusable);
+  (moved ?? fallback)?.focus({preventScroll: true});
 }
 
 // showState writes what only this script knows into a page: that updates are paused, or that the node is silent.
@@ -65,7 +87,7 @@ function update(page) {
   updated = new Date();
   showState(page);
   document.title = page.title;
-  patch(document.body, page.body);
+  patchAroundFocus(page);
 }
 
 async function poll() {

@@ -44,7 +44,8 @@
 // Scenarios that test recovery from disk run once per log store, and the others use the default.
 // HOLDFAST_TEST_LOG_STORE=bolt (or wal) selects the store of all nodes instead. Nodes are built with
 // the tag "faults", with which CLUSTERTEST_WALL_CLOCK=1h offsets a node's wall clock, and 1h,-1h makes
-// it jump every second. CLUSTERTEST_SAMPLE_PERIOD=1s makes it hash its lock table that often. Tests with
+// it jump every second. CLUSTERTEST_SAMPLE_PERIOD=1s makes it hash its lock table that often, and
+// CLUSTERTEST_SIGN_IN_LIFE=5s shortens the sign-ins of its status page. Tests with
 // a [Disk] or a mount namespace need root, and are skipped with a message without it.
 //
 // A new concurrent test should pass ".ci/shake -count 100 -run NAME ./PACKAGE", which perturbs the

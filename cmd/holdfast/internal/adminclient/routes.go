@@ -141,6 +141,7 @@ func (c *Client) History(ctx context.Context, q Query) (all history.List, err er
 			all.Rows = append(all.Rows, page.Rows...)
 			all.Gaps = append(all.Gaps, page.Gaps...)
 			all.Next = page.Next
+			all.MoreRows = max(all.MoreRows-len(page.Rows), 0)
 		}
 		if all.Next == "" || len(all.Rows) >= q.Limit {
 			return all, nil

@@ -51,7 +51,7 @@ func TestPauseCommand(t *testing.T) {
 		for _, n := range c.Nodes {
 			all.exits(0, "leader transfer "+n.ID)
 			all.wantPaused(true)
-			if _, page := n.Get("/"); !strings.Contains(page, "grants no new locks for another") {
+			if _, page := n.Get("/"); !strings.Contains(page, "Grants are paused until") {
 				t.Errorf("the page of %s does not show the pause", n.ID)
 			}
 		}
