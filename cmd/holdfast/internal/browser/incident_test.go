@@ -52,7 +52,7 @@ func TestPartitionWithAPageOpen(t *testing.T) {
 	b.shows("header", "last heard from a leader")
 	b.checkWidths(t, "partition")
 	b.do(chromedp.EmulateViewport(390, 500))
-	const inView = `scrollTo(0, 1e6), scrollY > 300 && document.querySelector('.banner').getBoundingClientRect().top === 0`
+	const inView = `scrollTo(0, 1e6), scrollY > 300 && document.querySelector('.banner h2').getBoundingClientRect().top === 0`
 	if !get(b, chromedp.Evaluate[bool](inView)) {
 		t.Error("the banner is out of view at the end of the page")
 	}
@@ -161,4 +161,30 @@ func TestPastedCommandsEndTheGrant(t *testing.T) {
 		b.do(chromedp.Navigate(page))
 		b.shows("#locks", "The key is free")
 	}
+}
+
+func TestPauseOfGrantsAndThenALostQuorum(t *testing.T) {
+	c := clustertest.Start(t, 3)
+	leader := c.WaitLeader()
+	for key, command := range map[string]string{"reports/nightly": "true", "billing/backup": "false"} {
+		c.CLI("lock", key, "--", command).Wait(patience)
+	}
+	if code := c.CLI("pause", "1h").Wait(patience); code != 0 {
+		t.Fatalf("pause: exit code %d", code)
+	}
+
+	b := openBrowser(t)
+	b.do(chromedp.Navigate("http://" + leader.Admin + "/jobs"))
+	b.shows("#grant-pause", "Grants are paused until 20")
+	b.shows("#jobs tbody tr", "failed with exit code 1")
+	b.checkAccessibleNames()
+	b.checkWidths(t, "paused")
+
+	for _, n := range c.Others(leader) {
+		n.Kill()
+	}
+	b.banner("No quorum", true)
+	b.shows("#grant-pause", "does not run down")
+	b.checkWidths(t, "paused-without-quorum")
+	b.checkClean()
 }

@@ -23,6 +23,7 @@ const layoutProblems = `(() => {
 		const scrolls = e === root || ['auto', 'scroll'].includes(style.overflowX);
 		if (scrolls && e.scrollWidth > e.clientWidth) found.push(name + ' scrolls sideways');
 		if (e.getBoundingClientRect().right > root.clientWidth + 1) found.push(name + ' is off the screen');
+		if (e.closest('.banner') && style.overflowY !== 'visible' && e.scrollHeight > e.clientHeight + 3) found.push(name + ' is clipped');
 		if (e.tagName === 'text' && parseFloat(style.fontSize) * e.getScreenCTM().a < 11) found.push(name + ' is too small');
 	}
 	return [...new Set(found)].join(', ');
@@ -31,12 +32,12 @@ const layoutProblems = `(() => {
 // checkWidths checks the layout on a phone, on tablets and on a desktop, which it leaves selected.
 func (b *browser) checkWidths(t *testing.T, name string) {
 	t.Helper()
-	for _, width := range []int64{390, 780, 860, 1280} {
+	for _, width := range []int64{320, 390, 780, 860, 1280} {
 		b.do(chromedp.EmulateViewport(width, 844))
 		if problems := get(b, chromedp.Evaluate[string](layoutProblems)); problems != "" {
 			t.Errorf("%s at %d px: %s", name, width, problems)
 		}
-		if width == 390 || width == 1280 {
+		if width == 320 || width == 1280 {
 			b.screenshot(t, fmt.Sprintf("%s-%d", name, width), "light")
 		}
 	}

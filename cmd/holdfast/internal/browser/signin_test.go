@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -59,19 +60,65 @@ func startShared(t *testing.T) (leader, follower *clustertest.Node) {
 	return leader, follower
 }
 
+// accessFlags returns the flags for an access file in which the secret "ops" may do everything, and those for TLS.
+func accessFlags(t *testing.T) (access, withTLS []string) {
+	dir := t.TempDir()
+	rules := fmt.Sprintf("clients: {ops: {secrets: ['%s'], acquire: ['*'], admin: true}}", secure.ProofOf([]byte("ops")))
+	if err := os.WriteFile(dir+"/access.yaml", []byte(rules), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command(clustertest.Binary(t), "certs", dir, "--peers", "n1=127.0.0.1").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	access = []string{"--access-file", dir + "/access.yaml"}
+	return access, append([]string{"--admin-tls-cert", dir + "/n1.pem", "--admin-tls-key", dir + "/n1-key.pem"}, access...)
+}
+
+func (b *browser) signIn(secret string) {
+	b.t.Helper()
+	b.do(chromedp.SendKeys(chromedp.CSS("#secret"), secret))
+	b.submit("#secret")
+}
+
+func (b *browser) awaitSignInForm() {
+	b.t.Helper()
+	clustertest.Within(b.t, patience, func() error {
+		// Evaluation fails while the document is being replaced.
+		shown, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool](`!!document.querySelector("#secret") && document.readyState === "complete"`))
+		if err == nil && !shown {
+			err = errors.New("the page shows no form")
+		}
+		return err
+	})
+}
+
+// The node shows the locks to a browser on its own machine, and the history only after a sign-in.
+func TestSignInFromAPageLeadsBackToIt(t *testing.T) {
+	_, flags := accessFlags(t)
+	c := clustertest.New(t, 1, flags...)
+	c.Nodes[0].TryStart()
+	b := openBrowser(t)
+	for _, page := range []string{"/history?key=a%2Fb&since=1h", "/nodes/n1/jobs?prefix=a"} {
+		url := "https://" + c.Nodes[0].Admin + page
+		clustertest.Within(t, patience, func() error { return chromedp.Do(b.ctx, chromedp.Navigate(url)) })
+		b.submit("header a.button")
+		b.signIn("ops")
+		if at := get(b, chromedp.Evaluate[string](`location.href`)); at != url {
+			t.Errorf("the sign-in has led to %s, want %s", at, url)
+		}
+		b.submit("header form button")
+	}
+}
+
 func TestSignIn(t *testing.T) {
 	leader, follower := startShared(t)
 	b := openBrowser(t)
 	base := "https://" + follower.Admin + "/nodes/" + leader.ID + "/"
-	signIn := func(secret string) {
-		b.do(chromedp.SendKeys(chromedp.CSS("#secret"), secret))
-		b.submit("#secret")
-	}
 	clustertest.Within(t, patience, func() error { return chromedp.Do(b.ctx, chromedp.Navigate(base)) })
-	signIn("wrong")
+	b.signIn("wrong")
 	b.shows(".lost", "Unknown secret")
 	b.checkWidths(t, "sign-in")
-	signIn("ops")
+	b.signIn("ops")
 	b.shows(".health", "All 3 voters")
 	b.shows("#stuck tbody tr", "jobs/nightly")
 	b.shows("#quotas", "billing (100%)")
@@ -90,7 +137,7 @@ func TestSignIn(t *testing.T) {
 	b.shows("#stuck-title", "with waiters first")
 	b.checkWidths(t, "signed-in")
 	b.submit("header form button")
-	signIn("reports")
+	b.signIn("reports")
 	for page, want := range map[string]string{"": "jobs/nightly", "locks": "jobs/backup", "clients": "2 of 10", "history?since=1h": "jobs/backup"} {
 		b.do(chromedp.Navigate("https://" + follower.Admin + "/" + page))
 		b.shows("#scope", `only keys that start with "jobs/"`)
@@ -101,8 +148,6 @@ func TestSignIn(t *testing.T) {
 	}
 }
 
-// A sign-in lasts longer than a test can wait, so this one ends it from outside the browser. TestSignInAllowsOnlyReads
-// shows that the node treats an expired cookie the same.
 func TestSignInEndsWhileAPageIsOpen(t *testing.T) {
 	leader, follower := startShared(t)
 	b := openBrowser(t)
@@ -126,8 +171,7 @@ func TestSignInEndsWhileAPageIsOpen(t *testing.T) {
 	}
 	signIn := func() {
 		b.shows("main h2", "Sign in")
-		b.do(chromedp.SendKeys(chromedp.CSS("#secret"), "ops"))
-		b.submit("#secret")
+		b.signIn("ops")
 		b.shows("main", "jobs/nightly")
 		if text := b.text("main"); strings.Contains(text, "invoices/") {
 			t.Errorf("the sign-in has lost the search: %s", text)
@@ -138,14 +182,7 @@ func TestSignInEndsWhileAPageIsOpen(t *testing.T) {
 	clustertest.Within(t, patience, func() error { return chromedp.Do(b.ctx, chromedp.Navigate(page)) })
 	signIn()
 	withCopyOfCookie()(http.MethodPost, "/sign-out")
-	clustertest.Within(t, patience, func() error {
-		// Evaluation fails while the document is being replaced.
-		shown, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool](`!!document.querySelector("#secret") && document.readyState === "complete"`))
-		if err == nil && !shown {
-			err = errors.New("the page shows no form")
-		}
-		return err
-	})
+	b.awaitSignInForm()
 	if text := b.text("body"); strings.Contains(text, "jobs/nightly") {
 		t.Errorf("the locks are still shown: %s", text)
 	}
