@@ -46,7 +46,7 @@ function identify(control) {
 }
 
 // patchAroundFocus is patch for a whole page. Rows move when others come and go, so the focus follows its control. If
-// that control is gone, the focus stays in its section.
+// that control is gone, the focus moves to another in its section.
 function patchAroundFocus(page) {
   const focused = document.activeElement;
   const identity = focused.matches(focusable) && identify(focused);
@@ -130,6 +130,11 @@ document.addEventListener('click', event => {
   } else {
     poll();
   }
+});
+
+// When a key moves the focus, the browser must scroll it out from under the banner, whose height varies.
+document.addEventListener('keydown', () => {
+  document.documentElement.style.setProperty('--banner-height', `${document.querySelector('.banner').offsetHeight}px`);
 });
 
 document.addEventListener('visibilitychange', () => {

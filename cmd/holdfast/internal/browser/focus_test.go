@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
@@ -49,5 +50,37 @@ func TestFocusStaysInItsSectionWhenItsRowGoes(t *testing.T) {
 	b.shows("#locks", "No lock is held")
 	if !get(b, chromedp.Evaluate[bool](`!!document.activeElement.closest('#locks')`)) {
 		t.Error("the focus has left the list")
+	}
+}
+
+func TestBannerShowsAPauseAndHidesNoFocus(t *testing.T) {
+	c := clustertest.Start(t, 1)
+	node := c.WaitLeader()
+	conn := node.Dial()
+	for i := range 60 {
+		conn.Lock(fmt.Sprint("key", i), longest)
+	}
+	if code := c.CLI("pause", "1h").Wait(patience); code != 0 {
+		t.Fatalf("pause: exit code %d", code)
+	}
+
+	b := openBrowser(t)
+	b.do(chromedp.Navigate("http://" + node.Admin + "/locks"))
+	const isVisible = `(e => {
+		const box = e.getClientRects()[0];
+		return e.contains(document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2));
+	})`
+	for _, size := range [][2]int64{{320, 640}, {660, 500}, {660, 600}, {1280, 720}} {
+		b.do(chromedp.EmulateViewport(size[0], size[1]))
+		b.do(chromedp.Focus(chromedp.CSS("#locks tbody tr:last-child a")))
+		for range 25 {
+			b.do(chromedp.KeyEvent(kb.Tab, chromedp.KeyModifiers(kb.ModifierShift)))
+			if !get(b, chromedp.Evaluate[bool](isVisible+`(document.activeElement)`)) {
+				t.Fatalf("at %v, the banner hides the focus", size)
+			}
+		}
+		if !get(b, chromedp.Evaluate[bool](`scrollY > 300 && `+isVisible+`(document.querySelector('#grant-pause h2'))`)) {
+			t.Errorf("at %v, the pause is out of view", size)
+		}
 	}
 }
