@@ -38,10 +38,10 @@ func TestJobsPageListsFailingJobsFirst(t *testing.T) {
 	s.runJob("z/<script>", "<b>", jobs.Result{Kind: jobs.Failed, ExitCode: 3})
 
 	page := s.get("/jobs", http.StatusOK)
-	if !regexp.MustCompile(`(?s)z/&lt;script&gt;.*failed with exit code 3.*a/0.*2 more are left out`).MatchString(page) || strings.Contains(page, "<b>") {
+	if !regexp.MustCompile(`(?s)z/&lt;script&gt;.*failed with exit code 3.*a/0.*leaves out 2 more`).MatchString(page) || strings.Contains(page, "<b>") {
 		t.Errorf("the page is\n%.6000s", page)
 	}
-	if page := s.get("/jobs?prefix=z", http.StatusOK); strings.Contains(page, "a/0") || strings.Contains(page, "left out") {
+	if page := s.get("/jobs?prefix=z", http.StatusOK); strings.Contains(page, "a/0") || strings.Contains(page, "leaves out") {
 		t.Errorf("the page of a prefix is\n%s", page)
 	}
 }

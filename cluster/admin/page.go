@@ -161,9 +161,6 @@ type clientsData struct {
 	Clients section[activity.ClientList]
 }
 
-// LeftOut returns the number of clients that the page does not list.
-func (d clientsData) LeftOut() int { return d.Clients.List.Total - len(d.Clients.List.Clients) }
-
 func (h *handler) clientsPage(w http.ResponseWriter, r *http.Request) {
 	data := clientsData{
 		frame:   h.newFrame(r, "clients"),

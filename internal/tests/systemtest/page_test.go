@@ -97,7 +97,7 @@ func TestPagesSayWhatTheyLeaveOut(t *testing.T) {
 		for _, keys := range []string{"", "&key=seats", "&prefix=s"} {
 			path := "/history?" + url.Values{"since": {then}, "until": {then}}.Encode() + keys
 			note := strings.Join(onPage(n, path, `id="left-out"[^>]*>(.*)`), "")
-			if !strings.Contains(note, " 20 newer grants") || !strings.Contains(note, " 30 that have ended") {
+			if !strings.Contains(note, "still held</a>: 20.") || !strings.Contains(note, "have 30 more") {
 				t.Errorf("%s says %q", path, note)
 			}
 		}
@@ -107,8 +107,8 @@ func TestPagesSayWhatTheyLeaveOut(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := onPage(n, "/clients", `and (\d+) more are left out`); !slices.Equal(got, []string{"3"}) {
-			t.Errorf("of 103 clients, %q are left out", got)
+		if got := onPage(n, "/clients", `the busiest (\d+ of \d+) clients`); !slices.Equal(got, []string{"100 of 103"}) {
+			t.Errorf("the page says that it lists %q clients", got)
 		}
 	})
 }

@@ -47,7 +47,7 @@ func TestReadThroughAnotherNode(t *testing.T) {
 				if link == nil {
 					t.Fatal("the follower's page has no link to the leader")
 				}
-				if _, page = follower.Get(link[1]); !strings.Contains(page, "Node <strong>"+leader.ID) {
+				if _, page = follower.Get(strings.TrimPrefix(link[1], ".")); !strings.Contains(page, "Node <strong>"+leader.ID) {
 					t.Errorf("%s is not the leader's page: %.300s", link[1], page)
 				}
 

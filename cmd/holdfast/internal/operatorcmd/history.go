@@ -95,7 +95,7 @@ func historyNotes(list history.List, node string) (notes []string) {
 		notes = append(notes, fmt.Sprintf("the gaps are in the history of %s; another node may have these records (--node)", list.Node))
 	}
 	if list.MoreHeld > 0 {
-		notes = append(notes, fmt.Sprintf("%d newer grants are still held: holdfast locks lists them", list.MoreHeld))
+		notes = append(notes, fmt.Sprintf("there are newer grants that are still held (%d): holdfast locks lists them", list.MoreHeld))
 	}
 	if list.Next != "" {
 		older := "there are older grants"
@@ -123,7 +123,7 @@ func historyLines(list history.List) []string {
 	}
 	for _, g := range list.Held {
 		if g.Delayed {
-			add(g, "released, but its delay still blocks the key", "")
+			add(g, "ended, but its delay still blocks the key", "")
 		} else {
 			add(g, "still held", "")
 		}
