@@ -34,7 +34,8 @@ func TestOperationsSamples(t *testing.T) {
 	breakAtOnce := strings.Replace(plainBreak, " --token", " --now --token", 1)
 
 	commands := []string{
-		"holdfast status", "holdfast member list", find, breakGracefully, find, breakAtOnce + "holdfast history jobs/report",
+		"holdfast status", "holdfast member list", find, breakGracefully, find,
+		breakAtOnce + "holdfast lock jobs/report -- true; holdfast history jobs/report",
 	}
 	samples := codeBlocks(page, "text")
 	if len(samples) != len(commands) {

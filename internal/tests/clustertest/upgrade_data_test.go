@@ -117,7 +117,7 @@ func (f *fixture) checkHistory() {
 	}
 	var got, want struct{ Rows []any }
 	f.decode("history.json", &want)
-	if err := json.Unmarshal([]byte(f.as("app", 0, "history", "-o", "json")), &got); err != nil {
+	if err := json.Unmarshal([]byte(f.as("app", 0, "history", "--all", "-o", "json")), &got); err != nil {
 		f.t.Fatal(err)
 	}
 	added := len(got.Rows) - len(want.Rows) // the newest come first

@@ -157,7 +157,7 @@ func TestCommandInASessionOfItsOwn(t *testing.T) {
 		leader, _ = unix.IoctlGetInt(int(s.window.Fd()), unix.TIOCGSID)
 	}
 	s.press(ctrlC)
-	s.await("code 9, stopped false, terminal back true")
+	s.await("code 9, stopped true, terminal back true")
 }
 
 // A command that waits for a terminal it can never get would otherwise hold its lock forever.

@@ -301,7 +301,7 @@ func TestStopInAContainerWaitsForTheLaunchersChild(t *testing.T) {
 	child := inShell(`trap "sleep 0.5; echo cleaned; exit" TERM; kill 1; ` + idle)
 	tr := start(t, setup{}, `trap "exit 3" TERM; `+child+" & wait", asInit(t))
 	tr.expect("cleaned")
-	tr.expectResult(Result{Code: 3})
+	tr.expectResult(Result{Code: 3, Stopped: true})
 }
 
 // On a host with thousands of processes, reading a file of each at every step would cost most of a core.

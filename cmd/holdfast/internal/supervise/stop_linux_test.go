@@ -101,7 +101,7 @@ func TestSparedWorkerGetsTheStopAsAnOrphan(t *testing.T) {
 		p.expectSignals("worker", p.worker, unix.SIGTERM)
 		p.expectHeld()
 		kill(t, p.worker, unix.SIGKILL)
-		p.expectResult(Result{Code: 3})
+		p.expectResult(Result{Code: 3, Stopped: true})
 	})
 }
 
@@ -126,7 +126,7 @@ func TestOrphanThatIgnoresAStopIsKilled(t *testing.T) {
 	step := tr.pid()
 	stopped := time.Now()
 	tr.signal(unix.SIGTERM)
-	tr.expectResult(Result{Code: 143})
+	tr.expectResult(Result{Code: 143, Stopped: true})
 	if waited := tr.ended.Sub(stopped); isRunning(step) || waited < killAfter/2 {
 		t.Errorf("the run ended after %v; the step is running: %v", waited, isRunning(step))
 	}
@@ -138,7 +138,7 @@ func TestStopOfALeftoverIsNoSuccess(t *testing.T) {
 		tr := start(t, setup{}, "sleep 600 &")
 		tr.expectLog("the key stays held")
 		tr.signal(sig)
-		tr.expectResult(Result{Code: 128 + int(sig), Interrupted: sig == unix.SIGINT})
+		tr.expectResult(Result{Code: 128 + int(sig), Stopped: true, Interrupted: sig == unix.SIGINT})
 	})
 }
 
@@ -187,7 +187,7 @@ func TestTaskThatBeginsAfterAStopKeepsTheKey(t *testing.T) {
 		tr.expectLog("the key stays held")
 		tr.expectHeld()
 		kill(t, step, unix.SIGKILL)
-		tr.expectResult(Result{Code: 3})
+		tr.expectResult(Result{Code: 3, Stopped: true})
 	})
 }
 

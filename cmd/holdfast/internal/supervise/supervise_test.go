@@ -26,7 +26,7 @@ func TestSignalReachesAScriptAndItsStep(t *testing.T) {
 		tr.expect("ready")
 		tr.signal(sig)
 		tr.expect("inner")
-		tr.expectResult(Result{Code: 3})
+		tr.expectResult(Result{Code: 3, Stopped: sig != unix.SIGUSR1})
 	}
 }
 

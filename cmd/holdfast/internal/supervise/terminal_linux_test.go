@@ -125,7 +125,7 @@ func TestCtrlCReachesTheCommand(t *testing.T) {
 	s.await("ready")
 	s.press(ctrlC)
 	s.await("interrupted")
-	s.await("code 9, stopped false, terminal back true")
+	s.await("code 9, stopped true, terminal back true")
 }
 
 // The caller is in the supervisor's group, as make is. The command survives Ctrl-C.
