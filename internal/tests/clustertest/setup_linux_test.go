@@ -120,7 +120,7 @@ func followSetupProcedures(t *testing.T, h *hosts) {
 	for _, p := range setupProcedures {
 		blocks = append(blocks, p.example(t)+"[ $? = 0 ]\n"+p.then+"\n") // sh -e ignores a failure before &&
 	}
-	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`, strings.Join(blocks, nextPart))
+	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released +succeeded\n`, strings.Join(blocks, nextPart))
 	h.expect(0, "^$", "find 10.*/home -name key.pem")
 	h.expect(0, "Accepted publickey for root", "cat 10.0.0.1/home/sshd.log")
 }
