@@ -153,9 +153,7 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 
 	// Only this attempt is out of time.
 	s.drop(k)
-	if k.servesRenewal() {
-		keepOutstanding(k, s)
-	}
+	keepOutstanding(k, s)
 	s.suspect(now)
 	k.prepareRetry()
 	k.attemptTimeout *= 2 // a slow server needs more time, and fewer requests
@@ -170,11 +168,6 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 func (k *call) prepareRetry() {
 	k.retried = !k.readOnly()
 	k.owner = 0
-}
-
-// servesRenewal reports whether the call is a renewal, or the read with which a gateway begins one.
-func (k *call) servesRenewal() bool {
-	return k.op == wire.OpKeep || (k.op == wire.OpHolders && k.relay != nil)
 }
 
 // readOnly reports whether the call changes nothing on the server.

@@ -153,8 +153,8 @@ package client
 //     session cannot carry the request (session.rejectUnsendable), the search for a leader has found a
 //     misconfiguration, or there were too many redirects. A redirected request counts as unsent, and so does an acquire
 //     between attempts. A release or renewal ends as in 5 instead if an earlier attempt of it went unanswered.
-//  3. The leader has executed or refused the request, or has replied that the token is not held. For a renewal, that
-//     may be the reply to an earlier attempt (overdueAttempt).
+//  3. The leader has executed or refused the request, or has replied that the token is not held. Except for an acquire,
+//     that may be the reply to an earlier attempt (overdueAttempt).
 //  4. The leader has replied Timeout or Busy.
 //  5. For an acquire, its session has ended, or it has aborted that session at its deadline. Other calls are sent again
 //     after the end of a session, and end this way at their deadline, or if a release or renewal is dropped.

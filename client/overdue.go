@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// An overdueAttempt is an attempt whose reply is still accepted while its call goes on to other attempts. See
-// call.servesRenewal, and the rule overdue-renewal in wire/PROTOCOL.md. It keeps a draining session open. But it is no
-// part of the session's load, for whose sake the health check would close the session early. Guarded by Client.mu.
+// An overdueAttempt is an attempt whose reply is still accepted while its call goes on to other attempts. See the rules
+// overdue-renewal and release in wire/PROTOCOL.md. It keeps a draining session open. But it is no part of the session's
+// load, for whose sake the health check would close the session early. Guarded by Client.mu.
 type overdueAttempt struct {
 	transmission
 	call     *call
@@ -30,8 +30,13 @@ func keepOutstanding(k *call, s *session) {
 // decides reports whether a reply to the attempt ends its call. A lease that has already run out is of no use to the
 // caller, while a later attempt may yet bring a valid one.
 func (a *overdueAttempt) decides(reply wire.Op, now time.Duration) bool {
-	renewed := reply == wire.OpKept && now < leaseDeadline(a.sentAt, a.call.lease)
-	return renewed || reply == wire.OpNotHeld || reply == wire.OpPage
+	switch reply {
+	case wire.OpMoved, wire.OpRefused, wire.OpBusy: // a later attempt may yet be executed
+		return false
+	case wire.OpKept:
+		return now < leaseDeadline(a.sentAt, a.call.lease)
+	}
+	return true
 }
 
 // reinstate withdraws the call's current attempt, and makes this one pending in its place. The lease thus counts from

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -137,4 +139,38 @@ func TestRelayAcceptsALatePage(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// A leader whose disk or link is slow answers each attempt after the next has been sent.
+func TestSlowLeaderAnswersEveryKindOfCall(t *testing.T) {
+	type call = func(context.Context, *Client, *Lock) error
+	for name, test := range map[string]struct {
+		request, reply wire.Op
+		call           call
+	}{
+		"Release":      {wire.OpRelease, wire.OpReleased, func(ctx context.Context, _ *Client, l *Lock) error { return l.Release(ctx) }},
+		"ReleaseToken": {wire.OpRelease, wire.OpReleased, func(ctx context.Context, cl *Client, _ *Lock) error { return cl.ReleaseToken(ctx, "k", 7) }},
+		"Keep":         {wire.OpKeep, wire.OpKept, func(ctx context.Context, _ *Client, l *Lock) error { return l.Keep(ctx) }},
+		"Ping":         {wire.OpPing, wire.OpPong, func(ctx context.Context, cl *Client, _ *Lock) error { return cl.Ping(ctx) }},
+		"Query": {wire.OpQuery, wire.OpState, func(ctx context.Context, cl *Client, _ *Lock) error {
+			_, err := cl.Query(ctx, "k")
+			return err
+		}},
+	} {
+		for _, delay := range []time.Duration{1500 * time.Millisecond, 2500 * time.Millisecond, transportTimeout - 100*time.Millisecond} {
+			t.Run(fmt.Sprint(name, "/", delay), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					cl, p := newNetwork(t, "a:1").open(WithSessions(1))
+					lock := p.mustAcquire(cl, "k", 7, WithLease(time.Minute))
+					done := background(func() error { return test.call(t.Context(), cl, lock) })
+					first := p.expect(test.request)
+					time.Sleep(delay)
+					p.reply(wire.Reply{Op: test.reply, Owner: first.Owner})
+					if err := <-done; err != nil {
+						t.Error(err)
+					}
+				})
+			})
+		}
+	}
 }

@@ -134,6 +134,15 @@ var leaseCases = []testCase{
 		release.succeeds()
 		c.released(n, "k", 7)
 	}},
+	{"release:late-reply", func(c *trial) {
+		n := c.connected(manual("R"))
+		a, _ := c.hold(n, "k", long, 7)
+		release := a.release(0)
+		first := c.next(n, "R")
+		sleepUntil(first.At.Add(1500 * time.Millisecond))
+		first.Answer(wire.OpReleased) // any later attempt stays unanswered
+		release.succeeds()
+	}},
 	{"release:not-held", func(c *trial) {
 		n := c.connected(manual("R"))
 		a, _ := c.hold(n, "k", long, 7)

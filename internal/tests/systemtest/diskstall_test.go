@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -50,6 +51,25 @@ func TestDeadHolderExpiresOnSlowDisks(t *testing.T) {
 				commit := tc.commit + Prompt
 				limit := leaseSeconds*max(commit, time.Second) + 2*commit
 				elapsed(t, "the next grant", began, leaseSeconds*time.Second, limit)
+			})
+		})
+	}
+}
+
+// A call waits for the fsync in progress and then for its own, so each attempt of a release is answered after its retry.
+func TestNoCallFailsOnSlowDisks(t *testing.T) {
+	t.Parallel()
+	for _, fsync := range []time.Duration{600 * time.Millisecond, 1200 * time.Millisecond, 2 * time.Second} {
+		t.Run(fsync.String(), func(t *testing.T) {
+			Run(t, Config{}, func(t *testing.T, c *Cluster) {
+				callers := loadtest.Loop{Callers: 4, Options: []client.AcquireOption{client.WithLease(time.Minute)}}.Start(t, c.Client(), c.Client())
+				for _, n := range c.Nodes {
+					n.SetDiskLatency(fsync)
+				}
+				rate := callers.Rate(30 * time.Second)
+				if errs := callers.Stop(); len(errs) > 0 || rate == 0 {
+					t.Errorf("%.1f grants per second, errors %v", rate, errs)
+				}
 			})
 		})
 	}
