@@ -15,11 +15,12 @@ type overdueAttempt struct {
 	call     *call
 	session  *session
 	previous *overdueAttempt // of the same call
+	retried  bool            // of the call, when this attempt was sent
 }
 
 // keepOutstanding makes the latest attempt of k, which was sent on s, an overdue attempt. Requires c.mu.
 func keepOutstanding(k *call, s *session) {
-	a := &overdueAttempt{transmission: k.transmission, call: k, session: s, previous: k.lastOverdue}
+	a := &overdueAttempt{transmission: k.transmission, call: k, session: s, previous: k.lastOverdue, retried: k.retried}
 	k.lastOverdue = a
 	if s.overdueAttempts == nil {
 		s.overdueAttempts = make(map[uint64]*overdueAttempt)
@@ -52,6 +53,9 @@ func (a *overdueAttempt) reinstate() {
 		k.session.drop(k)
 	}
 
+	if k.sentAt == a.sentAt { // no retry has been sent, so none can have ended the grant
+		k.retried = a.retried
+	}
 	k.state = possiblySent
 	k.transmission = a.transmission
 	if k.relay != nil { // a gateway relies on which leader has answered

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -173,4 +174,46 @@ func TestSlowLeaderAnswersEveryKindOfCall(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A late N reveals the loss of a lock, unless another attempt may have released it.
+func TestLateNotHeldToARelease(t *testing.T) {
+	for _, retried := range []bool{false, true} {
+		bubble(t, func(t *testing.T) {
+			w := newNetwork(t, "a:1")
+			cl, p := w.open(WithSessions(1))
+			lock := p.mustAcquire(cl, "k", 7, WithLease(time.Minute))
+			done := background(func() error { return lock.Release(t.Context()) })
+			first := p.expect(wire.OpRelease)
+			if retried {
+				w.leader("a:1").expect(wire.OpRelease)
+			} else {
+				time.Sleep(3 * time.Second)
+			}
+			p.reply(wire.Reply{Op: wire.OpNotHeld, Owner: first.Owner})
+			if err := <-done; errors.Is(err, ErrNotHeld) == retried || errors.Is(err, ErrRepeated) {
+				t.Errorf("retried: %v, error: %v", retried, err)
+			}
+		})
+	}
+}
+
+// A pong queues the retry, and the reply behind it ends the call before the writer has seen that retry.
+func TestCallWithAQueuedRetryIsNotReused(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cl, p := newNetwork(t, "a:1").open(WithSessions(1))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(time.Minute))
+		done := background(func() error { return lock.Release(t.Context()) })
+		first, ping := p.expect(wire.OpRelease), p.expect(wire.OpPing)
+		cl.lock()
+		release := cl.sessions[0].pending[first.Owner]
+		cl.unlock()
+
+		time.Sleep(maxAttemptTimeout)
+		p.pong(ping)
+		p.reply(wire.Reply{Op: wire.OpReleased, Owner: first.Owner})
+		if err := <-done; err != nil || release.state != settled {
+			t.Errorf("the call is in state %d, with the error %v", release.state, err)
+		}
+	})
 }

@@ -25,6 +25,9 @@ func (k *call) pooled() bool { return cap(k.done) > 0 }
 // received; then no queue, timer or session refers to it. A failed call may still be in a session's queue,
 // or be waiting for a late grant to release.
 func (p *ticketPool) put(t *Ticket) {
+	if t.call.lastOverdue != nil {
+		return // a late reply may have ended the call while its retry was in a session's queue
+	}
 	*t = Ticket{call: acquisition{call: call{done: t.call.done}}}
 	p.pool.Put(t)
 }
