@@ -31,7 +31,7 @@ type Grant struct {
 	Limit          int    `json:"limit"` // 0 if the mode is shared
 	Slot           int    `json:"slot"`
 	LeaseMS        int64  `json:"lease_ms"`
-	// Delayed is set in List.Held for a grant that was released, but whose delay still blocks the key.
+	// Delayed is set in List.Held for a grant that has ended, but whose delay still blocks the key.
 	Delayed bool `json:"delayed,omitempty"`
 
 	// StartedAt and DurationMS are nil if the grant began in a gap, or was restored from a backup.

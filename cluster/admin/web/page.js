@@ -132,10 +132,12 @@ document.addEventListener('click', event => {
   }
 });
 
-// When a key moves the focus, the browser must scroll it out from under the banner, whose height varies.
-document.addEventListener('keydown', () => {
+// The browser must scroll the focus and a link's target out from under the banner, whose height varies.
+function measureBanner() {
   document.documentElement.style.setProperty('--banner-height', `${document.querySelector('.banner').offsetHeight}px`);
-});
+}
+document.addEventListener('keydown', measureBanner);
+document.addEventListener('pointerdown', measureBanner);
 
 document.addEventListener('visibilitychange', () => {
   if (!document.hidden && !paused) poll();
@@ -154,4 +156,5 @@ document.addEventListener('input', event => {
 });
 
 showState(document);
+measureBanner();
 nextPoll = setTimeout(poll, interval);

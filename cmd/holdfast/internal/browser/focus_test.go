@@ -82,5 +82,14 @@ func TestBannerShowsAPauseAndHidesNoFocus(t *testing.T) {
 		if !get(b, chromedp.Evaluate[bool](`scrollY > 300 && `+isVisible+`(document.querySelector('#grant-pause h2'))`)) {
 			t.Errorf("at %v, the pause is out of view", size)
 		}
+		const pauseUpdates = `document.getElementById('pause').click(); `
+		if !get(b, chromedp.Evaluate[bool](pauseUpdates+`scrollY > 300 && `+isVisible+`(document.getElementById('lost'))`)) {
+			t.Errorf("at %v, the pause hides that the page is out of date", size)
+		}
+
+		b.do(chromedp.Navigate("about:blank"), chromedp.Navigate("http://"+node.Admin+"/locks#locks"))
+		if !get(b, chromedp.Evaluate[bool](isVisible+`(document.querySelector('#locks h2'))`)) {
+			t.Errorf("at %v, the banner hides the target of a link", size)
+		}
 	}
 }
