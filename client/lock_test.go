@@ -265,6 +265,7 @@ func TestSuspensionBeforeTimersFire(t *testing.T) {
 		if r := <-first; r.err != nil {
 			t.Error(r.err)
 		}
+		p.expectQuiet(time.Second)
 		wantErr(t, (<-second).err, ErrUnavailable)
 	})
 }
