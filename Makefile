@@ -121,7 +121,7 @@ test-race-clusters: ## the tests of whole clusters in virtual time, with the rac
 RACED = client cmd/holdfast/internal/redisgateway cmd/holdfast/internal/supervise internal/tests/clustertest/faults_test.go
 test-processes-race: build ## some of test-processes, with the race detector
 	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
-test-drill-rules: ## the drill and the test of each voter under many faults, in virtual time
+test-drill-rules: build ## the drill and the test of each voter under many faults, in virtual time
 	$(INTEGRATION) -short ./cmd/holdfast/internal/drill ./cmd/holdfast/internal/rotation
 test-recipes: test-python-recipes test-typescript-recipes test-java-recipes ## the manual's recipes in real frameworks
 test-python-recipes: build ## only those for Python
