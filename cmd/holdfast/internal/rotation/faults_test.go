@@ -92,13 +92,25 @@ func TestRetreatWithoutTheFirstLeader(t *testing.T) {
 	})
 }
 
-// By default, a node accepts changes only from its own machine.
+// By default, a node accepts changes only from its own machine. To ask a faulty voter first would delay the transfer
+// that takes the leadership from it.
 func TestEveryTransferCanBeUndone(t *testing.T) {
 	cfg := virtual.Config{Tune: func(cfg *node.Config) { cfg.Admin.RemoteChanges = false }}
 	onSite(t, cfg, func(s *site) {
 		s.expect("", "error: changes are accepted from this machine only")
-		s.admin.Dial = s.Net.Host(s.Nodes[0].Host).Dial
-		s.expect(allPass)
+
+		local := s.Nodes[0]
+		s.block("a", 3)
+		s.startJob("a")
+		var faultyVoterLeads atomic.Bool
+		s.triggers["n3 leads"] = func() { faultyVoterLeads.Store(true) }
+		s.admin.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if faultyVoterLeads.Load() && addr == net.JoinHostPort(s.Nodes[2].Host, "7422") {
+				s.t.Error("a request went to n3, which accepts no changes from here")
+			}
+			return s.Net.Host(local.Host).Dial(ctx, network, addr)
+		}
+		s.expect(n3Fails)
 	})
 }
 
