@@ -208,7 +208,7 @@ func (h *handler) listClients(r *http.Request, q listQuery) (list activity.Clien
 	who, _ := h.identify(r)
 	everyKey := visible("") // only the empty prefix matches it
 	err = h.withFrontEnd(r, func() {
-		all := append(h.cfg.Clients.ClientActivity(), h.grantsByClient()...)
+		all := slices.Concat(h.cfg.Clients.ClientActivity(), h.grantsByClient())
 		all = slices.DeleteFunc(all, func(c activity.Client) bool { return !everyKey && c.Identity != who })
 		all = activity.Group(all, groupings[q.by])
 		list = activity.ClientList{

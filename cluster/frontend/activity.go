@@ -60,8 +60,9 @@ func (s *Server) Contention(only string) []activity.ContendedKey {
 // ClientActivity returns the recent clients without their grants, in no particular order. A client may have several
 // elements, which activity.Group adds up.
 func (s *Server) ClientActivity() []activity.Client {
-	list := s.clients.List(s.mono())
-	for sess, n := range s.surveyQueues("", false).bySession {
+	waiters := s.surveyQueues("", false).bySession
+	list := slices.Grow(s.clients.List(s.mono()), len(waiters))
+	for sess, n := range waiters {
 		list = append(list, activity.Client{Name: activity.NameOf(*sess.label.Load(), sess.identity, sess.addr), Waiters: n})
 	}
 	return list

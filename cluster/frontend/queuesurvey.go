@@ -80,17 +80,17 @@ func (v *queueSurvey) longestFirst() []HotKey {
 	return keys
 }
 
-// rank adds the waits that are in progress to those that have ended.
+// rank adds the waits that are in progress to those that have ended. It modifies ended.
 func (v *queueSurvey) rank(ended map[string]activity.Waiting) []activity.ContendedKey {
-	keys := make(map[string]activity.Waiting, len(ended)+len(v.queues))
-	maps.Copy(keys, ended)
+	keys := make([]activity.ContendedKey, 0, len(v.queues)+len(ended))
 	for _, queue := range v.queues {
-		sum := keys[queue.Key]
+		sum := ended[queue.Key]
+		delete(ended, queue.Key)
 		sum.Waiters = queue.Waiters
 		sum.Waited += queue.waited
-		keys[queue.Key] = sum
+		keys = append(keys, sum.For(queue.Key))
 	}
-	return activity.Rank(keys)
+	return activity.Rank(keys, ended)
 }
 
 // scanStep is roughly how many keys and waiters the sequencer visits at a time for an operator.

@@ -185,6 +185,7 @@ func (s *search) scanSegments(ctx context.Context, r *Recorder, segments []segme
 		}
 
 		s.file.Reset()
+		s.file.Grow(int(seg.size) + bytes.MinRead)
 		if f, err := os.Open(r.path(s.stream, seg)); err == nil { // what cannot be read is a gap
 			_, _ = s.file.ReadFrom(io.LimitReader(f, seg.size))
 			_ = f.Close()
@@ -238,6 +239,17 @@ func (s *search) scanRows(b *block, last uint64) {
 		return
 	}
 
+	// A block has thousands of rows, of which only the newest can be on the page.
+	type placedRow struct {
+		rawRow
+		at Cursor
+	}
+	var newest []placedRow
+	trim := func() {
+		slices.SortFunc(newest, func(a, b placedRow) int { return b.at.compare(a.at) })
+		newest = newest[:min(len(newest), s.Limit+1)]
+	}
+
 	pageIsFull := s.found > s.Limit // of newer rows than this block has
 	b.eachRow(func(r *rawRow) {
 		// The rank includes the stream, because one entry can both release a grant with a delay and break it.
@@ -248,10 +260,18 @@ func (s *search) scanRows(b *block, last uint64) {
 
 		s.matched++
 		if !pageIsFull {
-			s.page.Rows = append(s.page.Rows, r.row(streamKinds[s.stream].ended, at))
-			s.found++
+			newest = append(newest, placedRow{*r, at})
+		}
+		if len(newest) > 2*s.Limit+1 {
+			trim()
 		}
 	})
+
+	trim()
+	s.found += len(newest)
+	for _, r := range newest {
+		s.page.Rows = append(s.page.Rows, r.row(streamKinds[s.stream].ended, r.at))
+	}
 }
 
 // matches reports whether the query selects a row by its key and its period, and may see it.

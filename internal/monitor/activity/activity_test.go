@@ -57,7 +57,7 @@ func TestContendedKeysStandOutFromManyOthers(t *testing.T) {
 			c.Add("hot", Waiting{Failed: 1}, now)
 		}
 	}
-	keys := Rank(c.Sum(150 * time.Second))
+	keys := Rank(nil, c.Sum(150*time.Second))
 	if len(keys) > minutesKept*keysPerMinute || keys[0].Key != "hot" || keys[0].Failed < 990 || keys[1].Key != "slow" || keys[1].WaitedMS != 30_000 {
 		t.Errorf("%d keys, the first are %+v", len(keys), keys[:2])
 	}

@@ -75,11 +75,15 @@ func (c *Contention) Sum(now time.Duration) map[string]Waiting {
 	return sum
 }
 
-// Rank returns the keys, most contended first.
-func Rank(keys map[string]Waiting) []ContendedKey {
-	list := make([]ContendedKey, 0, len(keys))
-	for key, w := range keys {
-		list = append(list, ContendedKey{Key: key, Waiters: w.Waiters, Failed: w.Failed, WaitedMS: w.Waited.Milliseconds(), Score: w.score()})
+// For returns the figures as those of a key.
+func (w Waiting) For(key string) ContendedKey {
+	return ContendedKey{Key: key, Waiters: w.Waiters, Failed: w.Failed, WaitedMS: w.Waited.Milliseconds(), Score: w.score()}
+}
+
+// Rank appends further keys to list, and sorts it with the most contended first.
+func Rank(list []ContendedKey, further map[string]Waiting) []ContendedKey {
+	for key, w := range further {
+		list = append(list, w.For(key))
 	}
 	slices.SortFunc(list, func(a, b ContendedKey) int {
 		if a.Score != b.Score {
