@@ -150,7 +150,9 @@ func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 			done, err = l.marker.check(ctx, l.cfg.lease)
 			if outdated := l.marker.checkCurrent(done, l.calledAt()); outdated != nil {
 				done = nil
-				announceWait.Do(func() { l.env.Warnf("%q: waiting, because %v", l.cfg.name(), outdated) })
+				if time.Now().Before(l.waiter.until) {
+					announceWait.Do(func() { l.env.Warnf("%q: waiting, because %v", l.cfg.name(), outdated) })
+				}
 				return outdated
 			}
 			return err

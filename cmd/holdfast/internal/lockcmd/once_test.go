@@ -366,7 +366,7 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 
 // A recovery gives each marker its whole time again, as a restore does, and may pause grants. The period is a minute.
 func TestOnceWithAMarkerFromOldData(t *testing.T) {
-	const pause, due = 10 * time.Minute, 3 * time.Minute
+	const pause, due, noWait = 10 * time.Minute, 3 * time.Minute, time.Nanosecond
 	for name, tc := range map[string]struct {
 		took, down, pause, wait time.Duration
 		runs                    int32
@@ -376,6 +376,7 @@ func TestOnceWithAMarkerFromOldData(t *testing.T) {
 		"due, without a pause":             {down: due, runs: 1},
 		"due, after a short pause":         {down: due, pause: 10 * time.Second, runs: 1},
 		"due, with a short wait":           {down: due, wait: 5 * time.Second, code: exit.Timeout},
+		"due, with no wait":                {down: due, wait: noWait, code: exit.Timeout},
 		"within the period":                {pause: pause},
 		"within the period, with no pause": {},
 		"just after a long run":            {took: 5 * time.Minute, pause: pause},
@@ -420,7 +421,7 @@ func TestOnceWithAMarkerFromOldData(t *testing.T) {
 				if runs.Load() != tc.runs {
 					t.Errorf("the job ran %d times, want %d", runs.Load(), tc.runs)
 				}
-				waitsForMarker := tc.down == due && tc.pause != pause
+				waitsForMarker := tc.down == due && tc.pause != pause && tc.wait != noWait
 				if stderr.Has("waiting, because the marker") != waitsForMarker {
 					t.Errorf("stderr is %q", &stderr)
 				}
