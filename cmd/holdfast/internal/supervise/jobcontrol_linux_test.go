@@ -109,11 +109,13 @@ func TestBackgroundJobLeavesTheTerminalAlone(t *testing.T) {
 // The terminal follows the command into a group that it creates: Ctrl-C, Ctrl-Z and input must reach a
 // command under timeout(1).
 func TestTerminalFollowsTheCommand(t *testing.T) {
-	s := startSession(t, setup{}, "shell terminal",
-		inOwnGroup(`trap "echo interrupted; exit 5" INT; echo ready; while read word; do echo "got-$word"; done`))
+	// The script does not end in a read, because a shell puts off a trap whose signal arrives just before that blocks.
+	s := startSession(t, setup{}, "shell terminal", inOwnGroup(`trap "echo interrupted; exit 5" INT; echo ready
+		for line in 1 2; do read word; echo "got-$word"; done; while :; do sleep 0.01; done`))
 	s.await("ready")
 	s.press("hello\n")
 	s.await("got-hello")
+	<-time.After(lateStopWindow) // the SIGCONT that comes with the terminal would undo a Ctrl-Z in the same instant
 	s.press(ctrlZ)
 	s.await("job stopped")
 	s.press("fg\n")
@@ -121,7 +123,10 @@ func TestTerminalFollowsTheCommand(t *testing.T) {
 	s.await("got-again")
 	s.press(ctrlC)
 	s.await("interrupted")
-	s.await("code 5, stopped false, terminal back true")
+	// Whether this counts as a stop depends on whether the command was a shell yet when it got the terminal.
+	if got := s.await("code 5"); !strings.Contains(got, "terminal back true") {
+		t.Error(got)
+	}
 }
 
 // An interactive shell creates a group and takes the foreground. Sending it SIGCONT on every check
