@@ -1,5 +1,6 @@
 """Real clusters for the tests."""
 
+import errno
 import os
 import random
 import re
@@ -8,7 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Generator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 
 import pytest
@@ -30,27 +31,33 @@ def until[T](condition: Callable[[], T], timeout: float = 30) -> T:
     return result
 
 
-def free_base_port() -> int:
-    """Return the first of 24 free ports, in a part of 20000 to 30000 that no other worker of this run uses."""
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-    share = 10000 // workers
-    first = 20000 + worker * share  # below the ephemeral ports
+@contextmanager
+def reserved_ports(count: int) -> Generator[int]:
+    """Yield the first of `count` free TCP ports below the ephemeral range.
 
+    The UDP ports of the same numbers stay bound meanwhile, as in the Go tests' package testport. That keeps those tests
+    and other workers away, even while nothing listens.
+    """
     while True:
-        base = random.randrange(first, first + share - 24)
-        try:
-            with ExitStack() as stack:
-                for port in range(base, base + 24):
-                    stack.enter_context(socket.create_server(("127.0.0.1", port)))
-            return base
-        except OSError:
-            continue
+        base = random.randrange(20000, 32000 - count)
+        with ExitStack() as claims:
+            try:
+                for port in range(base, base + count):
+                    claims.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", port))
+                    with socket.socket() as probe:  # it does not listen, because a forked child would keep the port
+                        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                        probe.bind(("127.0.0.1", port))
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+            else:
+                yield base
+                return
 
 
 class Cluster:
-    def __init__(self, directory: Path, size: int) -> None:
-        self.base = base = free_base_port()
+    def __init__(self, directory: Path, size: int, base: int) -> None:
+        self.base = base
         self.data = directory / "data"
         self.flags = ["--base-port", str(base), "--data-dir", str(self.data)]
         self.endpoints = [f"127.0.0.1:{base + 10 * n}" for n in range(size)]
@@ -105,22 +112,27 @@ def running(output: Path, args: list[str], ready: Callable[[], bool]) -> Generat
 @contextmanager
 def start_cluster(directory: Path, *serve_flags: str, tls: bool = False) -> Generator[Cluster]:
     """Start three nodes, whose timeouts outlast the pauses of a busy machine."""
-    cluster, output = Cluster(directory, 3), directory / "output"
-    args = ["dev", *cluster.flags, f"--tls={tls}", "--", "--heartbeat-timeout", "2s", *SLOW_DISK, *serve_flags]
-    with running(output, args, lambda: "is ready" in output.read_text()):
-        yield cluster
+    with reserved_ports(20 + len(PORTS)) as base:
+        cluster, output = Cluster(directory, 3, base), directory / "output"
+        args = ["dev", *cluster.flags, f"--tls={tls}", "--", "--heartbeat-timeout", "2s", *SLOW_DISK, *serve_flags]
+        with running(output, args, lambda: "is ready" in output.read_text()):
+            yield cluster
 
 
 @contextmanager
-def start_node(directory: Path, *flags: str, restart: Cluster | None = None) -> Generator[Cluster]:
-    """Start a single node, which no election can disturb."""
-    cluster = restart or Cluster(directory, 1)
-    args = ["serve", "--node-id", "n1", "--data-dir", str(cluster.data), f"--peers=n1=127.0.0.1:{cluster.base + 1}",
-            *(f"--{port}-addr=127.0.0.1:{cluster.base + i}" for i, port in enumerate(PORTS)), *SLOW_DISK, *flags]
-    health = [BINARY, "healthcheck", "--admin-addr", f"127.0.0.1:{cluster.base + PORTS.index('admin')}"]
-    with running(directory / "output", args,
-                 lambda: subprocess.run(health, capture_output=True).returncode == 0 if flags else cluster.leads(0)):
-        yield cluster
+def start_node(directory: Path, *flags: str, base: int | None = None) -> Generator[Cluster]:
+    """Start a single node, which no election can disturb. To restart one, reserve its ports and pass the first."""
+    with nullcontext(base) if base else reserved_ports(len(PORTS)) as base:
+        cluster = Cluster(directory, 1, base)
+        args = ["serve", "--node-id", "n1", "--data-dir", str(cluster.data), f"--peers=n1=127.0.0.1:{base + 1}",
+                *(f"--{port}-addr=127.0.0.1:{base + i}" for i, port in enumerate(PORTS)), *SLOW_DISK, *flags]
+        health = [BINARY, "healthcheck", "--admin-addr", f"127.0.0.1:{base + PORTS.index('admin')}"]
+
+        def ready() -> bool:
+            return subprocess.run(health, capture_output=True).returncode == 0 if flags else cluster.leads(0)
+
+        with running(directory / "output", args, ready):
+            yield cluster
 
 
 @pytest.fixture(scope="session")

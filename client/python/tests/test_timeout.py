@@ -4,7 +4,7 @@ import asyncio
 from contextlib import closing
 
 import pytest
-from conftest import free_base_port
+from conftest import reserved_ports
 from test_orphans import Leader
 
 import holdfast
@@ -145,8 +145,14 @@ def test_a_wait_that_ends_in_a_failover_is_definite_only_if_a_leader_confirms(wa
     assert type(call.task.error) is error and not leader.grants
 
 
-def test_both_clients_are_unavailable_without_a_node_however_short_the_wait():
-    endpoint = f"127.0.0.1:{free_base_port()}"
+@pytest.fixture
+def endpoint():
+    """An address at which nothing listens."""
+    with reserved_ports(1) as port:
+        yield f"127.0.0.1:{port}"
+
+
+def test_both_clients_are_unavailable_without_a_node_however_short_the_wait(endpoint):
     with closing(holdfast.Client(endpoint)) as client, pytest.raises(holdfast.Unavailable):
         client.acquire("k", wait=1e-6)
 

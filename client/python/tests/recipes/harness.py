@@ -146,7 +146,7 @@ def frozen_leader(cluster):
         subprocess.run([*command, "CONT"], check=True, timeout=60)
 
 
-def paused_node(directory, seconds=86400):
+def paused_node(directory, seconds=86400, base=None):
     """Start a node that grants nothing for that long."""
     end = datetime.now(UTC) + timedelta(seconds=seconds)
-    return start_node(directory, "--no-grants-until", end.isoformat(timespec="seconds"))
+    return start_node(directory, "--no-grants-until", end.isoformat(timespec="seconds"), base=base)

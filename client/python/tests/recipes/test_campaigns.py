@@ -3,7 +3,7 @@
 from contextlib import ExitStack, nullcontext
 
 import pytest
-from conftest import start_cluster, start_node, until
+from conftest import PORTS, reserved_ports, start_cluster, start_node, until
 from harness import Project, frozen_leader, paused_node
 
 import holdfast
@@ -84,14 +84,14 @@ def count_waiters(client, key):
 
 @each_campaign
 def test_a_campaign_outlasts_a_pause_of_grants(tmp_path, command, key):
-    with ExitStack() as stack:
-        with paused_node(tmp_path) as node:
+    with reserved_ports(len(PORTS)) as base, ExitStack() as stack:
+        with paused_node(tmp_path, base=base) as node:
             project = application(tmp_path, node)
             process = stack.enter_context(project.started(command))
             until(lambda: "Busy(" in project.read("log") or process.poll() is not None, 120)
             assert process.poll() is None and not project.events()
 
-        with start_node(tmp_path, restart=node), holdfast.Client(node.endpoints) as client:  # ends the pause early
+        with start_node(tmp_path, base=base), holdfast.Client(node.endpoints) as client:  # ends the pause early
             project.await_job()
             stop(process)
             assert not client.holders(key)

@@ -4,7 +4,7 @@ import re
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from conftest import free_base_port, start_cluster, until
+from conftest import reserved_ports, start_cluster, until
 from harness import Project, await_release, frozen_leader, paused_node
 
 import holdfast
@@ -36,9 +36,8 @@ def record(**_):
 def application(directory, cluster):
     project = Project(directory, cluster)
     project.insert("tasks.py", "work.run()", before='return f"synced')
-    port = free_base_port()
-    project.env["CELERY_BROKER_URL"] = f"redis://127.0.0.1:{port}"
-    with project.started(f"redis-server --bind 127.0.0.1 --port {port}"):
+    with reserved_ports(1) as port, project.started(f"redis-server --bind 127.0.0.1 --port {port}"):
+        project.env["CELERY_BROKER_URL"] = f"redis://127.0.0.1:{port}"
         project.await_log("Ready to accept connections")
         yield project
 
