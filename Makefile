@@ -43,7 +43,7 @@ test test-system: NOCACHE = $(if $(filter-out 0 false,$(CI) $(FRESH)),-count=1)
 test: ## the fast tests, which need only Go; FRESH=1 ignores cached results
 	$(VIRTUAL) $$($(GO) list ./... | grep -vE '/(systemtest|cluster)$$')
 test-virtual: test-system test-race ## the system tests, and the race detector
-test-integration: test-processes test-conformance test-client-conformance test-python test-typescript test-java test-deploy ## real processes, the other clients and deployment; needs root
+test-integration: test-processes test-conformance test-client-conformance test-python test-typescript test-java test-deploy test-modules ## real processes, the other clients and deployment; needs root
 NIGHTLY = test-race-clusters test-processes-race test-drill-rules test-runbooks test-slips test-releases test-drill test-conformance-suite test-jobs \
 	test-programs test-bench test-scaling test-packaging test-mutants test-seeds test-recipes test-redis-libraries test-generated-clients test-bun-deno
 test-nightly: $(NIGHTLY) ## the slow tests, mutants and fresh seeds; needs root
@@ -74,8 +74,9 @@ test-processes: build ## real processes, sockets and disks
 	$(INTEGRATION) -short -skip '$(SLOW_PROCESS_TESTS)|TestScriptAfterMishaps' $$(.ci/integration-tests)
 test-conformance: build ## the conformance suite for the Go client and the command
 	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
-test-deploy: build ## manifests, the chart, and the other Go modules
+test-deploy: build ## manifests, the chart and containers
 	cd deploy && $(INTEGRATION) -skip '$(SLOW_DEPLOY_TESTS)' ./haproxy ./tests
+test-modules: build ## the other Go modules: examples, the status page in a browser, and Redis libraries
 	for module in $(MODULES); do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
 ##@ Parts of test-integration for the other clients
@@ -193,7 +194,7 @@ api: ## compare the promised Go API with the last release and its listing; UPDAT
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
-lint build-tests test-deploy test-redis-libraries test-generated-clients test-bench test-scaling test-packaging test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+lint build-tests test-deploy test-modules test-redis-libraries test-generated-clients test-bench test-scaling test-packaging test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
 ##@ Measure
 bench: ## microbenchmarks in benchstat's format, COUNT times each

@@ -29,7 +29,7 @@ jobs:
           - test-processes
           - test-conformance test-client-conformance
           - test-python test-typescript test-java
-          - test-deploy
+          - test-deploy test-modules
     uses: ./.github/workflows/debian.yml
     with:
       targets: ${{ matrix.targets }}
