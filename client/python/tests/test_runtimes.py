@@ -106,7 +106,7 @@ def test_real_threads_beside_a_hub(cluster: Cluster, key: str, library: str, poo
     lambda client, lock: lock.renew(),
     lambda client, lock: lock.lost.wait(0.01),
 ], ids=["acquire", "lock_all", "campaign", "watch", "holders", "renew", "signal"])
-@pytest.mark.filterwarnings("error")
+@pytest.mark.filterwarnings("error", "ignore::ResourceWarning")  # the garbage of other tests is collected at any time
 def test_blocking_an_event_loop_warns_once(client: Client, key: str, call: Callable[[Client, holdfast.Lock], object],
                                            caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     def warnings() -> int:
