@@ -7,7 +7,7 @@ replace github.com/holdfast-lock/holdfast => ../../
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/holdfast-lock/holdfast v0.19.0
+	github.com/holdfast-lock/holdfast v0.20.0
 )
 
 require (

@@ -102,7 +102,8 @@ for store in wal bolt; do
     echo '["snap/job", "log/job"]' >completed.json
   fi
   as app locks -o json >locks.json
-  if has_history; then as app history -o json >history.json; fi
+  all=$("$bin" history --help 2>/dev/null | sed -n 's/^ *\(--all\)$/\1/p') # from 0.19 on, some rows are hidden by default
+  if has_history; then as app history ${all:+"$all"} -o json >history.json; fi
   as app "snapshot save" backup.tar >/dev/null
   stop
   "$bin" inspect n1 --entries 0 -o json >inspect.json
