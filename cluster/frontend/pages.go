@@ -106,7 +106,7 @@ func (q *sequencer) replyPage(s *session, owner uint64, page pageID, lane *pageL
 		if len(lane.cache) == 0 {
 			lane.cachedAt = q.mono
 		}
-		reply = q.buildPage(page)
+		reply = q.buildPage(page, pageHolders)
 		cost = sendCost + buildCost
 		lane.cache[page] = reply
 	}
@@ -118,9 +118,20 @@ func (q *sequencer) replyPage(s *session, owner uint64, page pageID, lane *pageL
 	q.reply(s, &reply, grantRef{})
 }
 
-// buildPage returns the reply to a holders request, without its owner and the number of waiters.
-func (q *sequencer) buildPage(page pageID) wire.Reply {
-	h := q.table.Holders(page.key, page.after, pageHolders)
+// replyShortPage answers a holders request with at most one holder, when a limit leaves the request no room to wait for
+// its turn. A renewal by token looks up its lease this way, and no limit may refuse a renewal. Letting the request wait
+// anyway would let an identity exceed its quota. The lane is not charged, because the cost of a short page does not
+// grow with the state, and because a flood of them would otherwise delay the watchers of other identities.
+func (q *sequencer) replyShortPage(s *session, owner uint64, page pageID) {
+	reply := q.buildPage(page, 1)
+	reply.Owner = owner
+	reply.Waiters = q.waitersFor(page.key)
+	q.reply(s, &reply, grantRef{})
+}
+
+// buildPage returns a reply with up to maxHolders holders, without its owner and the number of waiters.
+func (q *sequencer) buildPage(page pageID, maxHolders int) wire.Reply {
+	h := q.table.Holders(page.key, page.after, maxHolders)
 	list := make([]wire.Holder, len(h.Grants))
 	for i := range h.Grants {
 		g := &h.Grants[i]

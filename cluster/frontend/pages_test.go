@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -88,6 +89,63 @@ func TestCachedPagesStayCurrent(t *testing.T) {
 			time.Sleep(delay)
 			if left := millis(list()[0].RemainingMS); left != 200*time.Second-delay {
 				t.Errorf("%d holders: %v left, %v after a renewal for 200 s", holders, left, delay)
+			}
+		})
+	}
+}
+
+// A renewal by token first looks up its lease. No limit refuses that lookup, even in a burst that exceeds the lane's
+// budget. The limit still refuses what would stay in memory.
+func TestLookupOfALeaseIsNeverBusy(t *testing.T) {
+	const holders, lookups = manyHolders, 2000
+	watches := func(i uint64) wire.Request { return watchFor(i, longKey(i), 1, time.Hour) }
+	acquires := func(i uint64) wire.Request { return acquire(i, fmt.Sprint("filler", i), 0, 255) }
+
+	for limit, c := range map[string]struct {
+		quota  string
+		tune   func(*Config)
+		filler func(i uint64) wire.Request
+	}{
+		"quota-bytes":   {"{bytes: 32KiB}", nil, acquires},
+		"memory-budget": {"{bytes: unlimited}", func(c *Config) { c.MemoryBudget = 32 << 10 }, acquires},
+		"max-watchers":  {"{bytes: unlimited}", func(c *Config) { c.MaxWatchers = 3 }, watches},
+	} {
+		withRules(t, quotaRules(c.quota), c.tune, func(b *harness, _ *rulesFile) {
+			p := b.dialAs("hog")
+			p.crowd("crowded", holders)
+			p.send(watchFor(1, "crowded", 0, 0))
+			_, grants := p.nextPage(1)
+			b.dialAs("hog").untilBusy(c.filler)
+
+			var burst []wire.Request
+			for i := range uint64(lookups) {
+				lookup := watchFor(i, "crowded", 0, 0)
+				lookup.Token = grants[i%holders].Token - 1
+				burst = append(burst, lookup)
+			}
+			p.send(burst...)
+
+			for i := range uint64(lookups) {
+				reply, page := p.nextPage(i)
+				want := grants[i%holders]
+				if page[0].Token != want.Token || page[0].LeaseMS != want.LeaseMS {
+					t.Fatalf("%s: the lookup of %+v found %+v", limit, want, page[0])
+				}
+
+				// A listing must be able to go on from a short page.
+				next := page[len(page)-1].Token
+				if next == grants[holders-1].Token {
+					next = 0
+				}
+				if reply.Token != next || reply.Holders != holders {
+					t.Fatalf("%s: a page of %d holders continues after %d, want %d", limit, reply.Holders, reply.Token, next)
+				}
+			}
+
+			p.send(c.filler(9999))
+			p.next(wire.OpBusy, 9999)
+			if busy := b.srv.BusyReplies(); busy[limit] != 2 {
+				t.Errorf("%s: Busy replies %v", limit, busy)
 			}
 		})
 	}

@@ -42,15 +42,19 @@ func (q *sequencer) holders(s *session, r *request, key string) {
 	lane, version := q.laneFor(key)
 	due := r.wait == 0 || r.known != version
 	exceeded := q.bytesLimit(s, watcherBytes(key))
+	if exceeded == noLimit && q.watchers.n >= q.cfg.MaxWatchers {
+		exceeded = limitWatchers
+	}
+
 	// A request that is due still waits for its turn, behind the due watchers of its session and of the lane.
 	answerNow := due && s.due.n == 0 && s.out.size() < maxPageBacklog && len(lane.sessions) == 0 && lane.hasBudget(q.mono)
 	switch {
 	case answerNow:
 		q.replyPage(s, r.owner, page, lane, version)
+	case exceeded != noLimit && r.wait == 0:
+		q.replyShortPage(s, r.owner, page)
 	case exceeded != noLimit:
 		q.replyBusy(s, r.owner, key, exceeded)
-	case q.watchers.n >= q.cfg.MaxWatchers:
-		q.replyBusy(s, r.owner, key, limitWatchers)
 	case !due && q.blocksSession(s, r.wait, 1):
 		q.replyBusy(s, r.owner, key, limitSession)
 	default:
