@@ -31,11 +31,10 @@ func (k *call) needsExtendedFrame(now time.Duration) bool {
 	return extendedWait || k.acquire.limit != 1 || k.acquire.value != ""
 }
 
-// jobResult returns the result that this attempt of a release carries, or 0. That depends on the session, because a node
-// of release 0.18 would close it at wire.OpReport.
+// jobResult returns the result that this attempt of a release carries, or 0.
 func (k *call) jobResult() uint32 {
 	results := k.c.cfg.results
-	if results == nil || k.op != wire.OpRelease || k.session.revision < wire.Revision {
+	if results == nil || k.op != wire.OpRelease {
 		return 0
 	}
 	return results(k.key, k.token)

@@ -26,8 +26,8 @@ var (
 	// ErrRefused means that the request is invalid or not permitted, and was not executed. Where the
 	// protocol defines a code for the reason, [errors.As] finds a [*wire.Refusal].
 	ErrRefused = errors.New("refused")
-	// ErrUnsupported accompanies ErrRefused when the nodes are too old for this client, or when a leader of release 0.18
-	// refuses a feature because it has not heard from every member. The request was definitely not executed.
+	// ErrUnsupported accompanies ErrRefused when the nodes are too old for this client. The request was definitely not
+	// executed.
 	ErrUnsupported = errors.New("not supported by this cluster")
 	// ErrAtLeast accompanies ErrRefused when the cluster refuses to keep the key for the time given to
 	// [WithAtLeast], because that exceeds its --max-lease or the client's quota.

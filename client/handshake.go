@@ -41,9 +41,10 @@ func (e *movedError) Error() string {
 	return "not the leader, redirects to " + e.leader
 }
 
-// errTooOld is the result of a handshake with a node that refuses protocol version 2, or that does not say in which term
-// it leads. A closed connection is no sign of either: a full node or a tunnel may close one at any moment.
-var errTooOld = unsupported("the node is too old for this client; upgrade it to release 0.18 or later")
+// errTooOld is the result of a handshake with a node that refuses protocol version 2, that would close the session at
+// wire.OpReport, or that does not say in which term it leads. A closed connection is no sign of any of these: a full node
+// or a tunnel may close one at any moment.
+var errTooOld = unsupported("the node is too old for this client; upgrade it to release 0.19 or later")
 
 // A handshaker holds the parameters of one handshake.
 type handshaker struct {
@@ -236,6 +237,8 @@ func (h handshaker) readWelcome(nc *nodeConn) error {
 		return refusal(&reply)
 	case reply.Op != wire.OpWelcome || reply.Owner != wire.StandbyOwner:
 		return unexpectedInHandshake(reply.Op)
+	case reply.Version < wire.Revision:
+		return errTooOld
 	}
 
 	nc.peer = identity{string(reply.Text), reply.ClusterID}

@@ -6,12 +6,15 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // oldNodes are the ways in which a node shows that it is too old.
 var oldNodes = map[string]func(*node){
 	"only version 1":    func(n *node) { n.version1 = true },
 	"pong to the probe": func(n *node) { n.pongsProbes = true },
+	"revision 2":        func(n *node) { n.revision = wire.Version2 },
 }
 
 func TestNodesThatAreTooOld(t *testing.T) {
@@ -35,7 +38,7 @@ func TestNodesThatAreTooOld(t *testing.T) {
 					cl, _, _ := w.timeOpen(endpoints, WithLazyConnect())
 					_, err := cl.TryAcquire(t.Context(), "k")
 					wantErr(t, err, want...)
-					wantText(t, err, "too old", "upgrade it to release 0.18")
+					wantText(t, err, "too old", "upgrade it to release 0.19")
 					if n := requests.Load(); n > 0 {
 						t.Errorf("the old nodes got %d requests", n)
 					}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"os"
@@ -34,7 +35,7 @@ func (p *peer) read() (wire.Request, error) {
 	}
 	switch {
 	case req.Op == wire.OpHello && req.Version == wire.Version2:
-		p.send(wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: p.node.identity.id, Version: wire.Version2, Text: []byte(p.node.identity.name)})
+		p.send(wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: p.node.identity.id, Version: cmp.Or(p.node.revision, wire.Revision), Text: []byte(p.node.identity.name)})
 		return p.read()
 	case p.exact:
 	case req.Op == wire.OpAcquireExt:

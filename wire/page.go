@@ -12,7 +12,7 @@ type Holder struct {
 	Slot        uint32 `json:"slot"`
 	Limit       uint32 `json:"limit"` // 1 to MaxLimit, or Unlimited
 	RemainingMS uint32 `json:"remaining_ms"`
-	LeaseMS     uint32 `json:"lease_ms,omitempty"` // a leader of release 0.18 omits it
+	LeaseMS     uint32 `json:"lease_ms,omitempty"`
 	Released    bool   `json:"released"`           // released with a delay: the token no longer works
 	Label       string `json:"label"`
 	Value       string `json:"value"`

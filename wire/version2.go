@@ -38,8 +38,7 @@ const (
 	OpReport       Op = 'J' // release with any delay, and report a job's result; only after a welcome with Revision
 )
 
-// Revision is the Reply.Version of a node that accepts OpReport. A node of release 0.18 sends Version2, and closes a
-// session at that op.
+// Revision is the lowest Reply.Version of a node that accepts OpReport.
 const Revision = 3
 
 // Reply ops of version 2.
@@ -75,7 +74,7 @@ const (
 	CodeBadLimit     Code = 12 // a limit that is neither 1 to 65535 nor Unlimited
 	CodeBadValue     Code = 13 // a value that is too long or not valid UTF-8
 	CodeBadDelay     Code = 14 // a delayed release whose delay is over the longest lease
-	CodeUnsupported  Code = 15 // a leader of release 0.18 has not heard from every member
+	CodeUnsupported  Code = 15 // no longer sent; the number stays reserved
 	CodeSessionLimit Code = 16 // the node or the identity has as many sessions as it may; also sent in version 1
 )
 

@@ -99,7 +99,7 @@ func (n *Node) Announce(changes ...func(*Config)) {
 
 // views returns a view, followed by the members if a leader has any.
 func (c *Config) views(owner uint64) []wire.Reply {
-	v := wire.Reply{Op: wire.OpView, Owner: owner, Epoch: c.Epoch, Node: c.Process, SpreadMS: c.SpreadMS, Version: wire.Version2}
+	v := wire.Reply{Op: wire.OpView, Owner: owner, Epoch: c.Epoch, Node: c.Process, SpreadMS: c.SpreadMS, Version: wire.Revision}
 	if c.Follower {
 		v.Text = []byte(c.Leader)
 		return []wire.Reply{v}
@@ -233,7 +233,7 @@ func (n *Node) answer(r *Request) {
 		s.subscribing = c.Standby && r.Owner == wire.StandbyOwner
 		s.id.Store(uint32(c.ID))
 		id := [16]byte(slices.Repeat([]byte{c.ID}, 16))
-		r.Reply(wire.Reply{Op: wire.OpWelcome, ClusterID: id, Version: wire.Version2, Text: []byte(c.Name)})
+		r.Reply(wire.Reply{Op: wire.OpWelcome, ClusterID: id, Version: wire.Revision, Text: []byte(c.Name)})
 	case kind == "U" && c.BadSecret:
 		r.Refuse(wire.CodeBadSecret)
 		s.closeWrite()

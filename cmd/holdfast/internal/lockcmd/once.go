@@ -137,9 +137,6 @@ func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 	for {
 		// If the job succeeds during an outage, the key must keep the waiters out until that is recorded.
 		locks, err := l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease())
-		if errors.Is(err, client.ErrUnsupported) {
-			return nil, fmt.Errorf("--once: %w", err)
-		}
 		if err != nil {
 			return nil, err
 		}
