@@ -35,7 +35,7 @@ func childEnviron(env *cli.Env, cfg *lockConfig, grants map[string]grantID) []st
 	type variable struct{ name, value string }
 	lease := strconv.Itoa(int(cfg.lease / time.Second))
 	vars := []variable{
-		{envEnclosing, enclosingWith(env, grants, lease)},
+		{envEnclosing, enclosingWith(env, grants, lease, cfg.once > 0)},
 		{envLease, lease},
 		{settings.Prefix + "ENDPOINTS", strings.Join(cfg.dialer.Endpoints, ",")},
 		{settings.Prefix + "CLUSTER_NAME", cfg.dialer.ClusterName},

@@ -200,7 +200,8 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	}
 
 	restOfAtLeast := max(cfg.atLeast-time.Since(grantedAt), 0)
-	return connect.InCluster(cluster, r.finish(lock, result, restOfAtLeast))
+	outcome := r.finish(lock, result, restOfAtLeast)
+	return connect.InCluster(cluster, failIfStoppedUnderOnce(env, cfg, result, outcome))
 }
 
 // name returns the keys as messages begin with them.

@@ -27,19 +27,22 @@ type enclosingGrant struct {
 	key          string
 	token, owner uint64 // tokens repeat across clusters; the random owner does not
 	process      string // supervise.ProcessID of the holder
+	once         bool   // the holder runs under --once
 }
 
 func (g enclosingGrant) String() string {
-	return url.Values{
-		"key": {g.key}, "token": {fmt.Sprint(g.token)}, "owner": {fmt.Sprint(g.owner)}, "process": {g.process},
-	}.Encode()
+	fields := url.Values{"key": {g.key}, "token": {fmt.Sprint(g.token)}, "owner": {fmt.Sprint(g.owner)}, "process": {g.process}}
+	if g.once {
+		fields.Set("once", "1")
+	}
+	return fields.Encode()
 }
 
 // parseEnclosing parses the value of envEnclosing. It skips the entries that are not grants.
 func parseEnclosing(text string) (grants []enclosingGrant) {
 	for entry := range strings.FieldsSeq(text) {
 		v, _ := url.ParseQuery(entry)
-		g := enclosingGrant{key: v.Get("key"), process: v.Get("process")}
+		g := enclosingGrant{key: v.Get("key"), process: v.Get("process"), once: v.Has("once")}
 		if _, err := fmt.Sscan(v.Get("token")+" "+v.Get("owner"), &g.token, &g.owner); err == nil {
 			grants = append(grants, g)
 		}
@@ -48,11 +51,11 @@ func parseEnclosing(text string) (grants []enclosingGrant) {
 }
 
 // enclosingWith returns the value of envEnclosing for a command that runs under grants, with lease in HOLDFAST_LEASE.
-func enclosingWith(env *cli.Env, grants map[string]grantID, lease string) string {
+func enclosingWith(env *cli.Env, grants map[string]grantID, lease string, once bool) string {
 	entries := strings.Fields(env.Getenv(envEnclosing))
 	for _, key := range slices.Sorted(maps.Keys(grants)) {
 		grant := enclosingGrant{
-			key: key, token: grants[key].token, owner: grants[key].owner, process: supervise.ProcessID(),
+			key: key, token: grants[key].token, owner: grants[key].owner, process: supervise.ProcessID(), once: once,
 		}
 		entries = append(entries, grant.String())
 	}

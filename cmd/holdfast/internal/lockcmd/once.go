@@ -45,6 +45,9 @@ func (c *lockConfig) prepareOnce(env *cli.Env) error {
 	case c.conflictCode == exit.OK:
 		return exit.Usagef("--%s 0 would report a job that never ran as a success: remove it; "+
 			"--once already skips a completed job with exit code 0", conflictFlagName)
+	case skipsWithZero(c.argv):
+		return exit.Usagef("with --%s 0 on the inner lock, --once would record a job that never ran as a success: "+
+			"remove that flag, and give the inner lock a --wait that outlasts the other holder", conflictFlagName)
 	case len(c.keys[0]) > maxKeyLen:
 		return exit.Usagef("the key has %d bytes, and --once appends %q for its marker: use at most %d",
 			len(c.keys[0]), jobs.MarkerSuffix, maxKeyLen)
