@@ -151,7 +151,6 @@ func (s *Stream) serveProbe(c net.Conn, from serverid.Name, endHandshake func())
 	defer closeGracefully(c)
 
 	resp := s.cfg.Handler.Probe()
-	resp.Protocol = protocol
 	resp.Peers = s.cfg.Peers
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	if writeControl(c, resp) != nil {

@@ -123,7 +123,7 @@ func (s *Stream) dialAndHandshake(ctx context.Context, hostport string, h *hello
 func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 	out := bytes.NewBuffer(h.encode())
 	if h.purpose == purposeProbe {
-		req := probeRequest{Protocol: protocol, HTTPAddr: s.cfg.HTTPAddr, Pings: h.pings, Namespace: s.cfg.Namespace}
+		req := probeRequest{HTTPAddr: s.cfg.HTTPAddr, Pings: h.pings, Namespace: s.cfg.Namespace}
 		_ = writeControl(out, req)
 	}
 	if _, err := out.WriteTo(c); err != nil {
@@ -210,7 +210,6 @@ func (s *Stream) Join(ctx context.Context, leader serverid.Name, hostport string
 	}
 	defer c.Close()
 
-	req.Protocol = protocol
 	if err := writeControl(c, req); err != nil {
 		return resp, err
 	}

@@ -26,13 +26,8 @@ type Handler interface {
 	Advertised(peer serverid.Name, httpAddr string)
 }
 
-// protocol states in probes and join requests that this node can apply extended operations and pauses. A leader of
-// release 0.18 writes neither, and admits no new member to a log that has them, without this statement.
-const protocol = 3
-
 // probeRequest follows the hello of a probe, so that one probe informs both sides.
 type probeRequest struct {
-	Protocol  uint8  `json:"protocol"`
 	HTTPAddr  string `json:"http_addr,omitempty"`
 	Pings     bool   `json:"pings,omitempty"`     // pings follow on this connection
 	Namespace string `json:"namespace,omitempty"` // see Config.Namespace
@@ -61,7 +56,6 @@ type ProbeResponse struct {
 	HTTPAddr   string       `json:"http_addr,omitempty"`
 	Version    string       `json:"version,omitempty"`  // of its program
 	Servers    []ServerInfo `json:"servers,omitempty"`  // its latest configuration
-	Protocol   uint8        `json:"protocol,omitempty"` // see protocol; set by the Stream
 	Crashed    string       `json:"crashed,omitempty"`  // Raft server ID of its leader, if it has seen that process die
 	Slow       bool         `json:"slow,omitempty"`     // it has recently handed over because it was slow
 	Unready    bool         `json:"unready,omitempty"`  // it is not ready, or within its ready delay
@@ -99,8 +93,6 @@ type JoinRequest struct {
 	Addr    string `json:"addr"`             // where peers dial it
 	Applied uint64 `json:"applied"`          // its applied index
 	Member  bool   `json:"member,omitempty"` // its data directory has been a member before
-
-	Protocol uint8 `json:"protocol,omitempty"` // see protocol; set by the Stream
 }
 
 // JoinState is the leader's answer to a JoinRequest.
