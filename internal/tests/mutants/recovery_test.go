@@ -50,9 +50,6 @@ var recoveryMutants = []mutant{
 	{"a node that would refuse its settings is stopped", "cmd/holdfast/internal/recovery/assess.go",
 		"s.checkStartProblems()", "error(nil)",
 		"./cmd/holdfast/internal/recovery", "TestRefusalsThatStopNothing"},
-	{"a host that cannot store the pause is stopped", "cmd/holdfast/internal/recovery/assess.go",
-		"s.checkReleases()", "error(nil)",
-		"./cmd/holdfast/internal/recovery", "TestRefusalsThatStopNothing"},
 	// The recovered cluster loses its quorum.
 	{"a node that has joined by itself is stopped with its vote", "cmd/holdfast/internal/recovery/hosts_add.go",
 		"site.Remove(id, members, removalTimeout)", "error(nil)",

@@ -27,9 +27,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
@@ -285,8 +283,6 @@ func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string)
 			err = f.pause(p, args[1])
 		case isNode(p):
 			f.Errorf("ran %q in a node's container", args)
-		case p.container().Image == "0.9":
-			err = recoverycli.ProcessError{Code: exit.Usage}
 		case args[0] == "examine-host":
 			out, err = json.Marshal(f.examine(p))
 		case f.breaksStream:
@@ -302,7 +298,7 @@ func (f *fake) exec(_ context.Context, name string, _ io.Reader, args ...string)
 
 func (f *fake) examine(worker pod) recovery.Host {
 	d := cmp.Or(f.disks[claimNameOf(worker)], &disk{})
-	report := recovery.Host{Clock: time.Now(), Data: maps.Clone(d.data), StoresPause: worker.container().Image == "new"}
+	report := recovery.Host{Clock: time.Now(), Data: maps.Clone(d.data)}
 	node := f.pods[worker.Labels["holdfast/worker"]]
 	for l, data := range report.Data {
 		data.PauseLeft = f.pauseLeft(data)

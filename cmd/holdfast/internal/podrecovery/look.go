@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
 
@@ -21,10 +19,6 @@ const (
 	examineTimeout = 10 * time.Minute
 	// settleTimeout exceeds the time that Kubernetes takes to notice a failed machine.
 	settleTimeout = 90 * time.Second
-
-	upgradeImage = "set this release's image in the StatefulSet and in your values or manifests, and repeat the command. " +
-		"If you cannot, run the command with the image's release on this machine"
-	errOldImage = recovery.Refusal("the image cannot store the pause: " + upgradeImage)
 )
 
 // Look waits while a node is neither examined nor absent, as when it is just starting or its machine has just failed.
@@ -75,15 +69,14 @@ func (s *site) examineAll() error {
 		return err
 	}
 
-	failures := make([]error, len(s.ids))
-	inParallel(s.ids, func(i int, _ string) { failures[i] = s.examine(&s.nodes[i]) })
+	inParallel(s.ids, func(i int, _ string) { s.examine(&s.nodes[i]) })
 
 	for _, n := range s.nodes {
 		if n.Host != nil {
 			s.machineOf[n.ID] = s.worker(n.ID).Spec.NodeName
 		}
 	}
-	return cmp.Or(failures...)
+	return nil
 }
 
 // askNodes sets s.nodes to the StatefulSet's settings and the running nodes' statuses.
@@ -150,15 +143,14 @@ func (s *site) inferHosts() {
 
 		host := s.installed(*n)
 		host.Clock = time.Now()
-		host.StoresPause = true // beside a leader, this command starts no node, so it has none to refuse
 		host.Data = map[recovery.Lineage]recovery.Data{p.settings().lineage(): {Incarnation: n.Status.Incarnation}}
 		n.Host = &host
 		s.machineOf[n.ID] = p.Spec.NodeName
 	}
 }
 
-// examine completes a node with its worker's report. It returns only a failure that another attempt would repeat.
-func (s *site) examine(n *recovery.Node) error {
+// examine completes a node with its worker's report.
+func (s *site) examine(n *recovery.Node) {
 	w := s.worker(n.ID)
 	obstacle := s.obstacle(n.ID)
 	if obstacle == "" && !s.runs(w) {
@@ -167,18 +159,16 @@ func (s *site) examine(n *recovery.Node) error {
 	switch {
 	case n.StatusError != "":
 		n.HostError = "it is running, but its status is unknown: " + n.StatusError
-		return nil
+		return
 	case obstacle != "":
 		n.Absent = true
 		n.HostError = obstacle
-		return nil
+		return
 	}
 
 	host := s.installed(*n)
 	report, err := s.report(w.Name, n.ID, host.DataDir)
 	switch {
-	case errors.Is(err, errOldImage):
-		return err
 	case err != nil:
 		n.HostError = err.Error()
 	case n.Status == nil && isInUse(report):
@@ -186,12 +176,10 @@ func (s *site) examine(n *recovery.Node) error {
 	default:
 		host.Clock = report.Clock
 		host.Data = report.Data
-		host.StoresPause = report.StoresPause
 		host.StartProblem = report.StartProblem
 		host.MemoryBudget = report.MemoryBudget
 		n.Host = &host
 	}
-	return nil
 }
 
 // report describes the data directories that a worker sees. A worker has none of the nodes' settings, so they are checked here.
@@ -200,9 +188,6 @@ func (s *site) report(worker, id, dataDir string) (report recovery.Host, err err
 	defer cancel()
 
 	out, err := s.k.exec(ctx, worker, nil, "examine-host", s.name, id, dataDir)
-	if recoverycli.ExitCode(err) == exit.Usage {
-		return report, errOldImage
-	}
 	if err == nil {
 		err = json.Unmarshal(out, &report)
 	}

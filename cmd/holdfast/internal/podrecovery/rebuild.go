@@ -72,9 +72,6 @@ func (s *site) checkRebuildable() error {
 	nodeImage := s.set.container().Image
 	for _, image := range slices.Compact([]string{nodeImage, cmp.Or(s.image, nodeImage)}) {
 		report, err := s.tryImage(image)
-		if err == nil && !report.StoresPause {
-			err = errOldImage
-		}
 		if err != nil {
 			return fmt.Errorf("check the image %s: %w", image, err)
 		}

@@ -25,8 +25,6 @@ func withSetting(name, value string) func(*fake) {
 	return noVolume(func(f *fake) { f.node().Env = f.node().Env.with(name, value) })
 }
 
-func withImage(image string) func(*fake) { return noVolume(func(f *fake) { f.node().Image = image }) }
-
 func TestRebuildRefusals(t *testing.T) {
 	runVariants(t, map[string]variant{
 		"usable disk":          {fromBackup, "h-0 has cluster ID old", unchanged},
@@ -38,8 +36,6 @@ func TestRebuildRefusals(t *testing.T) {
 		"budget":               {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},
 		"memory limit":         {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200" })},
 		"limit in thousandths": {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200000m" })},
-		"last release":         {fromZero + " --image new", "0.17: the image cannot store the pause", withImage("0.17")},
-		"old image":            {fromZero, "image cannot store the pause", withImage("0.9")},
 		"mistyped image":       {fromZero + " --image typo", "typo: ErrImagePull", noVolume(unchanged)},
 		"no machine":           {fromZero, "timed out.*fits no machine", noVolume(func(f *fake) { delete(f.machines, "m0") })},
 		"every claim on a lost machine": {fromBackup, "--replicas=0.*pv-data-h-0.*Retain.*--force=true.*exit 78$", func(f *fake) {

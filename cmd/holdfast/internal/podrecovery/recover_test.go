@@ -140,8 +140,6 @@ func TestRefusalsBeforeAnyChange(t *testing.T) {
 		"another program":   {lost, "no container named", func(f *fake) { f.node().Name = "postgres" }},
 		"rights":            {lost, "denies: delete pods\\. .*ask an administrator\n", func(f *fake) { f.denied = "delete pods" }},
 		"no right to Nodes": {lost, "denies: list nodes.*Recover a directory by hand", func(f *fake) { f.denied = "list nodes --all-namespaces" }},
-		"old image":         {lost, "image cannot store the pause.*exit 78$", func(f *fake) { f.node().Image = "0.9" }},
-		"release 0.17":      {lost, "h-0 cannot store the pause: set this release's image.*exit 78$", func(f *fake) { f.node().Image = "0.17" }},
 		"open ports":        {lost, "h-0 could not start .*client port.*peer port.*HOLDFAST_INSECURE.*exit 78$", secured()},
 		"open peer port":    {lost, ": the peer port", secured("access-file")},
 		"missing image":     {lost, "ErrImagePull", func(f *fake) { f.node().Image = "typo" }},

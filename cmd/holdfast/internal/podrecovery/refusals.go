@@ -99,7 +99,6 @@ func (s *site) Advice(now recovery.Situation) recovery.Advice {
 		Start:       start,
 		StartStrays: func(recovery.Nodes) string { return "name those in --reverted, because all pods get one data-dir" },
 		AddVoter:    "the StatefulSet has no such pod: scale it up or, if it is scaled to 0, raise --replicas",
-		Upgrade:     upgradeImage,
 		Reconfigure: "repeat the command, once the StatefulSet and your values or manifests have the change",
 		Unmark:      func(string) string { return s.unmarkAdvice() },
 	}

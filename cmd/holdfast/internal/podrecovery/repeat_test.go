@@ -141,14 +141,10 @@ func TestRecoveryOfRelease017(t *testing.T) {
 		f.at("Recover?", func() { f.crashing = []string{"h-0"} })
 		f.run(lost+" --no-pause", "scaling h to 3.*exit 70$")
 		f.node().Env = f.node().Env.with(pauseSetting, until)
-		f.node().Image = "0.17"
 		f.at("", func() {})
 	}
 	withLostMachines(t, func(f *fake) {
 		interrupt(f)
-		f.run(lost, "cannot store the pause")
-		checkNothingChanged(f)
-		f.node().Image = "new"
 		f.at("Recover?", func() { f.crashing = nil })
 		f.run(lost, "pause +4h5.*earlier pause.*NO_GRANTS_UNTIL.*"+until+".*exit 0$")
 		f.run("--no-pause", "JOIN_ONLY.*still pauses grants.*exit 78$")

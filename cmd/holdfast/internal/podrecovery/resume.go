@@ -5,9 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
 )
 
 // Resume adds no node, because every new pod gets the recovery's settings and joins by itself.
@@ -58,9 +56,6 @@ func (s *site) Pause(members []string, d time.Duration) error {
 	}
 
 	out, err := s.k.exec(s.ctx, id, nil, "pause", length)
-	if recoverycli.ExitCode(err) == exit.Usage {
-		return errOldImage
-	}
 	if err == nil {
 		s.Say("%s", bytes.TrimSpace(out))
 	}

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
@@ -102,7 +101,7 @@ func (s *site) hasRunningWorker() bool {
 func (s *site) advanceWorker(id string) (isSettled bool, err error) {
 	w := s.worker(id)
 	toleratesCordon := w.Labels[cordonLabel] != ""
-	switch state := w.state(); {
+	switch {
 	case !w.exists():
 		return false, s.replaceWorker(id, false)
 	case w.isUnschedulable() && id == s.spare:
@@ -112,8 +111,6 @@ func (s *site) advanceWorker(id string) (isSettled bool, err error) {
 		return false, s.replaceWorker(id, true)
 	case w.isUnschedulable() && s.set.isStopped() && !s.hasRunningWorker() && !s.isNamed(id):
 		return false, nil // without the nodes' pods, only this one can make an autoscaler add a machine
-	case state.Terminated != nil && state.Terminated.ExitCode == exit.Usage:
-		return true, errOldImage
 	case (w.hasEnded() || w.cannotStart()) && !s.isNamed(id):
 		return true, errors.New(s.describe(w))
 	}

@@ -59,7 +59,7 @@ func assess(site Site, nodes Nodes, r Request) (Situation, error) {
 	default:
 		err = cmp.Or(s.checkQuorum(), s.checkNames())
 	}
-	return s, cmp.Or(err, s.checkStartProblems(), s.checkReleases())
+	return s, cmp.Or(err, s.checkStartProblems())
 }
 
 func (s Situation) lookAgain() (Situation, error) {

@@ -73,7 +73,7 @@ type Host struct {
 
 	MemoryBudget int `json:"memory_budget"` // as installed, or else the default for its memory
 
-	StoresPause  bool   `json:"stores_pause"`  // its program can write and read a data directory with a pause
+	StoresPause  bool   `json:"stores_pause"`  // always true: a recovery by release 0.19 refuses a host without it
 	StartProblem string `json:"start_problem"` // why its node would refuse its settings, as for a port without authentication
 
 	Data map[Lineage]Data `json:"data"` // the base directory, and every data directory inside it

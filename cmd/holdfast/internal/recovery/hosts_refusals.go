@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-const upgradeHosts = "install this release's package on each such host, and repeat the command. " +
-	"If you cannot, and no pause is stored yet, run the command with the hosts' release on this machine"
-
 func (hostSite) Check(s Situation) error { return cmp.Or(s.checkCopy(), s.checkHosts()) }
 
 // checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host that was lost or
@@ -80,7 +77,6 @@ func (hostSite) Advice(s Situation) Advice {
 		Start:       func(nodes Nodes) string { return fmt.Sprintf(`%srun "cluster.sh start %s"`, s.undoAdvice(), nodes) },
 		StartStrays: s.startAdvice,
 		AddVoter:    "is not in cluster.yaml: use the current copy of the setup directory, or add it to peers",
-		Upgrade:     upgradeHosts,
 		Reconfigure: "repeat the command, once that file has the change",
 		Unmark:      func(dir string) string { return "delete the file REVERTED in " + dir },
 	}

@@ -10,16 +10,6 @@ import (
 
 // A recovery's pause is in its new data directory before any node starts. This file has the rules for its length.
 
-// checkReleases refuses before a node is started that could not read a stored pause.
-func (s Situation) checkReleases() error {
-	old := s.nodesToStart().where(func(n Node) bool { return !n.Host.StoresPause })
-	hasPause := !s.isServing() || s.nodes.storedPause() > 0 || s.nodes.droppedPause() > 0 || !s.Until.IsZero()
-	if len(old) == 0 || !hasPause {
-		return nil
-	}
-	return Refuse("the release of %s cannot store the pause: %s", old, s.advice().Upgrade)
-}
-
 func (s Situation) checkUntil() error {
 	switch now := s.nodes.clock(); {
 	case s.Until.IsZero():

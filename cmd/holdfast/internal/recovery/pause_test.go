@@ -80,16 +80,6 @@ func TestLongerPauseHoldsFromTheRestart(t *testing.T) {
 	s.wantPause(time.Hour)
 }
 
-func TestOldHostIsAddedOnlyAfterThePause(t *testing.T) {
-	s := recoveredAlone(t)
-	s.returnEmpty("n2")
-	s.host("n2").StoresPause = false
-	checkNothingStopped(s, s.run(Request{}, "release of n2 cannot store the pause"))
-	s.now = s.now.Add(time.Hour)
-	checkNothingStopped(s, s.run(Request{Until: s.now.Add(time.Hour)}, "release of n2 cannot store the pause"))
-	_ = s.run(Request{}, "voters: n1 n2\n.*OK$")
-}
-
 // Release 0.17 has stored no pause, and has written no-grants-until to cluster.yaml.
 func TestRecoveryOfRelease017IsFinished(t *testing.T) {
 	whole, r := lostQuorum(t)

@@ -43,7 +43,6 @@ func TestRebuildRefusals(t *testing.T) {
 			loseAll(s, r)
 			s.turnOff(r.Lost...)
 		})},
-		"old release": {"release of n4 cannot store", rebuilding(func(s *fakeSite, _ *Request) { s.host("n4").StoresPause = false })},
 	}, checkNothingStopped)
 }
 

@@ -81,7 +81,6 @@ func TestRefusalsThatStopNothing(t *testing.T) {
 		"no survivor":   {"Rebuild", func(_ *fakeSite, r *Request) { r.Reverted = []string{"n1", "n2"} }},
 		"past time":     {"has passed", func(s *fakeSite, r *Request) { r.Until = s.now }},
 		"distant time":  {"more than 30 days", func(s *fakeSite, r *Request) { r.Until = s.now.AddDate(0, 0, 31) }},
-		"release 0.17":  {"release of n3 cannot store the pause: install", func(s *fakeSite, _ *Request) { s.host("n3").StoresPause = false }},
 		"open port":     {"n3 could not start .*: open port", func(s *fakeSite, _ *Request) { s.host("n3").StartProblem = "open port" }},
 		"unknown voter": {"n5 is a voter", func(s *fakeSite, _ *Request) { s.hosts = s.hosts[:4] }},
 		"corrupt":       {"no usable data for n2", onN2(func(d *Data) { d.Problem = "corrupt" })},

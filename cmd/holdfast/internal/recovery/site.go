@@ -65,7 +65,6 @@ type Advice struct {
 	Start       func(Nodes) string      // how to start nodes with their old data
 	StartStrays func(Nodes) string      // the same, if some have their votes in another directory
 	AddVoter    string                  // where a voter is missing, and the remedy
-	Upgrade     string                  // how to go on if a release cannot store the pause
 	Reconfigure string                  // where to correct a node's settings
 	Unmark      func(dir string) string // how to undo MarkReverted
 }

@@ -71,7 +71,7 @@ func newSite(t *testing.T, size int) *fakeSite {
 		id := fmt.Sprint("n", i+1)
 		voters[id] = id
 		d := Data{Incarnation: id, ClusterID: "old", Voters: voters, Term: 2, Index: uint64(100 - i), LastWrite: s.now, LongestLease: lease}
-		s.hosts = append(s.hosts, &fakeHost{id: id, Host: Host{DataDir: base, MaxLease: 24 * time.Hour, StoresPause: true, Data: map[Lineage]Data{"": d}}})
+		s.hosts = append(s.hosts, &fakeHost{id: id, Host: Host{DataDir: base, MaxLease: 24 * time.Hour, Data: map[Lineage]Data{"": d}}})
 	}
 	return s
 }
