@@ -197,8 +197,6 @@ func (c *httpCaller) record(op *Op, resp httpResponse) {
 	case resp.StatusCode == http.StatusServiceUnavailable:
 		op.Result = NotExecuted
 		c.drop("")
-	case resp.StatusCode == http.StatusNotImplemented: // from a leader of release 0.18
-		op.Result = NotExecuted
 	case err != nil || !legal || wrongLease:
 		c.cfg.Recorder.AddStrange("HTTP response %d %q to %v", resp.StatusCode, resp.body, op)
 	case result == Acquired:

@@ -149,14 +149,10 @@ func (c *wireCaller) reply(op *Op, reqs []wire.Request, rep wire.Reply, open boo
 
 	op.Return = now
 	res, legal := results[exchange{reqs[0].Op, rep.Op}]
-	unsupported := rep.Op == wire.OpRefused && rep.Code == wire.CodeUnsupported
-	sentVersion2 := reqs[0].Op == requestOps[op.Kind].version2
 	switch {
 	case rep.Op == wire.OpMoved:
 		op.Result = NotExecuted
 		c.drop(c.cfg.reachable(string(rep.Text)))
-	case unsupported && sentVersion2: // from a leader of release 0.18
-		op.Result = NotExecuted
 	case !legal:
 		c.cfg.Recorder.AddStrange("reply %c %q to %v", rep.Op, rep.Text, op)
 	case res == Acquired:

@@ -66,6 +66,8 @@ func TestCompatibleOpenAPI(t *testing.T) {
 	}
 	r := lastRelease(t)
 	old, now := record(t, r.source(t)), record(t, "../../..")
+	// The last release describes the status 501, but never sends it.
+	maps.DeleteFunc(old, func(fact string, _ bool) bool { return strings.Contains(fact, " 501") })
 	requireKept(t, old, now, "post /v1/acquire request.shared has type boolean", "get /v1/holders ?key exists",
 		"post /v1/acquire 200.token has type string", "post /v1/renew request requires lease")
 	for fact := range now {
