@@ -1,7 +1,6 @@
 package adminclient
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,9 +10,6 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
-
-var errLacksInit = errors.New("the node does not know init: nodes of release 0.18 form their cluster by themselves; " +
-	"if another node is newer, run init on that one")
 
 // Init lets empty nodes form a cluster, and waits for its leader. It retries while a node is missing, until the timeout.
 func (c *Client) Init(ctx context.Context) (adminapi.Changed, error) {
@@ -26,29 +22,25 @@ func (c *Client) Init(ctx context.Context) (adminapi.Changed, error) {
 	}
 }
 
-// initOnce asks the first node that knows init and accepts changes from here, which by default is only that of this machine.
+// initOnce asks the first node that accepts changes from here, which by default is only that of this machine.
 func (c *Client) initOnce(ctx context.Context) (done adminapi.Changed, err error) {
 	nodes, err := c.UsableNodes(ctx)
 	if err != nil {
 		return done, err
 	}
 	for _, node := range nodes {
-		if node.ClusterID != "" { // a script that always runs init must also pass on nodes of 0.18, which lack the route
+		if node.ClusterID != "" { // the status needs no admin's rights, unlike the route
 			return adminapi.Changed{Done: adminapi.AlreadyFormed, Cluster: node.Cluster, ClusterID: node.ClusterID}, nil
 		}
 	}
 
-	var oldNode error // outranks a refusal, because nodes of 0.18 may be about to form their cluster
 	for _, node := range nodes {
 		done, err = c.initAt(ctx, node.Endpoint)
-		switch {
-		case errors.Is(err, errLacksInit):
-			oldNode = nodeError(node.Endpoint, err)
-		case !errors.Is(err, ErrForbidden):
-			return done, err
+		if !errors.Is(err, ErrForbidden) {
+			break
 		}
 	}
-	return done, cmp.Or(oldNode, err)
+	return done, err
 }
 
 func (c *Client) initAt(ctx context.Context, addr string) (done adminapi.Changed, err error) {
@@ -64,8 +56,6 @@ func (c *Client) initAt(ctx context.Context, addr string) (done adminapi.Changed
 		return done, nodeError(addr, err)
 	case code == http.StatusOK:
 		return done, json.Unmarshal(body, &done)
-	case code == http.StatusNotFound:
-		return done, errLacksInit
 	case code == http.StatusServiceUnavailable:
 		return done, Errorf(ErrUnavailable, "%s", errorText(body))
 	}

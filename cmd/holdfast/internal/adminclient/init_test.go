@@ -14,7 +14,6 @@ func TestInitFindsTheNodeThatAcceptsIt(t *testing.T) {
 	const (
 		accepts   = http.StatusOK
 		forbids   = http.StatusForbidden
-		lacksInit = http.StatusNotFound
 		joinsOnly = http.StatusConflict
 	)
 	for _, c := range []struct {
@@ -22,13 +21,8 @@ func TestInitFindsTheNodeThatAcceptsIt(t *testing.T) {
 		want    error
 	}{
 		{[]int{forbids, accepts}, nil},
-		{[]int{lacksInit, accepts}, nil},
-		{[]int{lacksInit, forbids, accepts}, nil},
 		{[]int{forbids, forbids}, ErrForbidden},
 		{[]int{joinsOnly, accepts}, ErrRefused},
-		// Nodes of 0.18 may be about to form their cluster, so the command must try again.
-		{[]int{lacksInit, forbids}, ErrUnavailable},
-		{[]int{forbids, lacksInit}, ErrUnavailable},
 	} {
 		var client Client
 		for i, code := range c.answers {

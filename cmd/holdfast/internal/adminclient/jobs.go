@@ -28,8 +28,7 @@ func (c *Client) Jobs(ctx context.Context, q Query) (jobs.List, error) {
 			return list, nil
 		}
 		if errors.Is(memberErr, ErrNotServed) {
-			err = Errorf(ErrNotServed, "no member that responds keeps records of jobs: upgrade the nodes from 0.18, "+
-				"and start them with a --history-bytes above 0")
+			err = Errorf(ErrNotServed, "no member that responds keeps records of jobs: start the nodes with a --history-bytes above 0")
 		}
 	}
 	return list, err

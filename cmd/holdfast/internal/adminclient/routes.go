@@ -3,7 +3,6 @@ package adminclient
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -123,14 +122,7 @@ func (c *Client) Waiters(ctx context.Context, q Query) (activity.WaiterList, err
 func (c *Client) History(ctx context.Context, q Query) (all history.List, err error) {
 	for ; ; q.Node, q.Before = all.Node, all.Next {
 		var page history.List
-		read := func() error {
-			return c.readMember(ctx, q.Node, "/v1/history?"+q.encode(min(q.Limit-len(all.Rows), PageRows)), &page)
-		}
-		err := read()
-		if q.RunsOnly && errors.Is(err, ErrRefused) { // a node of release 0.18 refuses the parameter
-			q.RunsOnly = false
-			err = read()
-		}
+		err := c.readMember(ctx, q.Node, "/v1/history?"+q.encode(min(q.Limit-len(all.Rows), PageRows)), &page)
 		if err != nil {
 			return all, err
 		}
