@@ -39,9 +39,7 @@ var composeCount atomic.Uint32
 func compose(t *testing.T, v version, env []string, files ...string) *composeCluster {
 	t.Helper()
 	c := composeUp(t, v, env, files...)
-	if v.needsInit {
-		c.must("exec", "-T", "n1", "/holdfast", "init", "--timeout", waitTimeout.String())
-	}
+	c.must("exec", "-T", "n1", "/holdfast", "init", "--timeout", waitTimeout.String())
 	return c
 }
 

@@ -4,20 +4,18 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
 // version is a container image and the deployment files that were shipped with it.
 type version struct {
-	image     string
-	dir       string // its deploy directory
-	needsInit bool   // its empty nodes wait for "holdfast init"
+	image string
+	dir   string // its deploy directory
 }
 
 func currentVersion(t *testing.T) version {
 	t.Helper()
-	return version{image: needImage(t), dir: ".", needsInit: true}
+	return version{image: needImage(t), dir: "."}
 }
 
 // releasedVersion builds the last release from the git history.
@@ -33,7 +31,7 @@ func releasedVersion(t *testing.T) version {
 	shell(t, script, dir)
 	docker(t, "build", "--no-cache", "-t", image, "-f", dir+"/deploy/docker/Dockerfile", dir+"/image")
 	t.Cleanup(func() { docker(t, "rmi", image) })
-	return version{image: image, dir: dir + "/deploy", needsInit: !strings.HasPrefix(lastRelease(t), release18)}
+	return version{image: image, dir: dir + "/deploy"}
 }
 
 // shell runs a script that must succeed. Its arguments start with $0.

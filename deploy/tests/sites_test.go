@@ -116,14 +116,14 @@ func imageSite(t *testing.T, v version) *site {
 	prefix := newNetwork(t)
 	docker(t, "run", "-d", "--name", prefix+"n1", "--network", prefix+"net", "--hostname", "n1", v.image, "serve",
 		"--node-id", "n1", "--peers", "n1=n1:7421", "--advertise-client-addr", "n1:7420", "--advertise-admin-addr", "n1:7422")
-	return &site{t: t, network: prefix + "net", nodes: []string{prefix + "n1"}, hosts: hosts[:1], awaitsInit: v.needsInit}
+	return &site{t: t, network: prefix + "net", nodes: []string{prefix + "n1"}, hosts: hosts[:1], awaitsInit: true}
 }
 
 // hostSite runs three nodes as the systemd unit does, each with dir/HOST as its /etc/holdfast, and with these variables.
 func hostSite(t *testing.T, v version, dir string, variables ...string) *site {
 	prefix := newNetwork(t)
 	shell(t, `chmod -R a+rX "$0"`, dir)
-	s := &site{t: t, network: prefix + "net", hosts: hosts, lockEnv: []string{"HOLDFAST_ENDPOINTS=n1,n2,n3"}, awaitsInit: v.needsInit}
+	s := &site{t: t, network: prefix + "net", hosts: hosts, lockEnv: []string{"HOLDFAST_ENDPOINTS=n1,n2,n3"}, awaitsInit: true}
 	if _, err := os.Stat(dir + "/n1/cert.pem"); err == nil {
 		s.lockEnv = append(s.lockEnv, "HOLDFAST_TLS_CA=/etc/holdfast/ca.pem",
 			"HOLDFAST_TLS_CERT=/etc/holdfast/cert.pem", "HOLDFAST_TLS_KEY=/etc/holdfast/key.pem")
@@ -229,7 +229,7 @@ func manifestSite(t *testing.T, v version, name string) *site {
 		pods.secret = secret(t)
 	}
 
-	s := &site{t: t, network: pods.prefix + "net", certs: pods.secret, awaitsInit: v.needsInit}
+	s := &site{t: t, network: pods.prefix + "net", certs: pods.secret, awaitsInit: true}
 	for ; pods.size < initialMembers(t, pods.set); pods.size++ {
 		pods.create(pods.size)
 		s.nodes = append(s.nodes, pods.prefix+pods.pod(pods.size))

@@ -53,7 +53,6 @@ func startBusy(b *testing.B, program string, locks int) *Node {
 	node := c.Nodes[0]
 	node.Program = program
 	c.Start()
-	c.awaitProtocol2()
 
 	const hourMS = 3_600_000
 	acquire := func(key string, limit uint32) wire.Request {

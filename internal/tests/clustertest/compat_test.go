@@ -77,14 +77,14 @@ func recordSurface(t *testing.T, program string, routes []string) *surface {
 	s.recordLines(strings.NewReplacer("TOKEN", token, "FILE", dir+"/backup"),
 		"acquire other --lease 255s -o json", "acquire k --lease 15s --wait 0s", "keep k TOKEN -o json", "query k -o json",
 		"query free -o json", "locks -o json", "status -o json", "member list -o json", "ping -o json",
-		"version -o json", "snapshot save FILE -o json", "snapshot inspect FILE -o json",
+		"jobs -o json", "init -o json", "version -o json", "snapshot save FILE -o json", "snapshot inspect FILE -o json",
 		"member promote n9", "lock x -- /no/such/program", "lock x -- /dev/null", "acquire", "serve --check-config")
-	c.awaitProtocol2()
 	s.recordVersion2()
 	s.recordLines(strings.NewReplacer(), "acquire brief --lease 10s", "break brief -o json") // a delayed release, of version 2
 	s.recordHTTP(leader, c.Others(leader)[0])
 	s.recordRoutes(leader)
-	s.recordMetrics(leader)
+	s.recordMetrics(leader, "/metrics")
+	s.recordMetrics(leader, "/v1/jobs/metrics")
 	s.recordLines(strings.NewReplacer("TOKEN", token),
 		"release k TOKEN -o json", "keep k TOKEN", "bench --clients 1 --warmup 0s --duration 1s -o json")
 	s.recordJSON("leader transfer", awaitTransfer(t, func() *Process {
@@ -110,7 +110,7 @@ func (s *surface) recordClientCertificateMetrics(dir string) {
 			"--tls-ca", "ca.pem", "--tls-cert", "app.pem", "--tls-key", "app-key.pem")
 		return err
 	})
-	s.recordMetrics(n)
+	s.recordMetrics(n, "/metrics")
 	n.Kill()
 }
 
@@ -247,8 +247,8 @@ func (s *surface) recordRoutes(n *Node) {
 }
 
 // recordMetrics records the name, type and labels of holdfast's own metrics.
-func (s *surface) recordMetrics(n *Node) {
-	_, body, err := n.Get("/metrics")
+func (s *surface) recordMetrics(n *Node, path string) {
+	_, body, err := n.Get(path)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -153,55 +153,49 @@ func TestJobsBesideRelease(t *testing.T) {
 			t.Fatalf("%s exited with %d: %s", args, code, job.Err)
 		}
 	}
-	expectUnknown := func(key string) {
-		t.Helper()
-		if check := c.CLI("jobs", key, "--max-age", "1h"); check.Wait(Patience) != 76 {
-			t.Errorf("the check of %s printed %s%s", key, check.Out, check.Err)
+
+	run(Binary(t), "plain")
+	c.expectJob("plain", "succeeded", true)
+
+	// Under a leader of either version, each program skips the job that the other has completed.
+	restart("", c.Nodes[0])
+	for _, leader := range c.Nodes[:2] {
+		c.promote(leader)
+		for i, programs := range [][2]string{{old, Binary(t)}, {Binary(t), old}} {
+			key := fmt.Sprintf("once-%s-%d", leader.ID, i)
+			run(programs[0], key, "--once", "1m")
+			c.expectJob(key, "succeeded", true)
+			again := StartProcess(t, []string{"HOLDFAST_ENDPOINTS=" + c.Endpoints()}, programs[1], "lock", key, "--once", "1m", "--", "false")
+			if again.Wait(Patience) != 0 {
+				t.Errorf("%s has not skipped the completed job %s: %s", programs[1], key, again.Err)
+			}
 		}
 	}
 
-	run(Binary(t), "plain")
-	expectUnknown("plain")
-
-	// A leader of the release takes no results, but a new follower sees the markers.
-	restart("", c.Nodes[0])
-	c.promote(c.Nodes[1])
-	run(old, "old-once", "--once", "1m")
-	run(Binary(t), "plain")
-	c.WaitApplied(c.Nodes[0])
-	c.expectJob("old-once", "succeeded", true)
-	run(Binary(t), "new-once", "--once", "1m")
-	if again := StartProcess(t, []string{"HOLDFAST_ENDPOINTS=" + c.Endpoints()}, old, "lock", "new-once", "--once", "1m", "--", "false"); again.Wait(Patience) != 0 {
-		t.Errorf("the release has not skipped a job that this version has completed: %s", again.Err)
-	}
-	expectUnknown("plain")
-
 	// The leader changes under a running job, in both directions.
-	for _, step := range []struct {
-		leader  *Node
-		lastRun string
-	}{{c.Nodes[0], "succeeded"}, {c.Nodes[1], jobs.Unknown}} {
+	for _, leader := range c.Nodes[:2] {
 		job := lockCommand(t, c, "plain", `echo $$ >$DIR/pid; until [ -e $DIR/end ]; do sleep 0.05; done`)
 		job.pid("pid")
-		c.promote(step.leader)
+		c.promote(leader)
 		if err := os.WriteFile(filepath.Join(job.dir, "end"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if code := job.Wait(Patience); code != 0 || job.Err.String() != "" {
 			t.Fatalf("the job exited with %d: %s", code, job.Err)
 		}
-		c.expectJob("plain", step.lastRun, true)
+		c.expectJob("plain", "succeeded", true)
 	}
 	sameState(t, c)
 
+	const allRuns = "released succeeded, released succeeded, released succeeded"
 	restart(old, c.Nodes[0])
-	if got := c.operate("history", "plain", "--node", "n1"); strings.Count(got, " exclusive ") != 4 || strings.Contains(got, "gap") {
-		t.Errorf("after the downgrade, the history is\n%s", got)
+	if got := c.results("plain", "--node", "n1"); got != allRuns {
+		t.Errorf("after the downgrade, the history is %q", got)
 	}
 
 	restart("", c.Nodes...)
-	c.expectJob("plain", jobs.Unknown, true)
-	if got := c.results("plain", "--node", "n1"); got != "released, released, released succeeded, released" {
+	c.expectJob("plain", "succeeded", true)
+	if got := c.results("plain", "--node", "n1"); got != allRuns {
 		t.Errorf("after the second upgrade, the history is %q", got)
 	}
 }

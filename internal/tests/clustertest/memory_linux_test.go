@@ -120,7 +120,6 @@ func BenchmarkLoadBesideAMillion(b *testing.B) {
 	last := lastRelease(b)
 	measure := func(b *testing.B, program string) {
 		c := startWithMemory(b, 1024, func(n *Node) { n.Program = program }, "--max-grants", "2000000")
-		c.awaitProtocol2()
 		if n := flood(b, c.Leader(), "host/app/1234", grants, func(i int) wire.Request {
 			return wire.Request{Op: wire.OpAcquireExt, Text: fmt.Appendf(nil, "a/%062d", i), Limit: 1, LeaseMS: 3_600_000}
 		}); n != grants {

@@ -23,7 +23,6 @@ func TestHTTPWaiterIsRedirectedToARelease(t *testing.T) {
 		c.transfer(first)
 	}
 	c.WaitReady()
-	c.awaitProtocol2() // the same probes carry the HTTP addresses
 	token := c.Obtain("job", 255)
 
 	carried := map[string]bool{} // by the redirect's target

@@ -22,7 +22,6 @@ func TestRepeatedRestoreBesideRelease(t *testing.T) {
 	old.Program, c.Nodes[1].Program = r.binary(t), r.binary(t)
 	c.Start()
 	c.WaitReady()
-	c.awaitProtocol2()
 	lines := []string{"job --lease 255s", "pool --limit 4 --lease 1h --value v", "pool --limit 4 --lease 1h", "read --shared --lease 1h"}
 	for _, line := range lines {
 		c.operate(strings.Fields("acquire " + line)...)
@@ -51,18 +50,4 @@ func TestRepeatedRestoreBesideRelease(t *testing.T) {
 	breakLocks(second[len(second)/2])
 	restore(current, "restored 1 of")
 	sameState(t, c)
-}
-
-// awaitProtocol2 waits until every node allows extended operations. A node of release 0.18 does so only once it has
-// probed all members.
-func (c *Cluster) awaitProtocol2() {
-	c.t.Helper()
-	for _, n := range c.Nodes {
-		Eventually(c.t, func() error {
-			if state := n.status().Protocol2; state != adminapi.Protocol2Available {
-				return fmt.Errorf("on %s, protocol 2 is %s", n.ID, state)
-			}
-			return nil
-		})
-	}
 }

@@ -89,7 +89,6 @@ func startUpgrade(t *testing.T, r release, store string) *upgrade {
 		t.Fatal(err)
 	}
 	t.Cleanup(u.client.Close)
-	u.c.awaitProtocol2()
 	u.load = startMixedLoad(t, u.c, seed(t))
 	u.checkLogs("bootstrap", 2*maxStepLines)
 	return u
