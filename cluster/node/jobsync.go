@@ -10,8 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
-// jobsRequest asks a member for its jobsReport. It has the form of a relayed read, which a node of release 0.18 answers
-// with an error.
+// jobsRequest asks a member for its jobsReport. It has the form of a relayed read.
 const jobsRequest = `{"read":"/peer/jobs"}`
 
 // jobsReport is the answer to jobsRequest.
@@ -21,7 +20,7 @@ type jobsReport struct {
 
 const (
 	jobSyncPoll     = 250 * time.Millisecond // for a new gap or a new member; it sends nothing
-	jobSyncMaxPause = 10 * time.Second       // between attempts on a member that is down, or runs release 0.18
+	jobSyncMaxPause = 10 * time.Second       // between attempts on a member that is down
 	jobSyncTimeout  = 10 * time.Second
 )
 

@@ -86,8 +86,7 @@ type holder struct {
 	lease                 time.Duration
 }
 
-// resultShift places a job's result in the upper half of the field limit. Release 0.18 discards that half, so after a
-// downgrade it reads and archives these rows like its own.
+// resultShift places a job's result in the upper half of the field limit. That half is 0 in rows from before release 0.19.
 const resultShift = 32
 
 // rowWriter encodes one entry's rows for one stream.

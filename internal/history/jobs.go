@@ -124,7 +124,7 @@ func (r *Recorder) loadJobs() error {
 	if err != nil {
 		return err
 	}
-	if records.Cluster == r.cfg.ClusterID() { // release 0.18 leaves the file behind when it forms another cluster
+	if records.Cluster == r.cfg.ClusterID() { // an earlier release may have left the file behind when it formed another cluster
 		r.jobs = records.Index()
 	}
 	return nil

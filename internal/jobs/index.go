@@ -157,7 +157,7 @@ func (x *Index) Ended(e Ending) {
 	j.SeenIndex = x.Through
 	defer x.put(j)
 
-	// The marker speaks for the callers that report nothing: programs, and release 0.18.
+	// The marker speaks for the callers that report nothing, such as programs that use a client library.
 	switch {
 	case e.Result.isSuccess():
 		j.succeed(now)

@@ -76,7 +76,7 @@ func describeDoubt(verdict jobs.Verdict, list jobs.List) string {
 	case verdict == jobs.NotCurrent:
 		return list.Node + " is not the leader, and may lack the latest runs"
 	case verdict == jobs.Unrecorded:
-		return "a result may be missing up to " + localTime(*list.UnrecordedAt) + ", as after a run through a client library or release 0.18, or an eviction"
+		return "a result may be missing up to " + localTime(*list.UnrecordedAt) + ", as after a run through a client library, or an eviction"
 	case list.CompleteSince == nil:
 		return list.Node + " has no complete records"
 	}
