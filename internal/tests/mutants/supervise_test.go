@@ -122,6 +122,22 @@ var superviseMutants = []mutant{
 	{"stopped leftover is a success", "cmd/holdfast/internal/supervise/supervise.go",
 		"if s.StoppedAfterExit && result.Code == 0 {", "if false {",
 		"./cmd/holdfast/internal/supervise", "TestStopOfALeftoverIsNoSuccess"},
+	// A step that ignores SIGTERM runs beside the next holder, if --kill-after is longer than the rest of the lease.
+	{"no SIGKILL before the lease ends", "cmd/holdfast/internal/supervise/job.go",
+		"at := j.LeaseEnd - j.plan.Margin", "at := never",
+		"./cmd/holdfast/internal/supervise", "TestRandomJobs"},
+	// The job of a suspended holdfast is killed without a chance to clean up.
+	{"no SIGTERM near the lease's end", "cmd/holdfast/internal/supervise/job.go",
+		"if j.now >= j.leaseLimit() {", "if false {",
+		"./cmd/holdfast/internal/supervise", "TestRules/leaseLimit"},
+	// A service that a trap starts keeps the key, if it gets the PID of a stopped step.
+	{"reused PID is the same process", "cmd/holdfast/internal/supervise/members.go",
+		"ok && (f.Born == p.born || !p.isVisible())", "ok",
+		"./cmd/holdfast/internal/supervise", "TestRules/factsOf"},
+	// A suspended step never handles a stop, and keeps the key.
+	{"suspended process is not woken", "cmd/holdfast/internal/supervise/stop.go",
+		"if p.suspended {", "if false {",
+		"./cmd/holdfast/internal/supervise", "TestRules/wake"},
 	// The job of a killed holdfast runs on.
 	{"watchdog ignores the supervisor's death", "cmd/holdfast/internal/supervise/watchdog.go",
 		`w.end("the supervisor is gone")`, "w.LeaseEnd = never",

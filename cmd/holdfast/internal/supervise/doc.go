@@ -18,8 +18,8 @@
 //
 // A job decides by the rules below, and reaches the operating system only through the interface kernel. Each rule has
 // the name of its function, here and in TestRules. That test and TestRandomJobs run on a simulated kernel, where
-// processes fork and exit between any two calls. They check three invariants: the run does not end while a member
-// lives, no process gets the signal of one stop twice, and no daemon gets a signal.
+// processes fork and exit between any two calls. They check four invariants: no member lives when the lease ends, the
+// run does not end while a member lives, no process gets the signal of one stop twice, and no daemon gets a signal.
 //
 // # Members and daemons
 //
@@ -34,6 +34,7 @@
 //   - helpers: so is an orphan that reads from a pipe or a socket of a daemon or its descendants.
 //   - awaitsADaemon: if a daemon's files cannot be listed, a pipe counts as that daemon's if the job has created it, a
 //     member sleeps in a read of it, and no member has it open for writing.
+//   - factsOf: a process inherits nothing from an earlier one with the same PID.
 //   - isBound: a process stays a member if it was one at a stop, or the SIGKILL of the first process has orphaned it.
 //   - bindLateOrphans: so does a process that Ctrl-C orphans while the job is listed.
 //   - belongsToDaemon: Ctrl-C binds neither a daemon's descendant nor the watchdog of an inner lock.
@@ -55,6 +56,7 @@
 //   - targets: the other three signals go to all processes that a terminal would reach, and to a shell's steps in
 //     other groups.
 //   - passOn: a process that was spared gets the signal when it becomes an orphan.
+//   - wake: a suspended process is continued, so that it can handle the signal.
 //   - crossesLock: an inner "holdfast lock" signals its own job, so only SIGKILL and a suspension go past it.
 //   - isRepeat: the same signal within sameStopWindow is no new stop.
 //   - giveUpIfStuck: the run ends without a release if a process outlasts its SIGKILL by waitAfterKill.
@@ -74,9 +76,9 @@
 //	a stop and the first process's exit after KillAfter, for orphans           then, for orphans that ignore SIGTERM
 //	a lost lock, or AtMost              halfway to the SIGKILL                 after KillAfter
 //
-// A lost lock and AtMost begin with a SIGTERM as in a stop. So does a lease that is about to expire, and SIGKILL
-// always precedes its client-side deadline; see [Lead]. The command is not started if a stop is pending or the lease
-// is already that short.
+// A lost lock and AtMost begin with a SIGTERM as in a stop. So does a lease that is about to expire (leaseLimit), and
+// SIGKILL always precedes its client-side deadline (killTime); see [Lead]. The command is not started if a stop is
+// pending or the lease is already that short.
 //
 // Deadlines use CLOCK_BOOTTIME on Linux. If clock_gettime is denied, both processes fall back to Go's monotonic clock.
 // The watchdog then misses a suspension of the machine, but a running supervisor still detects it through [Lock].

@@ -136,6 +136,8 @@ func waitAll(report func(pid int, status unix.WaitStatus)) (hasChildren bool) {
 	}
 }
 
+func (*host) flushSignals() { flushSignals() }
+
 // signal takes a watchdog out of the group that it signals, so that it neither gets the signal nor counts as a member.
 func (*host) signal(pid int, sig syscall.Signal) error {
 	if pid < 0 && -pid == unix.Getpgrp() {

@@ -46,4 +46,6 @@ type kernel interface {
 	reap(report func(pid int, status unix.WaitStatus)) (hasChildren bool)
 	// signal is kill(2), but a signal for a group leaves out self.
 	signal(pid int, sig syscall.Signal) error
+	// flushSignals returns when each signal that self has been sent is in its channel.
+	flushSignals()
 }

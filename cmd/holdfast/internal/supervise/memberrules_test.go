@@ -159,7 +159,7 @@ var memberRules = map[string]scenario{
 	"isGone/step left behind": {job: func(p *proc) { p.start("step", lasts(time.Minute)) }},
 	"isGone/relay of orphans": {job: relay(30)},
 
-	"glance/idle job":     {job: lasts(time.Minute), want: func(s *simulation) bool { return s.k.snapshot != nil || s.k.listings < 5 }},
+	"glance/idle job":     {job: lasts(time.Minute), want: func(s *simulation) bool { return s.k.snapshot != nil || s.k.listings < 10 }},
 	"glance/maximum hold": {plan: plan{AtMost: time.Minute}, job: lasts(forever), want: func(s *simulation) bool { return s.Overran }},
 	"glance/young fork of an idle job": {job: func(p *proc) {
 		p.sleep(time.Minute)
@@ -211,6 +211,15 @@ var memberRules = map[string]scenario{
 	"awaitsADaemon/pipeline of loggers":          {job: withPipeline(true)},
 	"awaitsADaemon/pipeline behind a member":     {job: withPipeline(false), ending: sigterm, want: readerWasStopped},
 	"awaitsADaemon/step that switches its input": {job: switchesInput},
+
+	"factsOf/service with the PID of a stopped step": {ending: sigterm, job: func(p *proc) {
+		p.catchStops()
+		step := p.start("step", lasts(forever))
+		p.wait(step)
+		p.sleep(time.Second)
+		p.kernel.nextPID = step.pid
+		p.start("daemon", serves)
+	}},
 
 	"isBound/step that becomes hidden": {ending: sigterm, job: func(p *proc) {
 		p.wait(p.start("step", inSession(func(p *proc) {

@@ -20,13 +20,20 @@ func TestRandomJobs(t *testing.T) {
 }
 
 func randomScenario(r *rand.Rand) scenario {
-	endings := []func(*simulation){nil, sigterm, typeCtrlC, loseLock, killFirst, func(s *simulation) {
-		sigterm(s)
-		sigterm(s)
-	}}
+	both := func(first, second func(*simulation)) func(*simulation) {
+		return func(s *simulation) {
+			first(s)
+			second(s)
+		}
+	}
+	endings := []func(*simulation){
+		nil, sigterm, typeCtrlC, loseLock, killFirst, suspendSupervisor, killSupervisor,
+		both(sigterm, sigterm), both(sigterm, suspendSupervisor),
+	}
 	modes := []KillMode{KillAuto, KillAuto, KillMixed, KillGroup}
 	return scenario{
 		plan:     plan{Mode: modes[r.IntN(len(modes))], KillAfter: time.Second},
+		lease:    []time.Duration{time.Second, shortLease, time.Minute}[r.IntN(3)],
 		ending:   endings[r.IntN(len(endings))],
 		inGVisor: r.IntN(8) == 0,
 		job: func(p *proc) {

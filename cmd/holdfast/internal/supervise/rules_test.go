@@ -35,7 +35,7 @@ func TestOnlyALargeJobIsPolledRarely(t *testing.T) {
 		"a large job":           {costs: []time.Duration{cost, cost}, isRare: true},
 		"a job that has shrunk": {costs: []time.Duration{cost, cost, 0}},
 	} {
-		s := newSimulation(scenario{job: lasts(forever)}, 0)
+		s := newSimulation(scenario{job: lasts(forever), lease: time.Hour}, 0)
 		s.k.clock += time.Minute
 		for _, cost := range c.costs {
 			s.k.cpuCost = cost

@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"math/rand/v2"
+	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -28,6 +29,10 @@ type simKernel struct {
 	snapshot map[int][]int // the children as of refresh, or nil if the kernel has a children file
 	sigchld  bool
 	listings int
+	nextPID  int // of the next process, or 0 for one that has never been used
+
+	ctrlCPending bool           // Go has not delivered that signal to the watchdog yet
+	signals      chan os.Signal // where Go delivers it
 }
 
 // find returns nil if no process has the PID.
@@ -208,6 +213,13 @@ func (k *simKernel) signal(pid int, sig syscall.Signal) error {
 		k.sleep(k.clock+k.delay, func() bool { return false })
 	}
 	return k.post(pid, sig)
+}
+
+func (k *simKernel) flushSignals() {
+	if k.ctrlCPending {
+		k.ctrlCPending = false
+		k.signals <- unix.SIGINT
+	}
 }
 
 // post sends a signal to a process or a group.

@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"syscall"
@@ -31,6 +32,7 @@ type proc struct {
 	killedAt time.Duration
 	exitTime time.Duration // how long it takes to die of SIGKILL
 	exited   bool
+	exitedAt time.Duration
 	status   unix.WaitStatus
 
 	wakeAt time.Duration
@@ -45,7 +47,7 @@ type died struct{}
 
 func (p *proc) isReady() bool {
 	switch {
-	case p.exited:
+	case p.exited, p.suspended:
 		return false
 	case p.fatal != 0:
 		return p.kernel.clock >= p.killedAt+p.exitTime
@@ -65,6 +67,7 @@ func (p *proc) step() {
 	}
 
 	p.exited = true
+	p.exitedAt = k.clock
 	k.sigchld = k.sigchld || p.parent == k.watchdog.pid
 	reaper := k.find(p.parent)
 	for reaper != nil && !reaper.isWatchdog() {
@@ -86,6 +89,10 @@ func (p *proc) receive(sig syscall.Signal) {
 		return
 	}
 	p.signals = append(p.signals, sig)
+	if sig == unix.SIGCONT || sig == unix.SIGKILL {
+		p.suspended = false
+	}
+
 	isFatal := sig == unix.SIGKILL || (Stops(sig) && !(p.caught | p.ignored).has(sig))
 	if isFatal && p.fatal == 0 {
 		p.fatal = sig
@@ -111,7 +118,8 @@ func (p *proc) spawn(code program) *proc {
 	const tick = 10 * time.Millisecond
 	k := p.kernel
 	child := &proc{process: p.process, kernel: k, isDaemon: p.isDaemon, reads: p.reads, writes: p.writes}
-	child.pid = 1000 + len(k.everyone)
+	child.pid = cmp.Or(k.nextPID, 1000+len(k.everyone))
+	k.nextPID = 0
 	child.parent = p.pid
 	child.born = k.clock.Truncate(tick)
 	child.forked = true
@@ -169,6 +177,12 @@ func (p *proc) setpgid() {
 func (p *proc) setsid() {
 	p.setpgid()
 	p.session = p.pid
+}
+
+// suspend blocks until a SIGCONT.
+func (p *proc) suspend() {
+	p.suspended = true
+	p.sleep(0)
 }
 
 func (p *proc) ignore(sig syscall.Signal) { p.ignored |= 1 << (sig - 1) }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -17,8 +18,9 @@ import (
 
 // A scenario is a job on a simulated kernel, and what happens to it.
 type scenario struct {
-	job    program // of the first process, which is a shell at first
-	plan   plan    // KillAfter is 10 s by default
+	job    program       // of the first process, which is a shell at first
+	plan   plan          // KillAfter is 10 s by default
+	lease  time.Duration // a minute by default
 	ending func(*simulation)
 	want   func(*simulation) bool // apart from the invariants
 
@@ -33,32 +35,58 @@ const endingAt = 2 * time.Second
 
 var stdout, pipe, otherPipe = fileID{Inode: 1}, fileID{Inode: 2}, fileID{Inode: 3}
 
-// A simulation takes the steps of a watchdog.
+// A simulation gives a watchdog its events, and plays the supervisor.
 type simulation struct {
-	*job
+	*watchdog
 	k *simKernel
 
-	orders []order
-	typed  bool // a Ctrl-C is pending for the watchdog
+	events []event // from the supervisor
+
+	lease     time.Duration
+	expiresAt time.Duration // from then on, a rival may have the key
+	renewAt   time.Duration // never, once the renewals have stopped
+}
+
+func (s *simulation) order(o order) {
+	o.LeaseEnd = s.expiresAt
+	s.events = append(s.events, event{kind: eventOrder, order: o})
+}
+
+func (s *simulation) renew() {
+	s.expiresAt = s.k.clock + s.lease
+	s.renewAt = s.k.clock + s.lease/3
+	s.order(order{Kind: orderRenew})
 }
 
 func sigterm(s *simulation) {
-	s.orders = append(s.orders, order{Kind: orderStop, Signal: unix.SIGTERM, ReceivedAt: s.k.clock})
+	s.order(order{Kind: orderStop, Signal: unix.SIGTERM, ReceivedAt: s.k.clock})
 }
 
 func typeCtrlC(s *simulation) {
+	s.onTerminal = true
 	s.k.watchdog.group = s.plan.Group
 	_ = s.k.post(-s.plan.Group, unix.SIGINT)
-	s.typed = true
+	s.k.ctrlCPending = true
 }
 
-func loseLock(s *simulation) { s.orders = append(s.orders, order{Kind: orderEnd, Reason: "lost"}) }
+// suspendSupervisor leaves the watchdog with the last deadline, and tells it nothing.
+func suspendSupervisor(s *simulation) { s.renewAt = never }
+
+func killSupervisor(s *simulation) {
+	s.renewAt = never
+	s.events = append(s.events, event{kind: eventSupervisorGone})
+}
+
+func loseLock(s *simulation) {
+	s.renewAt = never
+	s.order(order{Kind: orderEnd, Reason: "lost"})
+}
 
 func killFirst(s *simulation) { _ = s.k.post(s.First, unix.SIGKILL) }
 
 func newSimulation(c scenario, seed uint64) *simulation {
 	const session, group = 10, 30
-	k := &simKernel{random: rand.New(rand.NewPCG(seed, 0)), clock: time.Hour, isGVisor: c.inGVisor}
+	k := &simKernel{random: rand.New(rand.NewPCG(seed, 0)), clock: time.Hour, isGVisor: c.inGVisor, signals: make(chan os.Signal, 1)}
 	if seed%2 == 1 {
 		k.snapshot = make(map[int][]int)
 	}
@@ -76,38 +104,47 @@ func newSimulation(c scenario, seed uint64) *simulation {
 	p.Outputs = []fileID{stdout}
 	p.Mode = cmp.Or(p.Mode, KillAuto)
 	p.KillAfter = cmp.Or(p.KillAfter, 10*time.Second)
-	started := state{StartedAt: k.clock, First: first.pid, FirstBorn: first.born, Groups: []int{group}, LeaseEnd: forever}
-	return &simulation{job: newJob(p, started, true, k), k: k}
+	lease := cmp.Or(c.lease, time.Minute)
+	p.Lead, p.Margin = Lead(lease, p.KillAfter)
+
+	s := &simulation{k: k, lease: lease, expiresAt: k.clock + lease, renewAt: k.clock + lease/3}
+	started := state{StartedAt: k.clock, First: first.pid, FirstBorn: first.born, Groups: []int{group}, LeaseEnd: s.expiresAt}
+	s.watchdog = &watchdog{job: newJob(p, started, true, k), signals: k.signals}
+	return s
 }
 
 // run takes steps until the job is over, or has run for the given time.
 func (s *simulation) run(until time.Duration) {
 	deadline := s.StartedAt + until
 	for !s.Over && s.k.clock < deadline {
-		// Go may deliver a signal to the watchdog only after its effects on the job.
-		seesCtrlC := s.typed && s.k.random.IntN(2) == 0
-		hasEvent := func() bool { return s.k.sigchld || seesCtrlC || len(s.orders) > 0 }
-		s.k.sleep(min(s.k.clock+s.nextStep(), deadline), hasEvent)
-		if s.k.clock >= deadline {
-			return
+		if s.k.random.IntN(2) == 0 { // Go may deliver a signal to the watchdog only after its effects on the job
+			s.k.flushSignals()
 		}
-		if !hasEvent() && s.glance() {
-			continue
+		hasEvent := func() bool { return s.k.sigchld || len(s.signals) > 0 || len(s.events) > 0 }
+		s.k.sleep(min(s.k.clock+s.nextStep(), s.renewAt, deadline), hasEvent)
+		if s.k.clock >= s.renewAt {
+			s.renew()
 		}
-		s.k.sigchld = false
-
-		s.look()
-		if len(s.orders) > 0 {
-			s.orders[0].LeaseEnd = s.LeaseEnd
-			s.obey(s.orders[0])
-			s.orders = s.orders[1:]
+		if s.k.clock < deadline {
+			s.step(s.nextEvent())
 		}
-		if seesCtrlC || (s.typed && s.hasLostAParent()) {
-			s.typed = false
-			s.stopTyped(unix.SIGINT)
-		}
-		s.act()
 	}
+}
+
+// nextEvent removes an event that is pending, or else returns a poll.
+func (s *simulation) nextEvent() event {
+	switch {
+	case len(s.events) > 0:
+		e := s.events[0]
+		s.events = s.events[1:]
+		return e
+	case len(s.signals) > 0:
+		return event{kind: eventSignal, signal: <-s.signals}
+	case s.k.sigchld:
+		s.k.sigchld = false
+		return event{kind: eventChild}
+	}
+	return event{kind: eventPoll}
 }
 
 // violation returns the invariant that the run has broken, or "".
@@ -116,7 +153,10 @@ func (s *simulation) violation() string {
 		count := func(sig syscall.Signal) int {
 			return len(slices.DeleteFunc(slices.Clone(p.signals), func(got syscall.Signal) bool { return got != sig }))
 		}
+		livedUntil := cmp.Or(p.exitedAt, s.k.clock)
 		switch {
+		case livedUntil >= s.expiresAt && !p.isDaemon:
+			return fmt.Sprintf("the lease has ended while the member %v lives", p)
 		case s.Over && !s.Remains && !s.LeftRunning && !p.exited && !p.isDaemon:
 			return fmt.Sprintf("the run has ended while the member %v lives", p)
 		case count(unix.SIGTERM) > 1 || count(unix.SIGINT) > 1:

@@ -9,6 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// shortLease ends before the default KillAfter has passed.
+const shortLease = 3 * time.Second
+
 // task is a script with a trap, whose step ends a second after a scenario's ending.
 var task = trapping(lasts(endingAt + time.Second))
 
@@ -40,6 +43,13 @@ func slowToDie(exitTime time.Duration) program {
 		p.exitTime = exitTime
 		p.sleep(forever)
 	}
+}
+
+// suspends is a step that finishes its task after a stop, but is suspended.
+func suspends(p *proc) {
+	p.catchStops()
+	p.suspend()
+	drains(p)
 }
 
 var stopRules = map[string]scenario{
@@ -84,6 +94,19 @@ var stopRules = map[string]scenario{
 		p.start("step", lasts(time.Second))
 	}},
 
+	"wake/stop": {job: trapping(suspends), ending: sigterm, want: stepGot(unix.SIGTERM, unix.SIGCONT)},
+	"wake/worker of a failed job's leftover": {want: stepGot(unix.SIGTERM, unix.SIGCONT), job: func(p *proc) {
+		p.start("program", parentOf(func(p *proc) *proc { return p.start("step", suspends) }))
+		p.exit(1)
+	}},
+
+	"leaseLimit/suspended supervisor": {job: trapping(drains), ending: suspendSupervisor, want: stepGot(unix.SIGTERM)},
+	"leaseLimit/renewed lease":        {job: trapping(lasts(3 * time.Minute)), want: stepGot()},
+
+	"killTime/suspended supervisor": {lease: shortLease, job: stubbornStep, ending: suspendSupervisor, want: stepGot(unix.SIGTERM, unix.SIGKILL)},
+	"killTime/killed supervisor":    {lease: shortLease, job: stubbornStep, ending: killSupervisor, want: stepGot(unix.SIGTERM, unix.SIGKILL)},
+	"killTime/lost lock":            {lease: shortLease, job: stubbornStep, ending: loseLock, want: stepGot(unix.SIGTERM, unix.SIGKILL)},
+
 	"crossesLock/inner job": {
 		job: parentOf(func(p *proc) *proc {
 			return p.start(WatchdogName, func(p *proc) { p.wait(p.start("sh", task)) })
@@ -93,9 +116,9 @@ var stopRules = map[string]scenario{
 
 	"isRepeat/late watchdog": {job: drains, ending: func(s *simulation) {
 		sigterm(s)
-		second := s.orders[0]
+		second := s.events[0]
 		s.run(endingAt + sameStopWindow + 200*time.Millisecond)
-		s.orders = append(s.orders, second)
+		s.events = append(s.events, second)
 	}},
 	"isRepeat/slow step": {
 		job: func(p *proc) {

@@ -121,6 +121,24 @@ func (w *watchdog) fork() (err error) {
 	return nil
 }
 
+// An event is the cause of a step.
+type event struct {
+	kind   eventKind
+	order  order
+	signal os.Signal
+}
+
+type eventKind int
+
+const (
+	eventPoll           eventKind = iota // the time of nextStep has passed
+	eventChild                           // a child has exited or stopped
+	eventOrder                           // the supervisor has sent order
+	eventSupervisorGone                  // the supervisor's socket is closed
+	eventSignal                          // signal has come from watchdog.signals
+	eventTTYSignal                       // signal has come from watchdog.ttySignals
+)
+
 // loop takes a step after each event, until the job is over.
 func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 	timer := time.NewTimer(minPollInterval)
@@ -128,41 +146,22 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 	for !w.Over {
 		select {
 		case o, open := <-orders:
-			w.look()
 			if open {
-				w.handleOrder(o)
-			} else { // the grace period is that of a lease that runs out
+				w.step(event{kind: eventOrder, order: o})
+			} else {
 				orders = nil
-				w.LeaseEnd = min(w.LeaseEnd, w.now+w.plan.Lead)
-				w.end("the supervisor is gone")
+				w.step(event{kind: eventSupervisorGone})
 			}
 		case sig := <-w.signals:
-			w.look()
-			w.handleSignal(sig)
+			w.step(event{kind: eventSignal, signal: sig})
 		case sig := <-w.ttySignals:
-			w.look()
-			if !w.onTerminal { // it comes from "pkill -P": gunicorn and nginx take orders by these signals
-				w.signalFirst(sig.(syscall.Signal))
-			}
+			w.step(event{kind: eventTTYSignal, signal: sig})
 		case <-exits:
-			w.look()
+			w.step(event{kind: eventChild})
 		case <-timer.C:
-			if w.glance() {
-				w.report()
-				timer.Reset(w.nextStep())
-				continue
-			}
-			w.look()
+			w.step(event{kind: eventPoll})
 		}
 
-		if w.onTerminal && w.hasLostAParent() {
-			flushSignals() // an exit can overtake the Ctrl-C that has caused it
-		}
-		for len(w.signals) > 0 {
-			w.handleSignal(<-w.signals)
-		}
-
-		w.act()
 		if w.Over && !w.LeftRunning { // an enclosing lock must adopt the members that are left
 			_, daemons := w.classify()
 			w.Shelters = len(daemons) > 0 && isNested()
@@ -173,6 +172,36 @@ func (w *watchdog) loop(orders <-chan order, exits <-chan os.Signal) {
 		w.report()
 		timer.Reset(w.nextStep())
 	}
+}
+
+// step handles one event, and the signals that have arrived meanwhile. The tests call it on a simulated kernel.
+func (w *watchdog) step(e event) {
+	if e.kind == eventPoll && w.glance() {
+		return
+	}
+
+	w.look()
+	switch e.kind {
+	case eventOrder:
+		w.handleOrder(e.order)
+	case eventSupervisorGone: // the grace period is that of a lease that runs out
+		w.LeaseEnd = min(w.LeaseEnd, w.now+w.plan.Lead)
+		w.end("the supervisor is gone")
+	case eventSignal:
+		w.handleSignal(e.signal)
+	case eventTTYSignal:
+		if !w.onTerminal { // it comes from "pkill -P": gunicorn and nginx take orders by these signals
+			w.signalFirst(e.signal.(syscall.Signal))
+		}
+	}
+
+	if w.onTerminal && w.hasLostAParent() {
+		w.kernel.flushSignals() // an exit can overtake the Ctrl-C that has caused it
+	}
+	for len(w.signals) > 0 {
+		w.handleSignal(<-w.signals)
+	}
+	w.act()
 }
 
 // returnTerminal gives the foreground back to the supervisor's group, and then counts a Ctrl-C that has come since the
