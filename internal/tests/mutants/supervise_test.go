@@ -38,6 +38,26 @@ var superviseMutants = []mutant{
 	{"worker in its own session is a daemon", "cmd/holdfast/internal/supervise/members.go",
 		"if p.session == p.pid {", "if false {",
 		"./cmd/holdfast/internal/supervise", "TestRules/isWorker"},
+	// The same, if the master runs under nohup.
+	{"worker in the job's session is a daemon", "cmd/holdfast/internal/supervise/members.go",
+		"if p.session == j.sessionOf(p) {", "if false {",
+		"./cmd/holdfast/internal/supervise", "TestRules/isWorker"},
+	// The database that a trap restarts after a lost lock is killed.
+	{"fork of an ending job is a worker", "cmd/holdfast/internal/supervise/members.go",
+		"> workerAge && !j.stopped() && !j.ending()", "> workerAge && !j.stopped()",
+		"./cmd/holdfast/internal/supervise", "TestRules/isWorker"},
+	// A script behind sudo that has reached --at-most runs beside the next holder.
+	{"another user's process gives up the key", "cmd/holdfast/internal/supervise/job.go",
+		"max(j.KilledAt, j.deniedAt)", "j.KilledAt",
+		"./cmd/holdfast/internal/supervise", "TestRules/awaitOtherUsers"},
+	// Behind "su -c", a script's trap never runs.
+	{"script is left to su", "cmd/holdfast/internal/supervise/targets.go",
+		`parent.name == "su" || `, "",
+		"./cmd/holdfast/internal/supervise", "TestRules/isLeftToParent"},
+	// If that su is a step of another script, the trap's cleanup is terminated.
+	{"cleanup below an orphan gets the stop", "cmd/holdfast/internal/supervise/stop.go",
+		"f.Bound && f.Owed == 0", "f.Bound && false",
+		"./cmd/holdfast/internal/supervise", "TestRules/passOn"},
 	// A server that forks slowly is killed although it was started with "setsid -f".
 	{"daemon's fork is a worker", "cmd/holdfast/internal/supervise/members.go",
 		"case j.descendsFromDaemon(p):", "case false:",

@@ -50,6 +50,7 @@ func TestShapes(t *testing.T) {
 		{name: "pool with a group per worker", script: `exec pool group`, parts: 2},
 		{name: "pool with a session per worker", script: `exec pool session`, parts: 2},
 		{name: "pool in a script", script: `pool; exit`, parts: 2},
+		{name: "pool under nohup", script: `nohup pool >/dev/null 2>&1 || exit 1`, parts: 2, only: []ending{failure, masterKilled}},
 		{name: "pool in a script with a trap", script: `trap 'exit 1' TERM INT; pool session`, parts: 2},
 
 		// Launchers

@@ -21,10 +21,15 @@
 // processes fork and exit between any two calls. They check four invariants: no member lives when the lease ends, the
 // run does not end while a member lives, no process gets the signal of one stop twice, and no daemon gets a signal.
 //
+// The rules are frozen. Nothing that the kernel shows tells a job's work from a service that it has started, so the rules
+// guess, and each new guess has broken the mirror case of the job that it was made for. Nor can they be fewer: simpler
+// contracts had many times as many faults with the jobs of package shapes. A job that they misjudge must be started
+// differently, as the guide describes.
+//
 // # Members and daemons
 //
 // The run lasts until the job's members have exited. A daemon is no member, and gets no signal either. A fork is a
-// child that still runs its parent's program. No rule goes by a program's name, apart from a list of shells.
+// child that still runs its parent's program. No rule goes by a program's name, apart from shells, su and runuser.
 //
 //   - isGone: the run ends when the first process has exited, and a complete listing shows no member.
 //   - glance: while the first process is the only child, a poll only checks for a new orphan.
@@ -39,8 +44,9 @@
 //   - bindLateOrphans: so does a process that Ctrl-C orphans while the job is listed.
 //   - belongsToDaemon: Ctrl-C binds neither a daemon's descendant nor the watchdog of an inner lock.
 //   - isWorker: after a failure, a fork that had stayed with its parent for workerAge is a member, as the backends of
-//     PostgreSQL must be. That takes an exit code of 129 to 254, or that the fork leads a session, or still has the
-//     job's output open. A fork that is adopted after a stop is no worker.
+//     PostgreSQL must be. That takes an exit code of 129 to 254, or that the fork leads a session, is still in the
+//     job's session, or still has the job's output open. A fork that is adopted after a stop, a lost lock or AtMost is
+//     no worker, because a trap may have started it.
 //
 // # Stops
 //
@@ -52,20 +58,25 @@
 //     shell passes nothing on. The shell directly above any of those gets it too, or it would go on to its next step.
 //   - guessesHandlers: if the kernel shows no handlers, as in gVisor, every shell counts as catching SIGTERM, and a stop
 //     has the deadlines of a failure.
-//   - isLeftToParent: below a program other than a shell, SIGTERM skips a fork, and a child in another group.
+//   - isLeftToParent: below a program other than a shell, SIGTERM skips a fork, and a child in another group. That
+//     does not apply directly below su and runuser, which kill their child after 2 s.
 //   - targets: the other three signals go to all processes that a terminal would reach, and to a shell's steps in
 //     other groups.
-//   - passOn: a process that was spared gets the signal when it becomes an orphan.
+//   - passOn: a process that was spared gets the signal when it becomes an orphan. So do its new descendants, except
+//     those below a process that has had the signal.
 //   - wake: a suspended process is continued, so that it can handle the signal.
 //   - crossesLock: an inner "holdfast lock" signals its own job, so only SIGKILL and a suspension go past it.
 //   - isRepeat: the same signal within sameStopWindow is no new stop.
 //   - giveUpIfStuck: the run ends without a release if a process outlasts its SIGKILL by waitAfterKill.
+//   - awaitOtherUsers: while the lock is held, the run goes on for a member that may not be signaled.
 //
 // # Reports
 //
 //   - isComplete: the command's work is done if it has exited with 0 before AtMost, and there was no stop.
-//   - nameDaemons, nameLeftovers: with [Command.Quiet], a daemon that has left the session is not named, and leftovers
-//     are named only after a minute.
+//   - nameDaemons: with [Command.Quiet], a daemon that has left the session is named only after a failure, a lost lock
+//     or AtMost.
+//   - nameLeftovers: with [Command.Quiet], leftovers are named only after a minute.
+//   - nameDenied: the processes of awaitOtherUsers are named once.
 //   - sendSIGKILL: each process that gets SIGKILL is named.
 //
 // # Deadlines

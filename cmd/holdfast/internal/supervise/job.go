@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"math"
+	"slices"
 	"syscall"
 	"time"
 
@@ -37,6 +38,7 @@ type job struct {
 	now      time.Duration // when the current step began
 	calmAt   time.Duration // when the last step with a complete listing began
 	activeAt time.Duration // the last start, exit or signal
+	deniedAt time.Duration // the last step in which the job has waited for another user's process; see awaitOtherUsers
 
 	// A step's cost is its CPU time, because a busy machine also delays the cheap ones.
 	cpuAtStep time.Duration    // cpuTime when the current step began
@@ -67,6 +69,7 @@ func newJob(p plan, s state, isSubreaper bool, k kernel) *job {
 // obey carries out an order of the supervisor.
 func (j *job) obey(o order) {
 	j.LeaseEnd = o.LeaseEnd
+	j.Lost = o.Lost
 	switch o.Kind {
 	case orderStop:
 		j.stop(o.Signal, o.ReceivedAt, o.MayBeTyped)
@@ -138,12 +141,28 @@ func (j *job) keepDeadlines(members []process) {
 	j.passOn(members)
 }
 
-// giveUpIfStuck ends the run if SIGKILL has had no effect for waitAfterKill.
+// giveUpIfStuck ends the run if SIGKILL has had no effect for waitAfterKill, and no process of another user is awaited.
 func (j *job) giveUpIfStuck(members []process) {
-	if j.now-j.KilledAt > waitAfterKill {
+	j.awaitOtherUsers(members)
+	if j.now-max(j.KilledAt, j.deniedAt) > waitAfterKill {
 		j.Over = true
 		j.Remains = true
 		j.notef("a process of the command is still running %v after SIGKILL: %s", waitAfterKill, names(members))
+	}
+}
+
+// awaitOtherUsers prolongs the run while it has a process that may not be signaled, such as a step behind sudo. That
+// process goes on with its work, so the key must stay held. Without the lock, the wait would protect nothing.
+func (j *job) awaitOtherUsers(members []process) {
+	isHeld := !j.Lost && j.now < j.LeaseEnd
+	denied := slices.DeleteFunc(j.tree.all(members...), func(p process) bool { return j.kernel.signal(p.pid, 0) != unix.EPERM })
+	if !isHeld || len(denied) == 0 {
+		return
+	}
+
+	j.deniedAt = j.now
+	if j.now-j.KilledAt > waitAfterKill {
+		j.nameDenied(denied)
 	}
 }
 
@@ -207,7 +226,10 @@ func (j *job) orphanLimit() time.Duration {
 // nextStep returns how long to wait for events before the next step.
 func (j *job) nextStep() time.Duration {
 	wait := min(max((j.now-j.activeAt)/4, minPollInterval), maxPollInterval)
-	if !j.killed() {
+	if j.NamedDenied { // that wait can take hours, and the SIGKILLs of each step count as activity
+		wait = maxPollInterval
+	}
+	if !j.killed() || j.NamedDenied {
 		// A long wait can miss a daemon, whose fork then counts as a worker. One costly step, such as the first
 		// listing of all processes, does not show that the job is large.
 		cost := min(j.stepCosts[0], j.stepCosts[1])

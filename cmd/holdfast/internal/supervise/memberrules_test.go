@@ -27,12 +27,21 @@ func master(fork program, code int) program {
 	}
 }
 
-// forksTwice is a script that starts a server, whose parent stays until it is ready, and then exits with the code.
-func forksTwice(code int) program {
+// outsideTheSession is a script that runs the master of a fork in a new session, and then exits with the code.
+func outsideTheSession(fork program, code int) program {
 	return func(p *proc) {
-		p.wait(p.start("server", inSession(master(writing(underNohup), 0))))
+		p.wait(p.start("server", inSession(master(fork, 0))))
 		p.exit(code)
 	}
+}
+
+// forksTwice is a script that starts a server, whose parent stays until it is ready, and then exits with the code.
+func forksTwice(code int) program { return outsideTheSession(writing(underNohup), code) }
+
+// coldBackup is a script whose step hangs. Its trap restarts a server that forks twice, and passes the signal on in its exit code.
+func coldBackup(p *proc) {
+	trapping(lasts(forever))(p)
+	forksTwice(143)(p)
 }
 
 // ignoresHUP is a worker that looks like a daemon.
@@ -257,16 +266,33 @@ var memberRules = map[string]scenario{
 		p.sleep(forever)
 	}},
 
-	"isWorker/failure":                           {job: master(inSession(lasts(forever)), 137)},
-	"isWorker/signal, without the output":        {job: master(writing(ignoresHUP), 137)},
-	"isWorker/exit 1, with the output":           {job: master(ignoresHUP, 1)},
+	"isWorker/failure":                                     {job: master(inSession(lasts(forever)), 137)},
+	"isWorker/signal, without the output":                  {job: outsideTheSession(writing(ignoresHUP), 137)},
+	"isWorker/exit 1, with the output":                     {job: outsideTheSession(ignoresHUP, 1)},
+	"isWorker/exit 1, in the job's session":                {job: master(writing(ignoresHUP), 1)},
+	"isWorker/exit 1, in the session of the first process": {job: inSession(master(writing(ignoresHUP), 1))},
+	"isWorker/exit 1, server under nohup": {job: func(p *proc) {
+		p.start("server", writing(func(p *proc) {
+			p.isDaemon = true
+			p.ignore(unix.SIGHUP)
+			p.wait(p.fork(lasts(forever)))
+		}))
+		p.sleep(time.Second)
+		p.exit(1)
+	}},
+	"isWorker/success, in the job's session":     {job: master(writing(underNohup), 0)},
 	"isWorker/exit 1, in its own session":        {job: master(writing(inSession(lasts(forever))), 1)},
-	"isWorker/exit 1, files unknown":             {job: master(private(ignoresHUP), 1)},
+	"isWorker/exit 1, files unknown":             {job: outsideTheSession(private(ignoresHUP), 1)},
 	"isWorker/exit 1, server that forks twice":   {job: forksTwice(1)},
 	"isWorker/exit 255, server that forks twice": {job: forksTwice(255)},
 	"isWorker/slow server after a stop": {ending: sigterm, job: func(p *proc) {
 		drains(p)
 		master(serves, 143)(p)
+	}},
+	"isWorker/slow server after a lost lock":      {job: coldBackup, ending: loseLock, want: stepGot(unix.SIGTERM)},
+	"isWorker/slow server after the maximum hold": {plan: plan{AtMost: time.Second}, job: coldBackup, want: stepGot(unix.SIGTERM)},
+	"isWorker/fork from before a lost lock": {ending: loseLock, job: func(p *proc) {
+		p.wait(p.fork(inSession(lasts(forever))))
 	}},
 	"isWorker/success": {job: master(serves, 0)},
 	"isWorker/young fork": {job: func(p *proc) {

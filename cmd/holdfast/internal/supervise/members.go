@@ -20,7 +20,7 @@ type facts struct {
 
 	Detached bool // as an orphan, it has been seen outside the session or ignoring SIGHUP
 	OfDaemon bool // it descends from a daemon
-	OldFork  bool // it is a fork that had stayed with its parent for workerAge, and became an orphan before any stop
+	OldFork  bool // it is a fork that had stayed with its parent for workerAge, and became an orphan before any stop or end
 	Bound    bool // it was part of the job at a stop, or a SIGKILL has orphaned it, so it is no daemon
 
 	Owed        syscall.Signal // the stop signal that it has been spared so far, or 0
@@ -185,7 +185,7 @@ func (j *job) observeOrphan(p process) {
 		default:
 			firstWasJustKilled := j.ExitedAt > j.calmAt && j.diedOf(unix.SIGKILL)
 			f.AdoptedAt = j.now
-			f.OldFork = p.forked && j.now-j.bornAt(p) > workerAge && !j.stopped()
+			f.OldFork = p.forked && j.now-j.bornAt(p) > workerAge && !j.stopped() && !j.ending()
 			f.Bound = f.Bound || firstWasJustKilled || j.killed()
 		}
 
@@ -241,6 +241,11 @@ func (j *job) isWorker(p process) bool {
 
 	// Each backend of PostgreSQL leads a session. A server that detaches itself by two forks, as mongod does, leads none.
 	if p.session == p.pid {
+		return true
+	}
+
+	// Such a server leaves the job's session. The workers of a master under nohup stay in it.
+	if p.session == j.sessionOf(p) {
 		return true
 	}
 

@@ -175,18 +175,23 @@ func TestWorkerOfAFailedMasterIsNoDaemon(t *testing.T) {
 	})
 }
 
-// The fork has redirected its output, as that of "mongod --fork" does.
+// The fork is in its parent's new session. A server has also redirected its output, as "mongod --fork" does.
 func TestSlowServerOutlastsAFailure(t *testing.T) {
-	t.Parallel()
-	script := `(trap "" HUP; sh -c 'echo $PPID'; exec >/dev/null 2>&1; ` + idle + `) & read line; exit 1`
-	tr := start(t, setup{KillAfter: time.Minute}, script)
-	fork := tr.pid()
-	time.Sleep(workerAge + reactionTime)
-	tr.proceed()
-	tr.expectResult(Result{Code: 1})
-	if !isRunning(fork) {
-		t.Error("the server was terminated")
-	}
+	each(t, map[string]bool{"server": true, "worker": false}, func(t *testing.T, isServer bool) {
+		redirection := ""
+		if isServer {
+			redirection = "exec >/dev/null 2>&1; "
+		}
+		parent := `(sh -c 'echo $PPID'; ` + redirection + idle + `) & read line`
+		tr := start(t, setup{KillAfter: 100 * time.Millisecond}, "setsid "+inShell(parent)+"; exit 1")
+		fork := tr.pid()
+		time.Sleep(workerAge + reactionTime)
+		tr.proceed()
+		tr.expectResult(Result{Code: 1})
+		if isRunning(fork) != isServer {
+			t.Errorf("the fork is running: %v", isRunning(fork))
+		}
+	})
 }
 
 // A server under "setsid -f" may stay with its fork until that is ready.

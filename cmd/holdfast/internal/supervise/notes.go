@@ -17,9 +17,11 @@ const (
 )
 
 // nameDaemons says which processes outlive the run. A daemon in the job's session ignores SIGHUP, and may be work that
-// its author has put under nohup, so even a quiet job names it.
+// its author has put under nohup, so even a quiet job names it. After a failure or a limit, any daemon may be a
+// step that was cut off from its parent, as by "timeout 1h su -c".
 func (j *job) nameDaemons(daemons []process) {
-	if j.plan.Quiet {
+	succeeded := j.code() == 0 && !j.ending()
+	if j.plan.Quiet && succeeded {
 		daemons = slices.DeleteFunc(slices.Clone(daemons), func(p process) bool {
 			isHelper := !j.factsOf(p).Detached
 			return isHelper || p.session != j.sessionOf(p)
@@ -62,6 +64,16 @@ func (j *job) nameSpared(members []process) {
 	if len(spared) > 0 && j.plan.Mode == KillAuto {
 		j.notef("the job is still stopping, and holdfast has left these processes to their parents: %s; if the stop never reaches them, use --kill-mode group", names(spared))
 	}
+}
+
+// nameDenied says once why the key is still held after the SIGKILL.
+func (j *job) nameDenied(denied []process) {
+	if j.NamedDenied {
+		return
+	}
+	j.NamedDenied = true
+	j.notef("the key stays held for processes that holdfast cannot signal, because they belong to another user: %s; "+
+		`end them, and put sudo before "holdfast lock"`, names(denied))
 }
 
 // notef adds a line for the supervisor to log, unless it has been added before.

@@ -58,6 +58,7 @@ const (
 type order struct {
 	Kind     orderKind
 	LeaseEnd time.Duration // the client-side lease deadline, in every order
+	Lost     bool          // the lock is known to be lost, in every order
 
 	Signal     syscall.Signal
 	ReceivedAt time.Duration // when the supervisor got Signal
@@ -76,6 +77,7 @@ type state struct {
 	Known      map[int]facts
 	IgnoresHUP bool // the first process does, so its descendants inherit that
 	LeaseEnd   time.Duration
+	Lost       bool // as in order
 
 	ExitedAt time.Duration // of the first process
 	Status   unix.WaitStatus
@@ -97,6 +99,7 @@ type state struct {
 	TerminatedTheRest bool // see job.terminateTheRest
 	NamedLeftovers    bool // see job.nameLeftovers
 	NamedSpared       bool // see job.nameSpared
+	NamedDenied       bool // see job.nameDenied
 	Notes             []string
 
 	Over        bool

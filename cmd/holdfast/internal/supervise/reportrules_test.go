@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +21,16 @@ func leaves(daemon program) program { return func(p *proc) { p.detach("daemon", 
 
 func stubbornStep(p *proc) { p.wait(p.start("step", slowToDie(0))) }
 
+// leavesAndThen leaves a daemon in its own session behind, and goes on with the program.
+func leavesAndThen(rest program) program {
+	return func(p *proc) {
+		p.detach("daemon", serves)
+		rest(p)
+	}
+}
+
+var namesTheDaemon = logs("without the lock: daemon[")
+
 var reportRules = map[string]scenario{
 	"isComplete/forgotten helper": {
 		plan: plan{AtMost: time.Minute}, job: forgets(forever, 0), want: func(s *simulation) bool { return s.Overran && s.isComplete() },
@@ -32,9 +43,27 @@ var reportRules = map[string]scenario{
 		drains(p)
 	}},
 
-	"nameDaemons/own session":        {job: leaves(serves), want: logs("without the lock: daemon[")},
-	"nameDaemons/own session, quiet": {plan: plan{Quiet: true}, job: leaves(serves), want: isSilent},
-	"nameDaemons/nohup, quiet":       {plan: plan{Quiet: true}, job: leaves(underNohup), want: logs("without the lock: daemon[")},
+	"nameDaemons/own session":                       {job: leaves(serves), want: namesTheDaemon},
+	"nameDaemons/own session, quiet":                {plan: plan{Quiet: true}, job: leaves(serves), want: isSilent},
+	"nameDaemons/nohup, quiet":                      {plan: plan{Quiet: true}, job: leaves(underNohup), want: namesTheDaemon},
+	"nameDaemons/failure, quiet":                    {plan: plan{Quiet: true}, job: leavesAndThen(func(p *proc) { p.exit(124) }), want: namesTheDaemon},
+	"nameDaemons/exit 0 at the maximum hold, quiet": {plan: plan{Quiet: true, AtMost: time.Second}, job: leavesAndThen(drains), want: namesTheDaemon},
+	"nameDaemons/exit 0 at a stop, quiet":           {plan: plan{Quiet: true}, job: leavesAndThen(drains), ending: sigterm, want: isSilent},
+
+	"nameDenied/one step after another": {
+		plan: atMostASecond,
+		job: behindSudo(func(p *proc) {
+			for range 3 {
+				p.wait(p.start("part", lasts(time.Minute)))
+			}
+		}),
+		want: func(s *simulation) bool {
+			return strings.Count(strings.Join(s.Notes, "\n"), "another user: step[") == 1
+		},
+	},
+	"nameDenied/lost lock": {
+		job: behindSudo(lasts(forever)), ending: loseLock, remains: true, want: func(s *simulation) bool { return !s.logged("stays held") },
+	},
 
 	"nameLeftovers/seconds":         {job: forgets(2*time.Second, 0), want: logs("--leave-running")},
 	"nameLeftovers/seconds, quiet":  {plan: plan{Quiet: true}, job: forgets(59*time.Second, 0), want: isSilent},

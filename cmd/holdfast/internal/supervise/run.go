@@ -124,9 +124,10 @@ func (r *run) update(s state) {
 	}
 }
 
-// order sends an order, together with the current lease deadline.
+// order sends an order, together with the current state of the lock.
 func (r *run) order(o order) {
 	o.LeaseEnd = r.leaseEnd()
+	o.Lost = r.isLost()
 	r.sentLeaseEnd = o.LeaseEnd
 	if r.job == nil {
 		_ = r.link.out.Encode(o) // if the watchdog is gone, its states end too

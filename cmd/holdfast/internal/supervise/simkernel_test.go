@@ -212,6 +212,9 @@ func (k *simKernel) signal(pid int, sig syscall.Signal) error {
 	if k.delay > 0 {
 		k.sleep(k.clock+k.delay, func() bool { return false })
 	}
+	if p := k.find(pid); p != nil && p.isForeign {
+		return unix.EPERM
+	}
 	return k.post(pid, sig)
 }
 

@@ -22,6 +22,7 @@ type proc struct {
 
 	isDaemon  bool // what the job ought to conclude
 	isHidden  bool // by hidepid
+	isForeign bool // it belongs to another user, so the watchdog may not signal it
 	isPrivate bool // its files cannot be read
 	isReading bool // it does nothing but read its input
 	reads     fileID
@@ -117,7 +118,7 @@ func (p *proc) sleep(d time.Duration) { p.await(d, nil) }
 func (p *proc) spawn(code program) *proc {
 	const tick = 10 * time.Millisecond
 	k := p.kernel
-	child := &proc{process: p.process, kernel: k, isDaemon: p.isDaemon, reads: p.reads, writes: p.writes}
+	child := &proc{process: p.process, kernel: k, isDaemon: p.isDaemon, isForeign: p.isForeign, reads: p.reads, writes: p.writes}
 	child.pid = cmp.Or(k.nextPID, 1000+len(k.everyone))
 	k.nextPID = 0
 	child.parent = p.pid

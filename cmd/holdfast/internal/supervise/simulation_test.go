@@ -79,7 +79,7 @@ func killSupervisor(s *simulation) {
 
 func loseLock(s *simulation) {
 	s.renewAt = never
-	s.order(order{Kind: orderEnd, Reason: "lost"})
+	s.order(order{Kind: orderEnd, Reason: "lost", Lost: true})
 }
 
 func killFirst(s *simulation) { _ = s.k.post(s.First, unix.SIGKILL) }
@@ -155,7 +155,7 @@ func (s *simulation) violation() string {
 		}
 		livedUntil := cmp.Or(p.exitedAt, s.k.clock)
 		switch {
-		case livedUntil >= s.expiresAt && !p.isDaemon:
+		case livedUntil >= s.expiresAt && !p.isDaemon && !p.isForeign:
 			return fmt.Sprintf("the lease has ended while the member %v lives", p)
 		case s.Over && !s.Remains && !s.LeftRunning && !p.exited && !p.isDaemon:
 			return fmt.Sprintf("the run has ended while the member %v lives", p)

@@ -169,15 +169,25 @@ func (j *job) passOn(members []process) {
 			continue
 		}
 
+		j.oweLateChildren(member, sig)
 		family := j.tree.own(member)
-		for _, p := range family {
-			startedSinceTheStop := !j.factsOf(p).Bound // not by a trap, because member has had no signal yet
-			if startedSinceTheStop {
-				j.owe(p, sig)
-			}
-		}
 		j.deliver(j.targets(member, sig))
 		j.wake(family)
+	}
+}
+
+// oweLateChildren notes that the descendants which were started since the stop are to get sig too. It leaves out the
+// children of a process that has had its signal, because they may be the cleanup of a trap.
+func (j *job) oweLateChildren(member process, sig syscall.Signal) {
+	spared := j.tree.below([]process{member}, func(parent, child process) bool {
+		f := j.factsOf(parent)
+		hadSignal := f.Bound && f.Owed == 0
+		return !hadSignal && !crossesLock(parent, child)
+	})
+	for _, p := range spared {
+		if !j.factsOf(p).Bound {
+			j.owe(p, sig)
+		}
 	}
 }
 

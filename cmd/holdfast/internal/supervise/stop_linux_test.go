@@ -215,3 +215,39 @@ func TestStopPassesThroughAnInnerLockOnce(t *testing.T) {
 	p.expectSignals("master", p.master, unix.SIGTERM)
 	p.expectSignals("worker", p.worker)
 }
+
+// su and runuser pass SIGTERM only to the script, whose trap waits for the step, and kill the script after 2 s.
+func TestStepOfATrappingShellBehindSuIsStopped(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can use su without a password")
+	}
+	script := quote(`trap "echo trap; exit 1" TERM; ` + inShell(`echo step $$; exec sleep 600`))
+	each(t, map[string]string{"su": "su", "runuser": "/sbin/runuser"}, func(t *testing.T, program string) {
+		tr := start(t, setup{}, "exec "+program+" -s /bin/sh nobody -c "+script)
+		tr.pid()
+		tr.signal(unix.SIGTERM)
+		tr.expect("trap")
+	})
+}
+
+// Without CAP_KILL, root may not signal another user's process, just as that user may not signal a step behind sudo.
+func TestStepOfAnotherUserKeepsTheKey(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can start another user's process")
+	}
+	each(t, map[string]bool{"step ends": false, "lost lock": true}, func(t *testing.T, losesLock bool) {
+		script := "setpriv --reuid 65534 " + inShell(stubborn) + " & read line; exit 3"
+		tr := start(t, setup{KillAfter: time.Millisecond}, script, within("setpriv", "--bounding-set", "-kill"))
+		step := tr.pid()
+		tr.proceed()
+		tr.expectLog("another user: ", fmt.Sprintf("[%d]", step))
+		tr.expectHeld()
+
+		if losesLock {
+			tr.breakLock()
+		} else {
+			kill(t, step, unix.SIGKILL)
+		}
+		tr.expectResult(Result{Code: 3, Lost: losesLock, Remains: losesLock})
+	})
+}

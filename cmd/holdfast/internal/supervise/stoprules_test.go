@@ -52,6 +52,68 @@ func suspends(p *proc) {
 	drains(p)
 }
 
+// behind runs a script in a new session below a program that kills it 2 s after a stop, as "su -c" does.
+func behind(name string, script program) program {
+	return func(p *proc) {
+		p.exec(name)
+		p.catchStops()
+		child := p.start("sh", inSession(script))
+		p.awaitStop()
+		p.sleep(2 * time.Second)
+		child.receive(unix.SIGKILL)
+		p.wait(child)
+	}
+}
+
+// cleansUp is a script whose step hangs, and whose trap runs a command.
+func cleansUp(p *proc) {
+	trapping(lasts(forever))(p)
+	p.wait(p.start("cleanup", lasts(time.Second)))
+}
+
+func hasCleanedUp(s *simulation) bool { return s.got("cleanup") }
+
+// asStep is a script without a trap, which dies at a stop and orphans its step.
+func asStep(step program) program {
+	return func(p *proc) { p.wait(p.fork(step)) }
+}
+
+// scheduler gives its task a process group, and lets it finish after a stop.
+var scheduler = parentOf(func(p *proc) *proc {
+	return p.start("sh", func(p *proc) {
+		p.setpgid()
+		task(p)
+	})
+})
+
+// asOtherUser runs a program that the watchdog may not signal.
+func asOtherUser(code program) program {
+	return func(p *proc) {
+		p.isForeign = true
+		code(p)
+	}
+}
+
+// behindSudo is a script whose step belongs to another user.
+func behindSudo(step program) program {
+	return func(p *proc) { p.wait(p.start("step", asOtherUser(step))) }
+}
+
+// endsAfter checks that the run has ended within a second after the given time.
+func endsAfter(d time.Duration) func(*simulation) bool {
+	return func(s *simulation) bool { return s.lasted() >= d && s.lasted() < d+time.Second }
+}
+
+// later delays an ending until the job has run for the given time.
+func later(at time.Duration, ending func(*simulation)) func(*simulation) {
+	return func(s *simulation) {
+		s.run(at)
+		ending(s)
+	}
+}
+
+var atMostASecond = plan{AtMost: time.Second}
+
 var stopRules = map[string]scenario{
 	"termTargets/step of a trapping shell": {job: task, ending: sigterm, want: stepGot(unix.SIGTERM)},
 	"termTargets/child of a program": {
@@ -72,12 +134,10 @@ var stopRules = map[string]scenario{
 		job:    parentOf(func(p *proc) *proc { return p.fork(func(p *proc) { p.wait(p.start("sh", task)) }) }),
 		ending: sigterm, want: stepGot(),
 	},
-	"isLeftToParent/task of a scheduler": {ending: sigterm, want: stepGot(), job: parentOf(func(p *proc) *proc {
-		return p.start("sh", func(p *proc) {
-			p.setpgid()
-			task(p)
-		})
-	})},
+	"isLeftToParent/task of a scheduler":                    {job: scheduler, ending: sigterm, want: stepGot()},
+	"isLeftToParent/script behind su":                       {job: behind("su", cleansUp), ending: sigterm, want: hasCleanedUp},
+	"isLeftToParent/script behind runuser":                  {job: behind("runuser", cleansUp), ending: loseLock, want: hasCleanedUp},
+	"isLeftToParent/task of a scheduler behind su":          {job: behind("su", scheduler), ending: sigterm, want: stepGot()},
 	"isLeftToParent/step that a shell has in another group": {job: trapping(inSession(drains)), ending: sigterm, want: stepGot(unix.SIGTERM)},
 	"isLeftToParent/script behind a launcher": {
 		job: parentOf(func(p *proc) *proc { return p.start("sh", task) }), ending: sigterm, want: stepGot(unix.SIGTERM),
@@ -92,6 +152,19 @@ var stopRules = map[string]scenario{
 	"passOn/cleanup of a trap": {ending: sigterm, want: stepGot(), job: func(p *proc) {
 		drains(p)
 		p.start("step", lasts(time.Second))
+	}},
+
+	"passOn/cleanup of a trap below an orphaned su": {job: asStep(behind("su", cleansUp)), ending: sigterm, want: hasCleanedUp},
+	"passOn/cleanup of a trap below an orphaned launcher": {
+		job: asStep(parentOf(func(p *proc) *proc { return p.start("sh", cleansUp) })), ending: sigterm, want: hasCleanedUp,
+	},
+	"passOn/step that starts before its script is orphaned": {ending: sigterm, want: stepGot(unix.SIGTERM), job: func(p *proc) {
+		p.exec("program")
+		p.fork(func(p *proc) {
+			p.sleep(endingAt + time.Second/2)
+			p.wait(p.start("sh", trapping(lasts(forever))))
+		})
+		drains(p)
 	}},
 
 	"wake/stop": {job: trapping(suspends), ending: sigterm, want: stepGot(unix.SIGTERM, unix.SIGCONT)},
@@ -131,6 +204,29 @@ var stopRules = map[string]scenario{
 			sigterm(s)
 		}),
 	},
+
+	"awaitOtherUsers/maximum hold":  {plan: atMostASecond, job: behindSudo(lasts(3 * time.Minute)), want: endsAfter(3 * time.Minute)},
+	"awaitOtherUsers/first process": {plan: atMostASecond, job: asOtherUser(lasts(3 * time.Minute)), want: endsAfter(3 * time.Minute)},
+	"awaitOtherUsers/failure": {want: endsAfter(3 * time.Minute), job: func(p *proc) {
+		p.start("step", asOtherUser(lasts(3*time.Minute)))
+		p.exit(1)
+	}},
+	"awaitOtherUsers/step that leaves a relay of orphans": {plan: atMostASecond, job: behindSudo(func(p *proc) {
+		p.sleep(time.Minute)
+		relay(30)(p)
+	})},
+	"awaitOtherUsers/polls": {plan: atMostASecond, job: behindSudo(lasts(3 * time.Minute)), want: func(s *simulation) bool {
+		return s.k.listings < int(2*s.lasted()/maxPollInterval)
+	}},
+	"awaitOtherUsers/lost lock": {
+		plan: atMostASecond, job: behindSudo(lasts(forever)), ending: later(time.Minute, loseLock), remains: true, want: endsAfter(time.Minute + waitAfterKill - time.Second/2),
+	},
+	"awaitOtherUsers/no renewal":        {plan: atMostASecond, job: behindSudo(lasts(forever)), ending: suspendSupervisor, remains: true},
+	"awaitOtherUsers/killed supervisor": {plan: atMostASecond, job: behindSudo(lasts(forever)), ending: later(time.Minute, killSupervisor), remains: true},
+	"awaitOtherUsers/daemon beside a blocked step": {plan: atMostASecond, remains: true, job: func(p *proc) {
+		p.detach("daemon", asOtherUser(serves))
+		slowToDie(forever)(p)
+	}},
 
 	"giveUpIfStuck/blocked in the kernel": {job: slowToDie(forever), ending: loseLock, remains: true},
 	"giveUpIfStuck/slow step":             {job: slowToDie(waitAfterKill / 2), ending: busy(loseLock)},

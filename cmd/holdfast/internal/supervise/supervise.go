@@ -38,7 +38,7 @@ type Command struct {
 	KillMode  KillMode
 
 	LeaveRunning bool // if the command exits by itself, the run ends, and its other processes get no signal
-	Quiet        bool // each line of Log may become a mail, so ordinary daemons and brief leftovers are not named
+	Quiet        bool // each line of Log may become a mail, so the daemons of a success and brief leftovers are not named
 
 	Signals  <-chan os.Signal // signals received by the supervisor; see Caught
 	Watchdog []string         // a command line that calls RunWatchdog with the number that is appended to it
@@ -65,7 +65,8 @@ type Result struct {
 	// Interrupted is true if the command died of SIGINT. Typed is true if it received Ctrl-C from the
 	// terminal, whether or not it died, and the supervisor's own group has not got that signal yet.
 	Interrupted, Typed bool
-	// Remains is true if a process survived SIGKILL because it is blocked in the kernel or belongs to another user.
+	// Remains is true if a process survived SIGKILL because it is blocked in the kernel, or belongs to another user and
+	// has outlasted the lock.
 	Remains bool
 }
 

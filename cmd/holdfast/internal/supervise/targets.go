@@ -65,7 +65,9 @@ func (j *job) termTargets(p process, chosen bool) []process {
 }
 
 // isLeftToParent reports whether a child and its descendants are their parent's to stop. A scheduler or an init puts
-// each child into a group of its own, and stops them in its own order.
+// each child into a group of its own, and stops them in its own order. "su -c" and "runuser -c" also give their
+// child a group, but kill it 2 s after a SIGTERM, so the trap of a script would never get its turn.
 func isLeftToParent(child, parent process, parentIsShell bool) bool {
-	return !parentIsShell && (child.forked || child.group != parent.group)
+	killsItsChild := parent.name == "su" || parent.name == "runuser"
+	return !parentIsShell && !killsItsChild && (child.forked || child.group != parent.group)
 }
