@@ -46,7 +46,7 @@ Losing the lock:
 These can run without the lock, beside the next holder:
   - The rest of the line after &&, ; or |. Use -- sh -c 'first && second'.
   - The job behind ssh, docker or kubectl. Run "holdfast lock" on the far side.
-  - A process of another user. Put sudo before "holdfast lock".
+  - Another user's process, if the lock is lost. Put sudo before holdfast.
   - A daemon, which includes work under nohup or setsid that outlives its
     parent. Start work with a plain &, and a service with "setsid -f".
 

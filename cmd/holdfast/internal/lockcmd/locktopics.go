@@ -33,9 +33,8 @@ failure is still reported.
 
 --at-most ends a command that hangs. That long after the grant it gets SIGTERM,
 and SIGKILL after --kill-after. The lock is renewed meanwhile, and the exit code
-is 74. A process that SIGKILL cannot end, such as a step of another user, does
-not keep the key: the lease expires, and the next holder runs beside it. Protect
-the resource against such a step by fencing with HOLDFAST_TOKEN.
+is 74. A step of another user, which holdfast cannot signal, keeps the key until
+it ends.
 
 With --limit N, up to N commands hold the key together. With --shared, as many
 do as the nodes allow (16,384 by default), but not together with a command that
@@ -88,8 +87,8 @@ Daemons:
     or ignores SIGHUP. So is a helper that reads from a daemon's pipe or socket,
     such as tee. Of another user's daemon, it must read from a pipe without a
     name. holdfast neither signals nor waits for daemons. It names them on a
-    terminal, in CI, in the journal and in a pod, and elsewhere only those in
-    its session, as under nohup.
+    terminal, in CI, in the journal, in a pod and after a failure, and otherwise
+    only those in its session, as under nohup.
   - Start a service with "setsid -f PROGRAM", which makes it a daemon at once.
     With a plain &, it keeps the key. A service under "nohup PROGRAM &" or
     "setsid PROGRAM &" is a step until the script exits, so it dies if the script
@@ -97,13 +96,16 @@ Daemons:
   - For a tool that detaches itself when it is ready, such as sshfs, use
     "setsid -w", which waits for that.
   - "su -c", "runuser -c" and dumb-init start a session, so background work
-    behind them counts as a daemon. Put them before "holdfast lock".
+    behind them counts as a daemon. Put dumb-init before "holdfast lock". The
+    other two also kill their command 2 s after a stop, so change the user with
+    setpriv, or with the user field of cron or systemd.
   - nohup has no such effect on a program that handles SIGHUP, as Node.js does.
     Nor does it if the command itself ignores SIGHUP.
   - A program's own fork counts as its worker if the program stays for over half
     a second. It is then terminated after a failure, even if it has detached
-    itself, if the exit code is 129 to 254, the fork leads a session, or it has
-    holdfast's stdout or stderr open. Start such a slow server with "setsid -f".
+    itself, if the exit code is 129 to 254, the fork leads a session or is still
+    in the job's, or it has holdfast's stdout or stderr open. Start such a slow
+    server with "setsid -f".
 
 A stop is a SIGTERM, SIGINT, SIGHUP or SIGQUIT to holdfast. Before the command
 has started, it prevents the start. --kill-mode selects the processes that get
