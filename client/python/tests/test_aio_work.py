@@ -12,8 +12,10 @@ from concurrent.futures import InterpreterPoolExecutor, ProcessPoolExecutor, Thr
 from contextlib import AsyncExitStack, suppress
 from multiprocessing import get_context
 from pathlib import Path
+from typing import Any
 
 import anyio
+import anyio.to_process
 import pytest
 from conftest import PROJECT, ROOT, Cluster
 
@@ -470,3 +472,119 @@ def test_a_subprocess_that_outlives_its_loop_frees_the_key_at_its_end(cluster: C
 
     asyncio.run(first())
     asyncio.run(second())
+
+
+def test_a_lock_entered_through_gather_tracks_no_work(run: Run, key: str, job: Job) -> None:
+    async def block(client: aio.Client) -> None:
+        async with AsyncExitStack() as stack:
+            await asyncio.gather(stack.enter_async_context(client.lock(key)))
+            await asyncio.to_thread(job)
+
+    async def test(client: aio.Client) -> None:
+        await cancel_when_started(job, block(client))
+        assert await is_free(client, key)
+
+    run(test)
+
+
+def test_an_idle_worker_of_anyio_keeps_no_key(run: Run, key: str) -> None:
+    async def test(client: aio.Client) -> None:
+        with suppress(Failed):
+            async with client.lock(key):
+                worker = await anyio.to_process.run_sync(os.getpid)
+                raise Failed
+        assert await is_free(client, key)
+        assert await anyio.to_process.run_sync(os.getpid) == worker
+
+    run(test)
+
+
+type Child = asyncio.subprocess.Process
+
+
+async def feed(child: Child) -> None:
+    assert child.stdin
+    child.stdin.write(bytes(1 << 20))
+    await child.stdin.drain()
+
+
+async def read(child: Child) -> None:
+    assert child.stdout
+    await child.stdout.read()
+
+
+@pytest.mark.parametrize("use", [asyncio.subprocess.Process.wait, read, feed])
+def test_a_child_with_the_pipes_of_a_worker_keeps_the_key(run: Run, key: str, program: Program,
+                                                          use: Callable[[Child], Awaitable[object]]) -> None:
+    async def test(client: aio.Client) -> None:
+        with pytest.raises(TimeoutError):
+            async with client.lock(key):
+                # The start is outside the timeout, because asyncio kills a child whose start is cancelled.
+                child = await asyncio.create_subprocess_exec(*program.words, stdin=subprocess.PIPE,
+                                                             stdout=subprocess.PIPE)
+                await asyncio.wait_for(use(child), 0.01)
+        assert not await is_free(client, key)
+
+        program.end()
+        await child.wait()
+        await client.acquire(key, wait=10)
+
+    run(test)
+
+
+async def start_writer(script: str) -> Child:
+    return await asyncio.create_subprocess_shell(script, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+
+
+async def time_out_in_communicate(starting: asyncio.Task[Child]) -> None:
+    child = await starting
+    await asyncio.wait_for(child.communicate(), 0.01)
+
+
+async def fail_during_the_start(_: asyncio.Task[Child]) -> None:
+    await asyncio.sleep(0)
+    raise Failed
+
+
+@pytest.mark.parametrize("ending", [time_out_in_communicate, fail_during_the_start])
+def test_unread_output_neither_keeps_the_key_nor_is_lost(
+        run: Run, key: str, program: Program, ending: Callable[[asyncio.Task[Child]], Awaitable[None]]) -> None:
+    lines = 3_000_000  # about 22 MiB
+    expected = subprocess.check_output(["seq", str(lines)])
+
+    async def test(client: aio.Client) -> None:
+        with suppress(Failed, TimeoutError):
+            async with client.lock(key):
+                starting = asyncio.create_task(start_writer(f"{program.script}; seq {lines}; seq {lines} >&2"))
+                await ending(starting)
+        assert not await is_free(client, key)
+
+        program.end()
+        await client.acquire(key, wait=10)
+        child = await starting
+        is_complete = await child.communicate() == (expected, expected)  # a failed assertion would print both
+        assert is_complete
+
+    run(test)
+
+
+def test_an_endless_writer_keeps_the_key_but_does_not_fill_the_memory(run: Run, key: str) -> None:
+    async def test(client: aio.Client) -> None:
+        with suppress(Failed):
+            async with client.lock(key):
+                child = await start_writer("exec yes")
+                stream: Any = child.stdout
+                while not stream._paused:  # the pipe is full already when the block fails
+                    await asyncio.sleep(0.005)
+                raise Failed
+
+        try:
+            while len(stream._buffer) <= 32 << 20:
+                await asyncio.sleep(0.005)
+            assert stream._paused and not await is_free(client, key)
+        finally:
+            child.kill()
+            output, _ = await child.communicate()
+        assert len(output) < 34 << 20
+
+    run(test)

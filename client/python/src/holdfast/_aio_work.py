@@ -3,6 +3,9 @@
 An exception or a cancellation stops neither `asyncio.to_thread(job)` nor a subprocess, and asyncio offers no way to
 list them. So the loop's methods that start them are wrapped. The wrappers pass on unchanged every call that is not
 made under a lock.
+
+These rules are frozen. They infer from a call whether its work belongs to the block, and each extension has also kept
+keys for work that did not. A program whose work they do not see waits for that work inside its block.
 """
 
 import asyncio
@@ -18,6 +21,8 @@ from functools import partial
 from typing import Any
 
 _LOOKUPS = ("getaddrinfo", "getnameinfo", "_getaddrinfo_debug")  # the loop's own calls, which do no work of the block
+_ANYIO_WORKER = ("-m", "anyio.to_process")  # how the command of a worker in anyio's process pool ends
+MAX_UNREAD_OUTPUT = 32 << 20  # bytes of each stream of a subprocess, after its block has failed
 
 type Spawned = tuple[asyncio.SubprocessTransport, asyncio.BaseProtocol]
 
@@ -44,6 +49,23 @@ class Subprocess:
     loop: asyncio.AbstractEventLoop
     starting: bool = True  # the child may exist, although the loop has not returned its transport yet
     transport: asyncio.SubprocessTransport | None = None
+    protocol: asyncio.BaseProtocol | None = None
+    block_failed: bool = False
+
+    def read_on_if_abandoned(self) -> None:
+        """Buffer more of the child's output once its block has failed, or a full pipe would keep it from ending.
+
+        The output stays in its StreamReader, where a later reader finds it. That reader stops taking output at twice
+        its limit, which asyncio offers no public way to raise.
+        """
+        if not self.block_failed or self.loop.is_closed():
+            return
+
+        for name in "stdout", "stderr":
+            stream: Any = getattr(self.protocol, name, None)
+            if hasattr(stream, "_maybe_resume_transport"):
+                stream._limit = max(stream._limit, MAX_UNREAD_OUTPUT // 2)
+                self.loop.call_soon_threadsafe(stream._maybe_resume_transport)
 
     def is_running(self) -> bool:
         if self.transport is None:
@@ -90,6 +112,11 @@ class BlockWork:
         cancelled = [call for call in calls if call.awaited.cancelled()]
         for call in cancelled:
             call.execution.cancel()  # a call that is still queued never starts, which the loop would find only later
+
+        if failed:
+            for child in self._subprocesses:
+                child.block_failed = True
+                child.read_on_if_abandoned()
 
         work: list[Work] = [*calls, *self._subprocesses] if failed else [*cancelled]
         return [each for each in work if each.is_running()]
@@ -169,7 +196,9 @@ def _function_name(func: object) -> str:
 async def _spawn(original: Callable[..., Awaitable[Spawned]], shell: bool, /, *args: Any, **options: Any) -> Spawned:
     """Wrap subprocess_exec or subprocess_shell, whose arguments are a protocol factory and then the command."""
     blocks = _open_blocks()
-    if not blocks or options.get("start_new_session"):  # a daemon, which is meant to outlive the block
+    # A daemon is meant to outlive the block. So is a worker of anyio's pool, which idles until the loop ends.
+    outlives_block = options.get("start_new_session") or args[-2:] == _ANYIO_WORKER
+    if not blocks or outlives_block:
         return await original(*args, **options)
 
     # A shell's command is not shown, because it may contain a secret.
@@ -179,8 +208,9 @@ async def _spawn(original: Callable[..., Awaitable[Spawned]], shell: bool, /, *a
         block.add_subprocess(child)
 
     try:
-        child.transport, protocol = await original(*args, **options)
-        return child.transport, protocol
+        child.transport, child.protocol = await original(*args, **options)
+        child.read_on_if_abandoned()  # the block may have failed during the start
+        return child.transport, child.protocol
     finally:
         child.starting = False
 

@@ -1,4 +1,8 @@
-"""Recognizes functions whose body runs only after they have returned, and keeps that body under its lock."""
+"""Recognizes functions whose body runs only after they have returned, and keeps that body under its lock.
+
+These rules are frozen, as are those of _aio_work. They infer from a result's type whether it has work left, and each
+extension has also caught results that had none. A program with another kind of result uses a `with` block.
+"""
 
 import gc
 import inspect

@@ -7,7 +7,12 @@ import java.util.Set;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
 
-/** Recognizes results whose work would run after the release. It knows libraries by name, and depends on none. */
+/**
+ * Recognizes results whose work would run after the release. It knows libraries by name, and depends on none.
+ *
+ * <p>These rules are frozen. They infer from a result's type whether it has work left, and each extension has also
+ * caught results that had none. A program with another kind of result finishes the work inside its function.
+ */
 final class LazyResults {
     /** Types that do their work when they are consumed. Flux, Mono and Flowable are publishers. */
     private static final Set<String> LAZY = Set.of(
