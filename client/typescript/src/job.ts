@@ -6,6 +6,7 @@ import { finishWork } from "./lazy";
 import { releaseAfterWork } from "./lock";
 import type { HeldLock } from "./lock";
 import type { HeldLockSet } from "./lockset";
+import type { Observer } from "./observer";
 import type { Runtime } from "./runtime";
 import { onAbort } from "./time";
 
@@ -27,7 +28,7 @@ export class JobRunner {
 
     lock.guardJob();
     const unlink = signal && onAbort(signal, () => lock.interrupt(signal.reason));
-    const [result] = await Promise.allSettled([runToEnd(job, lock)]);
+    const [result] = await Promise.allSettled([runToEnd(job, lock, this.runtime.observer)]);
     unlink?.();
 
     // A job that was told to stop has failed, even if a late renewal has saved the grant and the release succeeds.
@@ -44,9 +45,9 @@ export class JobRunner {
 }
 
 /** Calls the job and waits for the work that it returns. A synchronous exception becomes a rejection. */
-async function runToEnd<L, T>(job: Job<L, T>, lock: L): Promise<() => T> {
+async function runToEnd<L, T>(job: Job<L, T>, lock: L, observer: Observer): Promise<() => T> {
   const result = await job(lock);
-  return finishWork(result);
+  return finishWork(result, (message) => observer.warn(message));
 }
 
 /** Returns what to report for a job that has thrown. A loss takes precedence, with the job's error as its cause. */

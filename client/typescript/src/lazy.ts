@@ -1,4 +1,9 @@
 // Functions whose body runs only after they have returned, which would be after the release of their lock.
+//
+// These rules are frozen. They infer from a result's shape whether it has work left, and each extension has also caught
+// results that had none. A program with another kind of result awaits the work inside its function.
+
+import { messageOf } from "./errors";
 
 const REMEDY = "consume it inside an async function, or use acquire and release the lock when the iteration ends";
 /** These iterate over data that already exists. */
@@ -40,16 +45,40 @@ function isPromise(item: unknown): item is Promise<unknown> {
 }
 
 /** Copies an array without visiting its holes, and replaces each promise with one that has the same outcome. */
-function withNewPromises(items: unknown[]): unknown[] {
-  const entries = Object.entries(items).map(([index, item]) => [index, isPromise(item) ? item.then() : item] as const);
-  return Object.assign(new Array<unknown>(items.length), Object.fromEntries(entries));
+function withNewPromises(promises: Promise<unknown>[]): unknown[] {
+  const entries = Object.entries(promises).map(([index, promise]) => [index, promise.then()] as const);
+  return Object.assign(new Array<unknown>(promises.length), Object.fromEntries(entries));
+}
+
+/**
+ * Waits for the promises in an array, such as the result of `items.map(async ...)`. That marks their rejections as
+ * handled, and nothing shows whether the program handles them too. So a rejection is reported in one of two ways.
+ */
+async function finishPromises(items: unknown[], warn: (message: string) => void): Promise<() => unknown[]> {
+  // The methods of an array visit every hole, which blocks the renewals for seconds if its indexes are IDs.
+  const values = Object.values(items);
+  const promises = values.filter(isPromise);
+  const outcomes = await Promise.allSettled(promises);
+  const failures = outcomes.filter((outcome) => outcome.status === "rejected");
+  const [first] = failures;
+  if (!first) return () => items;
+
+  // The promises are the whole result. With new ones, Node still reports the rejections that the caller ignores.
+  if (promises.length === values.length) return () => withNewPromises(items as Promise<unknown>[]);
+
+  // In a result such as `[id, mail]`, the promise may have its own `catch`, and a new one would end the process.
+  const others = failures.length > 1 ? `, and ${failures.length - 1} more` : "";
+  const rejected = `a promise was rejected (${messageOf(first.reason)})${others}`;
+  warn(`the function under a lock returned an array in which ${rejected}; `
+    + "if that is handled, return the promise that `catch` returns");
+  return () => items;
 }
 
 /**
  * Waits for the work that the result of a function under a lock has started, and throws if it is a lazy iterator or
  * an observable. It resolves to a function that returns the result for the caller.
  */
-export async function finishWork<T>(result: T): Promise<() => T> {
+export async function finishWork<T>(result: T, warn: (message: string) => void): Promise<() => T> {
   if (isLazyIterator(result)) {
     const { return: end } = result as Inspected;
     if (typeof end === "function") await end.call(result);
@@ -61,14 +90,6 @@ export async function finishWork<T>(result: T): Promise<() => T> {
       + "return lastValueFrom(observable), or await the work in the function");
   }
 
-  // Such as the result of `items.map(async ...)`, or of a callback that returns a promise for only some items.
-  if (Array.isArray(result)) {
-    // The methods of an array visit every hole, which blocks the renewals for seconds if its indexes are IDs.
-    const outcomes = await Promise.allSettled(Object.values(result).filter(isPromise));
-    const failed = outcomes.some(({ status }) => status === "rejected");
-    // Waiting has marked the rejections as handled. With new promises, Node still reports those that the caller
-    // ignores.
-    if (failed) return () => withNewPromises(result) as T;
-  }
+  if (Array.isArray(result)) return await finishPromises(result, warn) as () => T;
   return () => result;
 }

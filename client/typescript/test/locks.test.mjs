@@ -174,13 +174,36 @@ test("a promise among other values keeps the lock too, and the values are return
   const [none, held, same] = await client.withLock("mixed", (lock) => [undefined, stillHeld(lock), query]);
   assert.deepEqual([none, await held, same], [undefined, true, query]);
 
-  const [failed, ...rest] = await client.withLock("mixed", () => [Promise.reject(new Error("failed")), null, query]);
-  await assert.rejects(failed, /failed/);
-  assert.deepEqual(rest, [null, query]);
-
   const data = [1, query, { pending: new Promise(() => undefined) }];
   assert.equal(await client.withLock("mixed", () => data), data);
 });
+
+test("a rejection among other values is a warning, and the caller gets the function's own array", async (t) => {
+  const warnings = [];
+  const client = cluster.client(t, { onWarning: (message) => warnings.push(message) });
+  const rows = Object.assign([7, Promise.reject(new Error("no mail")), Promise.reject(new Error("no fax"))], { count: 1 });
+  const handled = Promise.allSettled(rows);
+  assert.equal(await client.withLock("mixed", () => rows), rows);
+  await handled;
+  await client.withLock("mixed", () => [7, Promise.reject(new Error("caught")).catch(() => undefined)]);
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0], /rejected \(no mail\), and 1 more/);
+});
+
+for (const [name, handler] of [["handled", "mail.catch(() => undefined);"], ["ignored", ""]]) {
+  test(`a rejection among other values that is ${name} is shown, and does not end the process`, async () => {
+    const { stdout, stderr } = await runScript(cluster, `
+      const [id] = await client.withLock("mixed", () => {
+        const mail = client.ping().then(() => Promise.reject(new Error("no mail")));
+        ${handler}
+        return [7, mail];
+      });
+      await client.ping();
+      console.log(id);`);
+    assert.equal(stdout, "7\n");
+    assert.match(stderr, /HoldfastWarning: .*no mail/);
+  });
+}
 
 test("the holes of a sparse array are not visited, which could block the renewals", async (t) => {
   const client = cluster.client(t);
@@ -191,7 +214,9 @@ test("the holes of a sparse array are not visited, which could block the renewal
   const result = await client.withLock("sparse", options, (lock) => byId(client.ping().then(() => lock.held)));
   assert.equal(await result[1], true);
 
-  const failed = await client.withLock("sparse", options, () => byId(Promise.reject(new Error("failed"))));
+  const failed = await client.withLock("sparse", options, () => {
+    return Object.assign(byId(Promise.reject(new Error("failed"))), { 4_000_000_000: Promise.resolve("last") });
+  });
   await assert.rejects(failed[1], /failed/);
   assert.deepEqual(Object.keys(failed), ["1", "4000000000"]);
 });
