@@ -67,6 +67,18 @@ var deadlineCases = []testCase{
 		}
 	}},
 	{"wire-wait:milliseconds", fractionalWait},
+	{"wire-wait:later-key", func(c *trial) {
+		const wait, spent = 5 * time.Second, 300 * time.Millisecond
+		n := c.connected()
+		a := c.acquireAll(n, command{WaitMS: int(wait.Milliseconds()), LeaseMS: long}, "a", "b")
+		first := c.sent(n, a)
+		sleepUntil(first.At.Add(spent))
+		first.Grant(1)
+
+		second := c.sent(n, a)
+		c.requireWireWait(a, second, spent)
+		c.require(second.WaitTime() < wait, "the rest of the wait was rounded up to %v", second.WaitTime())
+	}},
 	{"wire-wait:late-connection", lateConnection},
 	{"no-late-send:leader-after-the-wait", func(c *trial) {
 		n := c.connected()

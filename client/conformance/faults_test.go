@@ -163,6 +163,7 @@ var faults = []fault{
 	{"only-successes-reported", "hooks:calls", "did not report"},
 	{"release-hides-loss", "hooks:loss-found-at-the-release", "to report lost k"},
 	{"blame-all-keys", "hooks:only-the-key-that-failed", "acquire free failed"},
+	{"round-later-keys", "wire-wait:later-key", "was rounded up"},
 	{"whole-second-waits", "wire-wait:milliseconds", "was rounded up"},
 	{"no-maximum", "maximum-hold:ends-a-term", "no loss was signaled"},
 	{"renew-beyond-maximum", "maximum-hold:after-a-close", "renewed beyond"},

@@ -133,7 +133,9 @@ func (a *acquisition) encode() wire.Request {
 	if a.Shared {
 		req.Limit = wire.Unlimited
 	}
-	if a.WaitMS%1000 != 0 && !a.has("whole-second-waits") {
+	addedByRounding := time.Duration(req.Wait)*time.Second - wait
+	fractional := a.WaitMS%1000 != 0 || (addedByRounding >= 20*time.Millisecond && !a.has("round-later-keys"))
+	if fractional && !a.has("whole-second-waits") {
 		req.Op = wire.OpAcquireExt
 	}
 	if a.resent && wait > 0 && !a.has("no-queued-ms") {

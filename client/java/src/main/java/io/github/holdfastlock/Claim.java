@@ -10,8 +10,8 @@ final class Claim extends Job<Grant> {
     private static final long V1_LIMIT = Wire.MAX_SECONDS_V1 * SECOND;
     /** The ping of an idle session could use up such a wait, and could not become overdue within it. */
     private static final long SHORT_WAIT = 100 * MILLI;
-    /** An acquire that is sent this long after its call began asks for the place that it would have had. */
-    private static final long KEEP_PLACE_AFTER = 20 * MILLI;
+    /** A shorter delay before sending is no reason for a frame in milliseconds. */
+    private static final long NEGLIGIBLE = 20 * MILLI;
     // The limit of the pause before a new attempt doubles from the first to the last.
     private static final long FIRST_PAUSE = 40 * MILLI;
     private static final long LAST_PAUSE = 500 * MILLI;
@@ -167,12 +167,12 @@ final class Claim extends Job<Grant> {
         long left = Math.min(Math.max(sendUntil - now, 1), wait);
 
         // A plain acquire cannot ask for an earlier place (keep-place). It also rounds its wait up to seconds, so a
-        // fractional wait would time out late.
-        boolean late = left > 0 && (sentBefore || now - began >= KEEP_PLACE_AFTER);
-        boolean fractional = wait % SECOND != 0;
+        // fractional wait would time out late. Whole seconds leave a fraction too, once earlier keys have used a part.
+        long waitSeconds = Math.ceilDiv(left, SECOND);
+        boolean late = left > 0 && (sentBefore || now - began >= NEGLIGIBLE);
+        boolean fractional = wait % SECOND != 0 || waitSeconds * SECOND - left >= NEGLIGIBLE;
         boolean needsFields = options.holderLimit() != 1 || options.valueBytes().length > 0 || longerThanVersion1();
         if (!late && !fractional && !needsFields) {
-            long waitSeconds = Math.ceilDiv(left, SECOND);
             waitEnd = now + waitSeconds * SECOND;
             return Frame.acquire(owner, key, waitSeconds, leaseSeconds);
         }
