@@ -14,6 +14,9 @@ import (
 // delays only later hooks and log records. While a hook is blocked, up to 16384 events are buffered and the
 // rest are dropped. To stop work when a lock is lost, use [Lock.Lost] or [Lock.Context], which are never
 // delayed.
+//
+// A hook may log the state of a lock. Its own calls do not tell the program of a loss (see [Lock]), unless the hook
+// has acquired that lock itself.
 type Hooks struct {
 	// Done is called when a method that sends a request finishes. op is "acquire", "release", "keep",
 	// "query", "holders" or "ping", and err is the method's result. Done runs on the caller's goroutine, so calls may
@@ -125,9 +128,7 @@ func (c *Client) eventLoop() {
 
 		for _, f := range events {
 			c.eventStart.Store(int64(c.now()))
-			c.cfg.hookSem <- struct{}{}
-			f()
-			<-c.cfg.hookSem
+			c.cfg.hookRunner.run(f)
 			c.eventStart.Store(0)
 		}
 		if last {
@@ -152,6 +153,6 @@ func (c *Client) reportLost(l *Lock, why error) {
 // reportDone calls Hooks.Done. The caller must not hold c.mu.
 func (c *Client) reportDone(op wire.Op, key string, start time.Duration, err error) {
 	if f := c.cfg.hooks.Done; f != nil {
-		f(opName(op), key, c.now()-start, err)
+		callHook(func() { f(opName(op), key, c.now()-start, err) })
 	}
 }

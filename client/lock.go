@@ -25,17 +25,19 @@ const (
 //
 // A grant can outlive an outage in which its lock was lost. The client then goes on renewing the grant, so that no other
 // holder starts beside the work, until the lock is released, the client is closed, or the program has been told of the
-// loss. The program has been told once [Lock.Err] or [Lock.Keep] has reported the loss, or if it has called [Lock.Lost],
-// [Lock.Context] or [Lock.Expires]. It must then stop its work; see also [WithRenewalUntilRelease].
+// loss. The program has been told once [Lock.Err] or [Lock.Keep] has reported the loss, once [Lock.Expires] has returned a
+// time that has passed, or if it has called [Lock.Lost] or [Lock.Context]. It must then stop its work; see also
+// [WithRenewalUntilRelease]. The calls that [Hooks] make tell it nothing.
 type Lock struct {
-	c          *Client
-	key        string
-	token      uint64
-	owner      uint64
-	lease      uint32        // seconds
-	holdUntil  time.Duration // see WithAtLeast; 0 without it
-	slot       uint16
-	generation generation
+	c              *Client
+	key            string
+	token          uint64
+	owner          uint64
+	lease          uint32        // seconds
+	grantedInEvent uint32        // hookRunner.running at the grant; see isObservedByHook
+	holdUntil      time.Duration // see WithAtLeast; 0 without it
+	slot           uint16
+	generation     generation
 
 	// Guarded by Client.mu. The small fields are packed together because locks are the only allocation of a
 	// busy client.
@@ -91,6 +93,7 @@ func (k *acquisition) newLock() *Lock {
 		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, slot: uint16(k.reply.Slot), generation: k.generation,
 		lease: k.keepLease, renews: k.renew, guardsJob: k.guardsJob,
 		validUntil: k.validUntil, nextRenewal: k.leaseStart + renewalInterval(seconds(k.keepLease)),
+		grantedInEvent: k.c.cfg.hookRunner.running.Load(),
 	}
 	if k.atLeast > 0 {
 		l.holdUntil = k.grantedAt + k.atLeast
@@ -129,9 +132,16 @@ func (l *Lock) Lease() time.Duration { return seconds(l.lease) }
 // than the time at which the cluster may grant the key to another client. Call Expires again instead of
 // storing the result, because a [time.Time] does not account for system suspend.
 func (l *Lock) Expires() time.Time {
-	l.markTold()
-
 	now := time.Now() // read first, so that a pause between the two reads makes the result early, not late
+	left := l.timeLeft()
+	if left <= 0 {
+		l.markTold()
+	}
+	return now.Add(left)
+}
+
+// timeLeft returns the time until the lock counts as lost. It is not positive once the lock has ended.
+func (l *Lock) timeLeft() time.Duration {
 	l.c.lock()
 	defer l.c.unlock()
 
@@ -139,7 +149,7 @@ func (l *Lock) Expires() time.Time {
 	if l.state != held {
 		left = min(left, 0)
 	}
-	return now.Add(left)
+	return left
 }
 
 // Lost returns a channel that is closed when the lock is no longer known to be held: its lease expired

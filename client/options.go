@@ -51,7 +51,7 @@ type config struct {
 	lazyConnect    bool
 	results        func(key string, token uint64) uint32 // see clienthook.WithResults; usually nil
 	hooks          Hooks
-	hookSem        chan struct{} // held while a hook runs; shared by the clients of a Sharded
+	hookRunner     *hookRunner // shared by the clients of a Sharded
 }
 
 // An Option configures a [Client].
@@ -156,7 +156,7 @@ func withClock(now func() time.Duration) Option { return func(c *config) { c.now
 func newConfig(opts []Option) (config, error) {
 	c := config{
 		sessions: defaultSessions, dialTimeout: defaultDialTimeout, label: defaultLabel(),
-		log: slog.New(slog.DiscardHandler), now: clock.Now, hookSem: make(chan struct{}, 1),
+		log: slog.New(slog.DiscardHandler), now: clock.Now, hookRunner: newHookRunner(),
 	}
 	for _, o := range opts {
 		o(&c)

@@ -70,8 +70,8 @@ func OpenSharded(ctx context.Context, shards Shards, opts ...Option) (*Sharded, 
 		}
 	}
 
-	hookSem := make(chan struct{}, 1) // the clients share their hooks, which must run one at a time
-	opts = append(opts[:len(opts):len(opts)], func(c *config) { c.hookSem = hookSem })
+	runner := newHookRunner() // the clients share their hooks, which must run one at a time
+	opts = append(opts[:len(opts):len(opts)], func(c *config) { c.hookRunner = runner })
 	for _, name := range s.names {
 		c, err := newClient(shards.Clusters[name], opts)
 		if err != nil {

@@ -7,6 +7,10 @@ package client
 
 // markTold records that the program knows of a loss, or has the means to learn of one. The caller must not hold c.mu.
 func (l *Lock) markTold() {
+	if l.isObservedByHook() {
+		return
+	}
+
 	l.c.lock()
 	l.markToldLocked()
 	set := l.set
@@ -19,6 +23,10 @@ func (l *Lock) markTold() {
 
 // markTold marks every lock, because the loss of one key is the loss of all.
 func (s *Locks) markTold() {
+	if s.locks[0].isObservedByHook() {
+		return
+	}
+
 	s.told.Do(func() {
 		for _, l := range s.locks {
 			l.c.lock()
@@ -26,6 +34,18 @@ func (s *Locks) markTold() {
 			l.c.unlock()
 		}
 	})
+}
+
+// isObservedByHook reports whether the caller is a hook, which may only log the lock's state while the work goes on.
+// A lock that was granted while the running hook ran is taken to be that hook's own, which it may watch and drop.
+func (l *Lock) isObservedByHook() bool {
+	event := l.c.cfg.hookRunner.running.Load()
+	if event != 0 && event == l.grantedInEvent {
+		return false
+	}
+
+	hookMayRun := event != 0 || l.c.cfg.hooks.Done != nil // otherwise spare the walk over the stack
+	return hookMayRun && isInsideHook()
 }
 
 // markToldLocked is markTold for this lock alone. It ends the renewals of a lock that is already lost, unless they are

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -49,24 +51,26 @@ func (w *network) renewsAfterOutage(lease time.Duration) bool {
 	return renewed.Load()
 }
 
+// handleForms acquire one key or two.
+var handleForms = map[string]func(*Client, *peer, ...AcquireOption) handle{
+	"Acquire": func(cl *Client, p *peer, opts ...AcquireOption) handle { return p.mustAcquire(cl, "a", 7, opts...) },
+	"AcquireAll": func(cl *Client, p *peer, opts ...AcquireOption) handle {
+		var set *Locks
+		done := background(func() (err error) {
+			set, err = cl.AcquireAll(context.Background(), []string{"a", "b"}, opts...)
+			return err
+		})
+		p.grant(p.expect(wire.OpAcquire), 7)
+		p.grant(p.expect(wire.OpAcquire), 8)
+		if err := <-done; err != nil {
+			p.t.Fatal(err)
+		}
+		return set
+	},
+}
+
 func TestLostLockIsRenewedUntilTheProgramIsTold(t *testing.T) {
 	const lease = 3 * time.Second
-	forms := map[string]func(*Client, *peer, ...AcquireOption) handle{
-		"Acquire": func(cl *Client, p *peer, opts ...AcquireOption) handle { return p.mustAcquire(cl, "a", 7, opts...) },
-		"AcquireAll": func(cl *Client, p *peer, opts ...AcquireOption) handle {
-			var set *Locks
-			done := background(func() (err error) {
-				set, err = cl.AcquireAll(context.Background(), []string{"a", "b"}, opts...)
-				return err
-			})
-			p.grant(p.expect(wire.OpAcquire), 7)
-			p.grant(p.expect(wire.OpAcquire), 8)
-			if err := <-done; err != nil {
-				p.t.Fatal(err)
-			}
-			return set
-		},
-	}
 
 	done, cancel := context.WithCancel(context.Background())
 	cancel() // so that Keep does not wait for a leader
@@ -83,10 +87,10 @@ func TestLostLockIsRenewedUntilTheProgramIsTold(t *testing.T) {
 		"Lost":          {func(h handle) { h.Lost() }, true, true},
 		"Lost of a key": {func(h handle) { firstLock(h).Lost() }, true, true},
 		"Context":       {func(h handle) { h.Context() }, true, true},
-		"Expires":       {func(h handle) { h.Expires() }, true, true},
+		"Expires":       {func(h handle) { h.Expires() }, false, true},
 	}
 
-	for form, hold := range forms {
+	for form, hold := range handleForms {
 		for name, u := range uses {
 			for _, when := range []string{"before", "after", "until release"} {
 				t.Run(form+"/"+name+"/"+when, func(t *testing.T) {
@@ -121,19 +125,125 @@ func TestLostLockIsRenewedUntilTheProgramIsTold(t *testing.T) {
 	}
 }
 
+// inspect makes every call that can tell the program of a loss, from the given depth of nested calls.
+func inspect(h handle, depth int) {
+	if depth > 0 {
+		inspect(h, depth-1)
+		return
+	}
+
+	_ = h.Err()
+	h.Lost()
+	h.Context()
+	h.Expires()
+	if firstLock(h).Err() != nil {
+		_ = firstLock(h).Keep(context.Background())
+	}
+}
+
 func TestHookDoesNotTell(t *testing.T) {
+	const lease = 3 * time.Second
+	hooks := map[string]func(look func(*Lock)) Hooks{
+		"Jeopardy":     func(look func(*Lock)) Hooks { return Hooks{Jeopardy: func(l *Lock, _ error) { look(l) }} },
+		"Lost":         func(look func(*Lock)) Hooks { return Hooks{Lost: func(l *Lock, _ error) { look(l) }} },
+		"Disconnected": func(look func(*Lock)) Hooks { return Hooks{Disconnected: func(string, error) { look(nil) }} },
+		"Done": func(look func(*Lock)) Hooks {
+			return Hooks{Done: func(op, _ string, _ time.Duration, _ error) {
+				if op == "ping" {
+					look(nil)
+				}
+			}}
+		},
+	}
+
+	for form, hold := range handleForms {
+		for name, hook := range hooks {
+			t.Run(form+"/"+name, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					var held atomic.Value
+					var looked atomic.Bool
+					look := func(given *Lock) {
+						h, acquired := held.Load().(handle)
+						if !acquired {
+							return // Open pings too
+						}
+						if given != nil && given.Key() == "a" && given != firstLock(h) {
+							t.Error("the hook got another object than the program")
+						}
+						inspect(h, 0)
+						inspect(h, 100)
+						looked.Store(true)
+					}
+
+					w := newNetwork(t, "a:1")
+					cl, p := w.open(WithLogger(slog.New(slog.DiscardHandler)), WithHooks(hook(look)))
+					h := hold(cl, p, WithLease(lease))
+					defer h.Release(t.Context())
+					held.Store(h)
+					w.remove("a:1")
+					_ = p.conn.Close()
+					time.Sleep(10 * lease)
+					_ = cl.Ping(t.Context())
+
+					if renewed := w.renewsAfterOutage(lease); !renewed || !looked.Load() {
+						t.Errorf("renewed: %v, the hook has looked: %v", renewed, looked.Load())
+					}
+				})
+			})
+		}
+	}
+}
+
+// A standby that sees its loss and drops the lock must not be kept out by its old grant.
+func TestProgramIsToldWhileAHookRuns(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const lease = 3 * time.Second
-		var reported atomic.Bool
 		w := newNetwork(t, "a:1")
-		cl, p := w.open(WithLogger(slog.New(slog.DiscardHandler)), WithHooks(Hooks{Lost: func(*Lock, error) { reported.Store(true) }}))
-		defer p.mustAcquire(cl, "a", 7, WithLease(lease)).Release(t.Context())
+		hookMayEnd := make(chan struct{})
+		slow := func(l *Lock, _ error) {
+			inspect(l, 0)
+			<-hookMayEnd
+		}
+		cl, p := w.open(WithLogger(slog.New(slog.DiscardHandler)), WithHooks(Hooks{Lost: slow}))
+		lock := p.mustAcquire(cl, "a", 7, WithLease(lease))
+		w.remove("a:1")
+		_ = p.conn.Close()
+
+		time.Sleep(5 * lease)
+		if err := lock.Err(); !errors.Is(err, ErrLost) {
+			t.Errorf("got %v, want a loss", err)
+		}
+		if w.renewsAfterOutage(lease) {
+			t.Error("the dropped lock is still renewed")
+		}
+		close(hookMayEnd)
+	})
+}
+
+func TestHookIsToldOfALockThatItHasAcquired(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const lease = 3 * time.Second
+		opened := make(chan *Client)
+		watch := sync.OnceFunc(func() {
+			lock, err := (<-opened).Acquire(t.Context(), "a", WithLease(lease))
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			lock.Context()
+		})
+
+		w := newNetwork(t, "a:1")
+		cl, p := w.open(WithLogger(slog.New(slog.DiscardHandler)), WithHooks(Hooks{Connected: func(string) { watch() }}))
+		opened <- cl
+		p.grant(p.expect(wire.OpAcquire), 7)
+		synctest.Wait()
 		w.remove("a:1")
 		_ = p.conn.Close()
 
 		time.Sleep(10 * lease)
-		if renewed := w.renewsAfterOutage(lease); !renewed || !reported.Load() {
-			t.Errorf("renewed: %v, reported: %v", renewed, reported.Load())
+		if w.renewsAfterOutage(lease) {
+			t.Error("the dropped lock is still renewed")
 		}
 	})
 }

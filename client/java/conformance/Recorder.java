@@ -29,7 +29,7 @@ final class Recorder implements Hooks {
 
     @Override
     public void lost(HeldLock lock, LockLostException why) {
-        events.add("lost " + lock.keys().getFirst());
+        events.add((lock.isHeld() ? "held " : "lost ") + lock.keys().getFirst());
     }
 
     @Override

@@ -29,8 +29,8 @@ events: list[str] = []
 HOOKS = holdfast.Hooks(
     done=lambda op, key, _, error: events.append(f"{op} {key} {'failed' if error else 'ok'}"),
     jeopardy=lambda lock, _: events.append(f"jeopardy {lock.key}"), safe=lambda lock: events.append(f"safe {lock.key}"),
-    lost=lambda lock, _: events.append(f"lost {lock.key}"), connected=lambda _: events.append("connected"),
-    disconnected=lambda *_: events.append("disconnected"))
+    lost=lambda lock, _: events.append(f"{'held' if lock.held else 'lost'} {lock.key}"),
+    connected=lambda _: events.append("connected"), disconnected=lambda *_: events.append("disconnected"))
 
 
 def write(**message: object) -> None:

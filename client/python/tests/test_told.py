@@ -1,6 +1,7 @@
 """A lock from acquire is renewed after a loss until the program is told, on the fake clock and network."""
 
 import asyncio
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from types import SimpleNamespace
@@ -13,6 +14,8 @@ from test_outage import renewed
 import holdfast
 from holdfast import aio
 from holdfast._common import Call
+from holdfast._core.scheduler import Task
+from holdfast._hooks import call_hook
 
 
 def acquire(hooks: holdfast.Hooks | None = None, kind: type = holdfast.MultiLock, job: object = None,
@@ -109,3 +112,75 @@ def test_an_asyncio_wait_tells_unless_it_was_cancelled(signal: str, cancelled: b
 
     asyncio.run(main())
     assert renewed(leader) == ({1, 2} if cancelled else set())
+
+
+def inspect(lock: Any) -> None:
+    """Make every call that can tell the program of a loss."""
+    check(lock)
+    renew(lock)
+    assert not lock.held and lock.lost.is_set() and lock.expiring.is_set()
+
+
+@pytest.mark.parametrize("kind", [holdfast.MultiLock, aio.MultiLock])
+def test_the_calls_of_a_hook_tell_nothing(kind: type, caplog: pytest.LogCaptureFixture) -> None:
+    leader, lock = acquire(kind=kind)
+    outage(leader)
+    call_hook(inspect, lock)
+    assert renewed(leader) == {1, 2} and "the hook" not in caplog.text
+
+
+@pytest.mark.parametrize("by_hook", [False, True])
+def test_a_renewal_that_finds_the_loss_tells_unless_a_hook_has_asked_for_it(by_hook: bool) -> None:
+    leader, lock = acquire()
+    renewals: list[Task[None]] = []
+
+    def start() -> None:
+        renewals.append(Task(lock._renewal(None)))
+
+    if by_hook:
+        call_hook(start)
+    else:
+        start()
+    outage(leader)  # the lock is lost before the core gets to the renewal
+    leader.engine.start(renewals[0])
+    leader.advance()
+    assert isinstance(renewals[0].error, holdfast.LockLost)
+    assert renewed(leader) == ({1, 2} if by_hook else set())
+
+
+def test_another_thread_is_told_while_a_hook_runs() -> None:
+    leader, lock = acquire()
+    outage(leader)
+
+    def slow_hook() -> None:
+        standby = threading.Thread(target=check, args=[lock])
+        standby.start()
+        standby.join()
+
+    call_hook(slow_hook)
+    assert renewed(leader) == set()
+
+
+def test_a_task_that_a_hook_has_created_is_told() -> None:
+    leader, lock = acquire(kind=aio.MultiLock)
+    outage(leader)
+
+    async def main() -> None:
+        async with asyncio.TaskGroup() as group:
+            call_hook(lambda: group.create_task(lock.lost.wait()))
+
+    asyncio.run(main())
+    assert renewed(leader) == set()
+
+
+def test_a_hook_is_told_of_a_lock_that_it_has_acquired() -> None:
+    leaders: list[Leader] = []
+
+    def stand_by() -> None:
+        leader, lock = acquire()
+        outage(leader)
+        check(lock)
+        leaders.append(leader)
+
+    call_hook(stand_by)
+    assert renewed(leaders[0]) == set()

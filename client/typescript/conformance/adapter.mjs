@@ -17,7 +17,7 @@ const recorders = {
   done: (op, key, _, error) => events.push(`${op} ${key} ${error ? "failed" : "ok"}`),
   jeopardy: ({ key }) => events.push(`jeopardy ${key}`),
   safe: ({ key }) => events.push(`safe ${key}`),
-  lost: ({ key }) => events.push(`lost ${key}`),
+  lost: ({ key, held }) => events.push(`${held ? "held" : "lost"} ${key}`),
   connected: () => events.push("connected"),
   disconnected: () => events.push("disconnected"),
 };

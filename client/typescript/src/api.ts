@@ -46,6 +46,9 @@ export type Operation = "acquire" | "release" | "renew" | "holders" | "ping";
 /**
  * Callbacks for metrics, traces and alerts. They are called in the order of the events and are not awaited. One that
  * throws or rejects causes a warning. To stop work when a lock is lost, use `lock.signal`.
+ *
+ * A hook may log the state of a lock. Its own calls do not tell the program of a loss, so the renewals of a lost lock
+ * go on, unless the hook has acquired that lock itself.
  */
 export interface Hooks {
   /**

@@ -4,32 +4,41 @@
 import type { Lock, LockSet, ReleaseOptions } from "./api";
 import { onDispose } from "./dispose";
 import { NotHeldError } from "./errors";
+import { runningHook } from "./hookrun";
 import type { HeldLock } from "./lock";
 import type { HeldLockSet } from "./lockset";
 
 class Handle {
   readonly #target: HeldLock | HeldLockSet;
+  readonly #acquiredBy = runningHook();
 
   constructor(target: HeldLock | HeldLockSet) {
     this.#target = target;
   }
 
+  /** Whether the caller is the program. A hook may only log the state of a lock that it has not acquired itself. */
+  get #tells(): boolean {
+    const hook = runningHook();
+    return hook === undefined || hook === this.#acquiredBy;
+  }
+
   get held(): boolean {
     const { held } = this.#target;
-    if (!held) this.#target.markTold();
+    if (!held && this.#tells) this.#target.markTold();
     return held;
   }
 
   get signal(): AbortSignal {
-    this.#target.markTold();
+    if (this.#tells) this.#target.markTold();
     return this.#target.signal;
   }
 
   async renew(): Promise<void> {
+    const tells = this.#tells; // a hook may end before its renewal does
     try {
       await this.#target.renew();
     } catch (error) {
-      if (error instanceof NotHeldError) this.#target.markTold();
+      if (tells && error instanceof NotHeldError) this.#target.markTold();
       throw error;
     }
   }

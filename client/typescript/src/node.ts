@@ -1,6 +1,7 @@
 // Node's own modules. No other file imports them, except for their types. The compiler would turn an import into
 // `require`, which a bundle in the ES module format does not have.
 
+export const { AsyncLocalStorage } = process.getBuiltinModule("node:async_hooks");
 export const { Buffer } = process.getBuiltinModule("node:buffer");
 export const crypto = process.getBuiltinModule("node:crypto");
 export const dns = process.getBuiltinModule("node:dns/promises");

@@ -3,6 +3,7 @@
 
 import type { ClientOptions, Hooks, Logger, Operation } from "./api";
 import { messageOf, printable, quote, RefusedError } from "./errors";
+import { runHook } from "./hookrun";
 import { checkOptions } from "./input";
 import { debuglog } from "./node";
 import { now } from "./time";
@@ -53,7 +54,7 @@ export class Observer {
 
   emit<Name extends keyof Hooks>(name: Name, ...args: Parameters<NonNullable<Hooks[Name]>>): void {
     const hook = this.#hooks[name];
-    if (hook) this.#guard(`hooks.${name}`, () => Reflect.apply(hook, this.#hooks, args));
+    if (hook) this.#guard(`hooks.${name}`, () => runHook(() => Reflect.apply(hook, this.#hooks, args)));
   }
 
   /** Starts an operation and reports its end, in the asynchronous context of its caller. */

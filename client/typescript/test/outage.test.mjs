@@ -140,6 +140,70 @@ describe("a lock that its caller releases", { concurrency: true }, () => {
   });
 });
 
+/** Makes every call that can tell the program of a loss. */
+function inspect(lock) {
+  assert.ok(!lock.held && lock.signal.aborted);
+  return assert.rejects(lock.renew(), LockLostError);
+}
+
+/** Loses a lock in an outage, calls `meanwhile`, and reports whether the lock is renewed once the leader is back. */
+async function isRenewedAfter(leader, client, lock, meanwhile) {
+  leader.hangUp(Infinity);
+  await eventually(() => !lock.toJSON().held);
+  await meanwhile();
+
+  let keeps = 0;
+  leader.on.L = ({ reply }) => {
+    keeps++;
+    reply("K");
+  };
+  leader.hangUp();
+  await client.ping();
+  await sleep(OPTIONS.leaseMs / 2);
+  return keeps > 0;
+}
+
+describe("a lost lock and a hook", { concurrency: true }, () => {
+  for (const [name, hook, tells] of [
+    ["a hook's calls tell nothing", (lock, done) => void inspect(lock).then(done), false],
+    ["an async hook's calls tell nothing", (lock, done) => sleep(1).then(() => inspect(lock)).then(done), false],
+    ["a callback that outlasts its hook is told", (lock, done) => queueMicrotask(() => inspect(lock).then(done)), true],
+  ]) {
+    it(name, async (t) => {
+      const { leader } = await start(t);
+      const { promise: inspected, resolve } = Promise.withResolvers();
+      const client = new Client(leader.endpoints, { hooks: { lost: (given) => hook(given, () => resolve(given)) } });
+      t.after(() => client.close());
+      const lock = await client.acquire("a", OPTIONS);
+      assert.equal(await isRenewedAfter(leader, client, lock, () => inspected), !tells);
+      assert.equal(await inspected, lock);
+    });
+  }
+
+  it("the program is told while a hook runs", async (t) => {
+    const { leader } = await start(t);
+    const { promise: started, resolve } = Promise.withResolvers();
+    const client = new Client(leader.endpoints, { hooks: { lost: () => new Promise(() => resolve()) } });
+    t.after(() => client.close());
+    const lock = await client.acquire("a", OPTIONS);
+    assert.ok(!await isRenewedAfter(leader, client, lock, () => started.then(() => inspect(lock))));
+  });
+
+  it("a hook is told of a lock that it has acquired", async (t) => {
+    const { leader } = await start(t);
+    const standBy = async () => {
+      const lock = await client.acquire("a", OPTIONS);
+      return isRenewedAfter(leader, client, lock, () => inspect(lock));
+    };
+    let renewed;
+    const client = new Client(leader.endpoints, { hooks: { done: () => (renewed ??= standBy()) } });
+    t.after(() => client.close());
+    await client.ping();
+    await eventually(() => renewed !== undefined);
+    assert.equal(await renewed, false);
+  });
+});
+
 describe("after a release that is refused for its options", { concurrency: true }, () => {
   const refuse = (lock, options = { delayMs: NaN }) => assert.rejects(lock.release(options), RefusedError);
 

@@ -111,9 +111,13 @@ func (a *Adapter) open(ctx context.Context, cmd adapter.Command) (err error) {
 			Done:         func(op, key string, _ time.Duration, err error) { a.events.Done(op, key, err == nil) },
 			Jeopardy:     func(l *client.Lock, _ error) { a.events.Add("jeopardy " + l.Key()) },
 			Safe:         func(l *client.Lock) { a.events.Add("safe " + l.Key()) },
-			Lost:         func(l *client.Lock, _ error) { a.events.Add("lost " + l.Key()) },
 			Connected:    func(string) { a.events.Add("connected") },
 			Disconnected: func(string, error) { a.events.Add("disconnected") },
+			Lost: func(l *client.Lock, _ error) {
+				if l.Err() != nil {
+					a.events.Add("lost " + l.Key())
+				}
+			},
 		}))
 	}
 	if cmd.Cert != "" {

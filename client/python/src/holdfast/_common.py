@@ -20,7 +20,7 @@ from ._core.lease import Lease, release_all
 from ._core.options import Duration
 from ._core.scheduler import Steps, log
 from ._enclosing import enclosing_grants
-from ._hooks import Hooks, Observed, ObservedAcquire
+from ._hooks import Hooks, Observed, ObservedAcquire, running_hook
 from ._network import Network
 from ._settings import ClientOptions, Settings, read_environment
 from .errors import Busy, Error, Indeterminate, LockLost, Timeout, Unavailable
@@ -119,6 +119,7 @@ class Call(Acquire):
         self.given_up = False  # by the holder itself, which is told of a loss once
         self.block_ended = False  # the key stays taken only for work that has outlived its asyncio block
         self.resign = CancelToken()  # tells a leader to stop, while its lock stays held
+        self._acquired_by = running_hook()
         given = given.copy()  # a scope passes the same options to every call
         self.on_lost = given.pop("on_lost", None)
         if not LockOptions.__optional_keys__.issuperset(given):
@@ -133,9 +134,13 @@ class Call(Acquire):
         self.group.campaigning = campaigning
         self.group.unaware = not (job or self.on_lost)
 
+    def is_observed_by_hook(self) -> bool:
+        """Report whether the caller is a hook, which may only log the state of a lock that it has not acquired."""
+        return running_hook() not in (None, self._acquired_by)
+
     def mark_told(self) -> None:
         """Record that the program knows of a loss, or that it has to stop before one (rule renew-until-told)."""
-        if not self.group.unaware:
+        if not self.group.unaware or self.is_observed_by_hook():
             return
 
         self.group.unaware = False
@@ -290,6 +295,7 @@ class BaseLock:
     def _renewal(self, lease: Duration | None) -> Steps[None]:
         length = None if lease is None else options.lease_seconds(lease)
         self.check()
+        tells = not self._call.is_observed_by_hook()  # the steps run in the core, outside the hook
 
         def steps() -> Steps[None]:
             for renewer in self._call.renewers:
@@ -297,7 +303,8 @@ class BaseLock:
                 try:
                     yield from renewer.renew(length or renewer.lease.renewal_length, until)
                 except LockLost:
-                    self._call.mark_told()
+                    if tells:
+                        self._call.mark_told()
                     raise
 
         return steps()

@@ -3,6 +3,7 @@
 import inspect
 import logging
 from collections.abc import Callable, Iterable
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
@@ -25,6 +26,9 @@ class Hooks:
     safe(lock): a lock in jeopardy has been renewed.
     lost(lock, why): the lock ended before its release. To stop work, use lock.lost, which no hook can delay.
     connected(address), disconnected(address, why): a session with the leader has started or ended.
+
+    A hook may log the state of a lock. Its own calls do not tell the program of a loss, so the renewals of a lost lock
+    go on, unless the hook has acquired that lock itself.
     """
 
     done: Callable[[str, str, float, BaseException | None], object] | None = None
@@ -42,11 +46,32 @@ class Hooks:
                 raise TypeError(f"the hook {name} must be a plain function, not {hook!r}")
 
 
+class HookRun:
+    """One call of a hook."""
+
+    has_returned = False
+
+
+# Unlike a thread-local, a context variable is separate for each greenlet. A task that a hook creates inherits it, but
+# starts only after the hook has returned.
+_hook_run: ContextVar[HookRun | None] = ContextVar("holdfast_hook_run", default=None)
+
+
+def running_hook() -> HookRun | None:
+    """Return the call of a hook that the caller is a part of, if there is one."""
+    run = _hook_run.get()
+    return None if run is None or run.has_returned else run
+
+
 def call_hook(hook: Callable[..., object], *args: object) -> None:
-    try:
-        hook(*args)
-    except Exception:
-        log.exception("the hook %r failed", hook)
+    run = HookRun()
+    with _hook_run.set(run):
+        try:
+            hook(*args)
+        except Exception:
+            log.exception("the hook %r failed", hook)
+        finally:
+            run.has_returned = True
 
 
 class Observed:

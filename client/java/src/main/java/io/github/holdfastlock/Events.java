@@ -1,7 +1,9 @@
 package io.github.holdfastlock;
 
 import java.time.Duration;
+import java.util.Map;
 import java.util.Queue;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
@@ -9,6 +11,11 @@ import java.util.function.Consumer;
 /** Calls the program's hooks, if it has any, outside the loop. */
 final class Events {
     private static final int MAX_QUEUED = 1 << 16;
+    /**
+     * Identifies the call of a hook that is running on each thread. Reading a ThreadLocal or a ScopedValue can
+     * allocate, and a program must be able to check its lock while the heap is full.
+     */
+    private static final Map<Thread, Object> HOOK_RUNS = new ConcurrentHashMap<>();
 
     private final Hooks hooks;
     private final Workers workers;
@@ -26,7 +33,7 @@ final class Events {
             return;
         }
 
-        boolean queued = queue.offer(() -> event.accept(hooks));
+        boolean queued = queue.offer(() -> runHook(event));
         if (queued && !consuming.get()) {
             workers.execute(this::consume);
         }
@@ -50,11 +57,30 @@ final class Events {
         }
     }
 
+    private void runHook(Consumer<Hooks> event) {
+        Thread thread = Thread.currentThread();
+        boolean outermost = HOOK_RUNS.putIfAbsent(thread, new Object()) == null; // done can run inside a hook
+        try {
+            event.accept(hooks);
+        } finally {
+            if (outermost) {
+                HOOK_RUNS.remove(thread);
+            }
+        }
+    }
+
+    /** Returns what identifies the call of a hook that is running on this thread, or null. */
+    static Object runningHook() {
+        return HOOK_RUNS.get(Thread.currentThread());
+    }
+
     /** Reports the end of a call on this thread. */
     void done(Job<?> job, long began, Throwable error) {
         if (hooks != null) {
             Duration took = Duration.ofNanos(Clock.now() - began);
-            job.keysOfOutcome().forEach(key -> Workers.run(() -> hooks.done(job.operation, key, took, error)));
+            for (String key : job.keysOfOutcome()) {
+                Workers.run(() -> runHook(_ -> hooks.done(job.operation, key, took, error)));
+            }
         }
     }
 }

@@ -21,7 +21,7 @@ import java.util.function.Function;
  * other holder starts beside the work, until the lock or the client is closed, or the program has been told of the
  * loss. The program has been told once a check or a renewal has reported the loss or {@link #isExpiring}, or if it has
  * set {@link #onLost} or {@link #onExpiring}. It must then stop its work; see also
- * {@link LockOptions#withRenewalUntilRelease}.
+ * {@link LockOptions#withRenewalUntilRelease}. The calls that {@link Hooks} make tell it nothing.
  */
 public final class HeldLock implements AutoCloseable {
     private static final long POLL = 100 * MILLI;
@@ -89,9 +89,13 @@ public final class HeldLock implements AutoCloseable {
     /** Throws {@link LockLostException} if the lock was lost, and {@link NotHeldException} if it was released. */
     public void check() {
         if (!isHeld()) {
-            LockLostException loss = hold.loss();
-            throw loss != null ? loss : new NotHeldException("the lock on " + hold + " was released");
+            throw notHeld();
         }
+    }
+
+    private NotHeldException notHeld() {
+        LockLostException loss = hold.loss();
+        return loss != null ? loss : new NotHeldException("the lock on " + hold + " was released");
     }
 
     /** Reports whether the work must stop: the lock has ended, or has come within its grace period of ending. */
@@ -259,6 +263,8 @@ public final class HeldLock implements AutoCloseable {
     private final class Renewal extends Job<Void> {
         private final long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
         private final long seconds;
+        /** Decided on the caller's thread, because advance runs in the loop, outside any hook. */
+        private final boolean tells = !hold.isObservedByHook();
 
         Renewal(Duration lease) {
             super(hold.engine);
@@ -268,7 +274,10 @@ public final class HeldLock implements AutoCloseable {
 
         @Override
         void advance() {
-            check();
+            boolean held = tells ? isHeld() : hold.held();
+            if (!held) {
+                throw notHeld();
+            }
 
             boolean requested = hold.observers.contains(this);
             if (!requested) {

@@ -72,6 +72,8 @@ final class Hold extends Task {
     /** That the holder must stop, and that it has lost the lock. Neither happens after a release. */
     final Signal warning;
     final Signal lost;
+    /** The call of a hook that has acquired it, or null. */
+    private final Object acquiredBy = Events.runningHook();
     private volatile boolean told;
     private volatile boolean warned;
     private boolean inJeopardy;
@@ -163,9 +165,15 @@ final class Hold extends Task {
         return isLost() ? new LockLostException("lost the lock on " + this + ": " + endReason.get()) : null;
     }
 
+    /** Reports whether the caller is a hook, which may only log the state of a lock that it has not acquired. */
+    boolean isObservedByHook() {
+        Object hook = Events.runningHook();
+        return hook != null && hook != acquiredBy;
+    }
+
     /** Records that the program knows of a loss, or has the means to learn of one. It allocates nothing. */
     void markTold() {
-        if (told) {
+        if (told || isObservedByHook()) {
             return;
         }
 

@@ -7,6 +7,9 @@ import java.time.Duration;
  *
  * <p>All but {@link #done} run on a worker thread, one at a time and in the order of their events. One that blocks
  * delays only later hooks, of which 65,536 are kept. To stop work, use {@link HeldLock#onExpiring}.
+ *
+ * <p>A hook may log the state of a lock. Its own calls do not tell the program of a loss, so the renewals of a lost
+ * lock go on, unless the hook has acquired that lock itself.
  */
 public interface Hooks {
     /**

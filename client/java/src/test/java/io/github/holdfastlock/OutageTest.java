@@ -3,6 +3,7 @@ package io.github.holdfastlock;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -17,7 +18,6 @@ import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.Lock;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
@@ -106,18 +106,10 @@ class OutageTest {
         HeldLock renewed = client.lock("renew", SHORT);
         HeldLock refused = client.lock("refused", SHORT.withRenewalUntilRelease());
 
-        var metric = new AtomicInteger();
-        var withLostHook = HoldfastClient.builder().endpoints(node.endpoint).hooks(new Hooks() {
-            @Override
-            public void lost(HeldLock lock, LockLostException why) {
-                metric.incrementAndGet();
-            }
-        });
-        try (var warnings = new Warnings(); var metered = withLostHook.connect()) {
-            HeldLock hooked = metered.lock("hooked", SHORT);
+        try (var warnings = new Warnings()) {
             client.renew("renew", renewed.token(), Duration.ofSeconds(6)); // so that it is the last to expire
             node.kill();
-            Node.eventually(() -> losses(warnings) >= 7 && metric.get() == 1);
+            Node.eventually(() -> losses(warnings) >= 6);
             assertThrows(LockLostException.class, checked::check);
             assertTrue(polled.isExpiring());
             assertThrows(LockLostException.class, renewed::renew);
@@ -125,10 +117,67 @@ class OutageTest {
 
             node.start();
             client.lockAll(List.of("onExpiring", "check", "isExpiring", "renew", "refused"), LONG).close();
-            assertTrue(taken("unaware") && taken("hooked"));
-            assertThrows(LockLostException.class, hooked::close);
+            assertTrue(taken("unaware"));
         }
         assertThrows(LockLostException.class, unaware::close);
+    }
+
+    @Test
+    void theCallsOfAHookTellNothingButOtherThreadsAreToldMeanwhile() throws Exception {
+        var hooked = new CompletableFuture<HoldfastClient>();
+        var acquiredByHook = new CompletableFuture<HeldLock>();
+        var observed = new CompletableFuture<HeldLock>();
+        var lookedAt = new CompletableFuture<HeldLock>();
+        var hookMayEnd = new CompletableFuture<Void>();
+        var hooks = new Hooks() {
+            @Override
+            public void connected(String address) {
+                if (!acquiredByHook.isDone()) {
+                    var call = hooked.join().lockAsync("own", SHORT);
+                    acquiredByHook.complete(call.join().onLost(_ -> { }));
+                }
+            }
+
+            @Override
+            public void done(String operation, String key, Duration took, Throwable error) {
+                if ("release".equals(operation) && observed.isDone()) {
+                    observed.join().isHeld();
+                }
+            }
+
+            @Override
+            public void lost(HeldLock lock, LockLostException why) {
+                if (lock.keys().contains("observed")) {
+                    assertTrue(!lock.isHeld() && lock.isExpiring());
+                    assertThrows(LockLostException.class, lock::check);
+                    assertThrows(LockLostException.class, lock::renew);
+                    lookedAt.complete(lock.onLost(_ -> { }).onExpiring(() -> { }));
+                    hookMayEnd.join();
+                }
+            }
+        };
+
+        try (var warnings = new Warnings();
+                var own = HoldfastClient.builder().endpoints(node.endpoint).hooks(hooks).connect()) {
+            hooked.complete(own);
+            acquiredByHook.get();
+            observed.complete(own.lock("observed", SHORT));
+            HeldLock standby = own.lock("standby", SHORT);
+            HeldLock released = own.lock("released", SHORT);
+            own.renew("standby", standby.token(), Duration.ofSeconds(6)); // so that it is the last to expire
+
+            node.kill();
+            Node.eventually(() -> losses(warnings) >= 4);
+            assertSame(observed.get(), lookedAt.get());
+            assertFalse(standby.isHeld());
+            assertThrows(LockLostException.class, released::close);
+            hookMayEnd.complete(null);
+
+            node.start();
+            client.lockAll(List.of("own", "standby"), LONG).close();
+            assertTrue(taken("observed"));
+            assertThrows(LockLostException.class, observed.get()::close);
+        }
     }
 
     @Test
