@@ -361,8 +361,8 @@ func (l *Lock) Release(ctx context.Context) error {
 // time: the token stops working at once, and the cluster frees the key later. d replaces [WithAtLeast], so 0
 // frees the key immediately. So does a negative d, such as the time until a moment that has passed.
 //
-// If d is too long for the client or the cluster, the error is [ErrRefused] (see also [ErrUnsupported]), and the client
-// does not release the key early instead. The lock is no longer renewed, and the key is free when its lease ends or after
+// If d is too long for the client or the cluster, the error is [ErrRefused], and the client does not release the key early
+// instead. The lock is no longer renewed, and the key is free when its lease ends or after
 // [Client.ReleaseToken]. Under [Client.DoAll], a d over 24 h leaves the lock held until the function returns.
 func (l *Lock) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	start := l.c.now()

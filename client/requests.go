@@ -119,7 +119,7 @@ func (c *Client) ownLease(ctx context.Context, key string, token uint64, start t
 
 	page, _ := wire.ParsePage(k.reply.Text) // an invalid page lists nothing
 	isListed := len(page) > 0 && page[0].Token == token && !page[0].Released
-	if !isListed || page[0].LeaseMS == 0 {
+	if !isListed {
 		return DefaultLease, nil
 	}
 	return max(milliseconds(page[0].LeaseMS), MinLease), nil

@@ -15,7 +15,6 @@ var tokenCases = []testCase{
 		c.renewsFor(time.Hour, wire.Holder{Token: 7, LeaseMS: 3_600_000}, wire.Holder{Token: 8, LeaseMS: 2000})
 	}},
 	{"own-lease:shorter-than-the-default", func(c *trial) { c.renewsFor(3*time.Second, wire.Holder{Token: 7, LeaseMS: 3000}) }},
-	{"own-lease:not-reported", func(c *trial) { c.renewsFor(15*time.Second, wire.Holder{Token: 7}) }},
 	{"own-lease:not-listed", func(c *trial) { c.renewsFor(15*time.Second, wire.Holder{Token: 8, LeaseMS: 3_600_000}) }},
 	{"own-lease:not-held", func(c *trial) {
 		n := c.connected(manual("K"))

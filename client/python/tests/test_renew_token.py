@@ -22,7 +22,6 @@ def start_renewal(lease: float | None = None) -> tuple[Leader, Task[None]]:
 @pytest.mark.parametrize(("holders", "seconds"), [
     ([{"token": 7, "lease_ms": 30000}, {"token": 8, "lease_ms": 60000}], 30),
     ([{"token": 7, "lease_ms": 1500}], 2),
-    ([{"token": 7}], 15),  # from a leader of 0.18
     ([{"token": 8, "lease_ms": 60000}], 15),
     ([], 15),
 ])

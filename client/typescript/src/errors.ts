@@ -1,7 +1,5 @@
 // The errors that callers see, and the helpers for their messages.
 
-import { RefusalCode } from "./wire";
-
 /** The base class of every error that the client reports. `code` is stable; the message is not. */
 export abstract class HoldfastError extends Error {
   abstract readonly code: string;
@@ -43,10 +41,7 @@ export class RefusedError extends HoldfastError {
   readonly code = "refused";
 }
 
-/**
- * The nodes are too old for this client. A leader of release 0.18 also refuses some features this way until it has
- * heard from every member.
- */
+/** The nodes are too old for this client. */
 export class UnsupportedError extends RefusedError {}
 
 /** No leader was reached in time. The request was definitely not executed. */
@@ -108,6 +103,5 @@ export function messageOf(error: unknown): string {
 
 /** Returns the error for a refusal of the named operation. */
 export function refusal(operation: string, reply: { code: number; text: string }): RefusedError {
-  const Kind = reply.code === RefusalCode.Unsupported ? UnsupportedError : RefusedError;
-  return new Kind(`${operation}: refused with code ${reply.code}: ${printable(reply.text)}`);
+  return new RefusedError(`${operation}: refused with code ${reply.code}: ${printable(reply.text)}`);
 }

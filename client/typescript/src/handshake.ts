@@ -109,7 +109,7 @@ export class Handshake {
 
 /** Returns the error of the rule old-node. A closed connection is no sign of such a node: a full one does that. */
 function tooOld(): UnsupportedError {
-  return new UnsupportedError("the node is too old for this client; upgrade it to release 0.18 or later");
+  return new UnsupportedError("the node is too old for this client; upgrade it to release 0.19 or later");
 }
 
 /** Waits for the reply. It throws for a refusal, and if the session ends first. */

@@ -66,7 +66,7 @@ export async function listHolders(
 
 /**
  * Returns the lease for a renewal that names none: the grant's own, in whole seconds (rule own-lease). A page may be
- * stale, and that of an old leader has no leases. The default then applies, so only the keep can say "not held".
+ * stale, so the default applies to a token that it does not list, and only the keep can say "not held".
  */
 export async function readLease(
   connector: Connector,

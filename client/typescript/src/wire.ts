@@ -56,7 +56,6 @@ export const enum ReplyOp {
 export const enum RefusalCode {
   BadLease = 2,
   BadVersion = 6,
-  Unsupported = 15,
   SessionLimit = 16,
 }
 
@@ -123,7 +122,7 @@ export interface PageReply {
   /** What to send as `after` for the next page, or 0 on the last one. */
   next: bigint;
   holders: Holder[];
-  /** The lease of each token's acquire or last renewal. An old leader does not report it. */
+  /** The lease of each token's acquire or last renewal. */
   leasesMs: Map<bigint, number>;
 }
 

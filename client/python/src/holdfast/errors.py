@@ -37,10 +37,7 @@ class Refused(Error):
 
 
 class Unsupported(Refused):
-    """The nodes are too old for this client.
-
-    A leader of release 0.18 also refuses some features this way until it has heard from every member.
-    """
+    """The nodes are too old for this client."""
 
 
 class Unavailable(Error):

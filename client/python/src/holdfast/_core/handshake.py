@@ -14,7 +14,7 @@ from .sessions import Sessions
 
 def _too_old() -> Unsupported:
     """Return the error of the rule old-node. A closed connection is no sign of such a node: a full one does that."""
-    return Unsupported("the node is too old for this client; upgrade it to release 0.18 or later",
+    return Unsupported("the node is too old for this client; upgrade it to release 0.19 or later",
                        wire.CODE_UNSUPPORTED)
 
 

@@ -56,8 +56,8 @@ def own_lease(engine: Engine, key: bytes, token: int) -> Steps[int]:
     A page may be stale, so a missing token does not prove that the grant has ended.
     """
     page = yield from _page(engine, key, known=0, after=token - 1)
-    lease_ms = page.lease_ms.get(token, 0)
-    return math.ceil(lease_ms / 1000) if lease_ms > 0 else DEFAULT_LEASE
+    lease_ms = page.lease_ms.get(token)
+    return math.ceil(lease_ms / 1000) if lease_ms else DEFAULT_LEASE
 
 
 def list_holders(engine: Engine, key: bytes, known: int = 0) -> Steps[Holders]:

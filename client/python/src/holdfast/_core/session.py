@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
-from ..errors import Error, Refused, Unavailable, Unsupported
+from ..errors import Error, Refused, Unavailable
 from . import wire
 from .discovery import IP, Target
 from .scheduler import Scheduler, Task
@@ -114,8 +114,7 @@ def new_owner() -> int:
 
 
 def refusal(reply: wire.Refused) -> Refused:
-    kind = Unsupported if reply.code == wire.CODE_UNSUPPORTED else Refused
-    return kind(f"refused with code {reply.code}: {reply.reason!r}", reply.code)
+    return Refused(f"refused with code {reply.code}: {reply.reason!r}", reply.code)
 
 
 class Session:

@@ -157,7 +157,7 @@ class Page(Reply):
     waiters: int
     next: int  # the token after which the next page starts, or 0
     holders: tuple[Holder, ...]
-    lease_ms: dict[int, int]  # of each holder, by its token. It is 0 from a leader of release 0.18
+    lease_ms: dict[int, int]  # of each holder, by its token
 
     def is_valid(self) -> bool:
         return self.holders_version != 0

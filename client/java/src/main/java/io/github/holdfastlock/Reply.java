@@ -35,7 +35,7 @@ sealed interface Reply {
 
     /**
      * One page of a key's holders. The following page starts after next, which is 0 on the last. leaseMillis has the
-     * lease of each token's acquire or last renewal, which an old leader does not report.
+     * lease of each token's acquire or last renewal.
      */
     record Page(char op, long owner, long version, int waiters, long next, List<Holder> holders, List<Long> owners,
             Map<Long, Long> leaseMillis) implements Reply { }
@@ -63,8 +63,7 @@ sealed interface Reply {
                 return UnsupportedException.nodeTooOld();
             }
 
-            String message = "refused with code " + code + ": " + Text.quote(reason);
-            return code == Wire.UNSUPPORTED ? new UnsupportedException(message) : new RefusedException(message, code);
+            return new RefusedException("refused with code " + code + ": " + Text.quote(reason), code);
         }
     }
 }

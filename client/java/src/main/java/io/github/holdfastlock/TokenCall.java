@@ -61,8 +61,8 @@ abstract class TokenCall extends Job<Void> {
     }
 
     /**
-     * Returns the token's lease in seconds. A page may be stale, and that of an old leader has no leases. The default
-     * then applies, so only the keep can say "not held".
+     * Returns the token's lease in seconds. A page may be stale, so the default applies to a token that it does not
+     * list, and only the keep can say "not held".
      */
     private static long leaseOn(Reply.Page page, long token) {
         Long millis = page.leaseMillis().get(token);

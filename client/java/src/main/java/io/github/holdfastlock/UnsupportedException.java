@@ -1,9 +1,6 @@
 package io.github.holdfastlock;
 
-/**
- * The nodes are too old for this client, or a leader of release 0.18 refuses a feature because it has not heard from
- * every member. The request was not executed.
- */
+/** The nodes are too old for this client. The request was not executed. */
 public final class UnsupportedException extends RefusedException {
     private static final long serialVersionUID = 1;
 
@@ -13,6 +10,6 @@ public final class UnsupportedException extends RefusedException {
     }
 
     static UnsupportedException nodeTooOld() {
-        return new UnsupportedException("the node is too old for this client; upgrade it to release 0.18 or later");
+        return new UnsupportedException("the node is too old for this client; upgrade it to release 0.19 or later");
     }
 }

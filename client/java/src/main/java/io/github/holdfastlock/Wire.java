@@ -273,7 +273,7 @@ final class Wire {
                         as(Boolean.class, holder.get("released")),
                         as(String.class, holder.get("label")),
                         as(String.class, holder.get("value"))));
-                if (holder.get("lease_ms") instanceof Double lease && lease > 0) {
+                if (holder.get("lease_ms") instanceof Double lease) {
                     leaseMillis.put(holders.getLast().token(), lease.longValue());
                 }
             }
