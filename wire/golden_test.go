@@ -43,7 +43,12 @@ var goldenRequests = map[string]Request{
 	"request_regrant":         {Op: OpRegrant, LeaseMS: 60000, Owner: 0x0a0b, Token: goldenToken, Text: []byte(goldenKey)},
 	"request_report":          {Op: OpReport, DelayMS: 300_000, Owner: 0x0a0a, Token: goldenToken, Result: 0x010a02, Text: []byte(goldenKey)},
 	"request_abandon":         {Op: OpAbandon, Owner: 0x0a0a, Token: goldenToken, Text: []byte(goldenKey)},
-	"request_find":            {Op: OpFind, Owner: 0x0a0c, Holder: goldenOwner, Text: []byte(goldenKey)},
+	"request_not_started":     {Op: OpNotStarted, Owner: 0x0a0a, Text: []byte(goldenKey)},
+	"request_run": {Op: OpRun, WaitMS: 3_600_000, LeaseMS: 60_000, PeriodMS: 600_000, CallMS: 2570,
+		Owner: goldenOwner, Text: []byte(goldenKey), Value: []byte("v")},
+	"request_success": {Op: OpSuccess, DelayMS: 15_000, Owner: 0x0a0a, Token: goldenToken, Result: 0x010001,
+		PeriodMS: 600_000, CallMS: 300_000, AgeMS: 2570, Text: []byte(goldenKey)},
+	"request_find": {Op: OpFind, Owner: 0x0a0c, Holder: goldenOwner, Text: []byte(goldenKey)},
 }
 
 var goldenReplies = map[string]Reply{
@@ -65,6 +70,7 @@ var goldenReplies = map[string]Reply{
 
 	"reply_welcome": {Op: OpWelcome, Owner: 0x0a0e, ClusterID: [16]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15},
 		Version: 2, Text: []byte("prod")},
+	"reply_done":    {Op: OpDone, Owner: goldenOwner, RemainingMS: 10000, CallMS: 300_000, AgeMS: 2570, Text: []byte("web1")},
 	"reply_leader":  {Op: OpLeader, Owner: ProbeOwner, Epoch: 2570, Node: goldenOwner},
 	"reply_view":    {Op: OpView, Owner: StandbyOwner, Epoch: 2570, Node: goldenOwner, SpreadMS: 1290, Version: 2, Text: []byte("n2:7430")},
 	"reply_granted": {Op: OpGranted, Owner: goldenOwner, Token: goldenToken, WaitedMS: 2570, Slot: 9},

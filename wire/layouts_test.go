@@ -20,6 +20,7 @@ var (
 		"wait_ms": 0x0a0a0a, "lease_ms": 0x0a0a0a, "delay_ms": 0x0a0a0a, "limit": 0x0a0a, "queued_ms": 0x0a0a0a0a,
 		"slot": 0x0a0a0a0a, "holders": 0x0a0a0a0a, "holders_version": all0A, "lease_version": all0A, "after": all0A, "next": all0A,
 		"result": 0x0a0a0a0a, "cluster_id": all0A, "revision": 0x0a, "epoch": all0A, "node": all0A, "spread_ms": 0x0a0a0a0a, "role": 0x0a,
+		"period_ms": 0x0a0a0a, "call_ms": 0x0a0a0a0a, "age_ms": 0x0a0a0a0a,
 	}
 	valuesDistinct = map[string]uint64{
 		"wait": 0x31, "lease": 0x32, "owner": 0x4142434445464748, "token": 0x5152535455565758, "version": Version,
@@ -29,6 +30,7 @@ var (
 		"slot":          0xa1a2a3a4, "holders": 0xa5a6a7a8, "holders_version": 0xb1b2b3b4b5b6b7b8, "after": 0xc1c2c3c4c5c6c7c8,
 		"next": 0xd1d2d3d4d5d6d7d8, "cluster_id": 0xe1e2e3e4e5e6e7e8, "revision": 0x33, "result": 0x65666768,
 		"epoch": 0xf1f2f3f4f5f6f7f8, "node": 0x3435363738393a3b, "spread_ms": 0x3c3d3e3f, "role": RoleLeader,
+		"period_ms": 0x041a1b1c, "call_ms": 0x696a6b6c, "age_ms": 0x797a7b7c,
 	}
 	values = valuesAll0A // the set in use
 )
@@ -93,7 +95,8 @@ func requestOf(op Op, layout string, n int) Request {
 		Owner: has(layout, "owner"), Token: has(layout, "token", "after"), WaitMS: uint32(has(layout, "wait_ms")),
 		LeaseMS: uint32(has(layout, "lease_ms")), DelayMS: uint32(has(layout, "delay_ms")), Limit: uint32(has(layout, "limit")),
 		WaitedMS: uint32(has(layout, "queued_ms")), HoldersVersion: has(layout, "holders_version"), Holder: has(layout, "holder"),
-		LeaseVersion: has(layout, "lease_version"), Result: uint32(has(layout, "result"))}
+		LeaseVersion: has(layout, "lease_version"), Result: uint32(has(layout, "result")),
+		PeriodMS: uint32(has(layout, "period_ms")), CallMS: uint32(has(layout, "call_ms")), AgeMS: uint32(has(layout, "age_ms"))}
 	if n >= 0 {
 		r.Text = []byte(strings.Repeat("t", n))
 	}
@@ -108,7 +111,8 @@ func replyOf(op Op, layout string, n int) Reply {
 		Token: has(layout, "token", "next"), Holder: has(layout, "holder"), WaitedMS: uint32(has(layout, "waited_ms")),
 		RemainingMS: uint32(has(layout, "remaining_ms")), Waiters: uint32(has(layout, "waiters")),
 		Slot: uint32(has(layout, "slot")), Holders: uint32(has(layout, "holders")), HoldersVersion: has(layout, "holders_version"),
-		Epoch: has(layout, "epoch"), Node: has(layout, "node"), SpreadMS: uint32(has(layout, "spread_ms")), Role: uint8(has(layout, "role"))}
+		Epoch: has(layout, "epoch"), Node: has(layout, "node"), SpreadMS: uint32(has(layout, "spread_ms")), Role: uint8(has(layout, "role")),
+		CallMS: uint32(has(layout, "call_ms")), AgeMS: uint32(has(layout, "age_ms"))}
 	binary.BigEndian.PutUint64(r.ClusterID[8:], has(layout, "cluster_id"))
 	if n >= 0 {
 		r.Text = []byte(strings.Repeat("t", n))

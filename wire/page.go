@@ -13,7 +13,7 @@ type Holder struct {
 	Limit       uint32 `json:"limit"` // 1 to MaxLimit, or Unlimited
 	RemainingMS uint32 `json:"remaining_ms"`
 	LeaseMS     uint32 `json:"lease_ms,omitempty"`
-	Released    bool   `json:"released"`           // released with a delay: the token no longer works
+	Released    bool   `json:"released"` // released with a delay: the token no longer works
 	Label       string `json:"label"`
 	Value       string `json:"value"`
 	// LeaseVersion changes with every renewal. It is 0 for a shared grant.

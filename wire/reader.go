@@ -246,7 +246,7 @@ func framingRefusal(result splitResult, b []byte, layouts *[256]layout) *Refusal
 		return refuse(CodeKeyTooLong, owner, reasonLabelTooLong)
 	case OpSecret:
 		return refuse(CodeKeyTooLong, owner, reasonSecretTooLong)
-	case OpAcquireExt:
+	case OpAcquireExt, OpRun:
 		return refuse(CodeKeyTooLong, owner, reasonAcquireTooLong)
 	}
 	return refuse(CodeKeyTooLong, owner, reasonKeyTooLong)

@@ -37,6 +37,9 @@ func sampleRequests() []Request {
 		{Op: OpReleaseAfter, Owner: all0A, Token: all0A, Text: []byte("k")},
 		{Op: OpHolders, WaitMS: MaxWaitMS, Owner: all0A, HoldersVersion: all0A, Token: all0A, Text: []byte("k")},
 		{Op: OpShorten, LeaseMS: MinLeaseMS, Owner: all0A, Token: all0A, LeaseVersion: all0A, Text: []byte("k")},
+		{Op: OpRun, LeaseMS: MinLeaseMS, CallMS: 0x0a0a0a0a, Owner: all0A, Text: []byte("k"), Value: []byte{}},
+		{Op: OpSuccess, Owner: all0A, Token: all0A, PeriodMS: MaxLeaseMS, CallMS: 0x0a0a0a0a, AgeMS: 0x0a0a0a0a, Text: []byte("k")},
+		{Op: OpNotStarted, Owner: all0A, Text: []byte("k")},
 		{Op: OpFind, Owner: all0A, Holder: all0A, Text: []byte("k")},
 	}
 }
@@ -68,6 +71,7 @@ func sampleReplies() []Reply {
 		{Op: OpMoved, Owner: 1, Text: []byte{}},
 		{Op: OpRefused, Code: CodeForbidden, Owner: all0A, Text: long},
 		{Op: OpWelcome, Owner: all0A, ClusterID: [16]byte{0: 0x0a, 15: 0x0a}, Version: 0x0a, Text: long[:MaxClusterNameLen]},
+		{Op: OpDone, Owner: all0A, RemainingMS: 0x0a0a0a0a, CallMS: 0x0a0a0a0a, AgeMS: 0x0a0a0a0a, Text: long[:MaxLabelLen]},
 		{Op: OpGranted, Owner: all0A, Token: all0A, WaitedMS: 0x0a0a0a0a, Slot: 0x0a0a0a0a},
 		{Op: OpPage, Owner: all0A, HoldersVersion: all0A, Holders: 0x0a0a0a0a, Waiters: 0x0a0a0a0a, Token: all0A, Text: []byte("[]")},
 	}

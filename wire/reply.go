@@ -20,6 +20,7 @@ import (
 //	OpPage      Owner HoldersVersion Holders Waiters Token Text(see ParsePage)
 //	OpLeader    Owner Epoch Node
 //	OpView      Owner Epoch Node SpreadMS Version Role Text(address)
+//	OpDone      Owner RemainingMS CallMS AgeMS Text(label)
 //	all others  Owner
 type Reply struct {
 	Op          Op
@@ -31,7 +32,7 @@ type Reply struct {
 	WaitedMS    uint32 // ms from reading the acquire to the stamp of its grant, rounded down
 	RemainingMS uint32 // ms remaining in the current lease
 	Waiters     uint32 // queued acquires for the key
-	Text        []byte // address, reason, cluster name or holders; after a Read, valid until the next Read
+	Text        []byte // address, reason, cluster name, holders or label; after a Read, valid until the next Read
 
 	Slot           uint32   // the lowest number that no other holder of the key had at the grant
 	Holders        uint32   // number of holders, on all pages
@@ -40,6 +41,8 @@ type Reply struct {
 	Epoch          uint64   // higher for each later leader of the cluster
 	Node           uint64   // identifies the process that answers
 	SpreadMS       uint32   // ms that the node takes to announce a leader to all of its sessions
+	CallMS         uint32   // how long ago the call began that completed a job; 0 if that is unknown
+	AgeMS          uint32   // how long ago that job succeeded
 	Role           uint8    // RoleLeader, or 0
 }
 
@@ -65,6 +68,7 @@ var replyLayouts2 = func() [256]layout {
 	l[OpWelcome] = layout{known: true, header: 8 + 16 + 1, owner: 1, text: true, maxText: MaxClusterNameLen}
 	l[OpGranted] = layout{known: true, header: 8 + 8 + 4 + 4, owner: 1}
 	l[OpPage] = layout{known: true, header: pageHeader, owner: 1, text: true, maxText: MaxPageLen}
+	l[OpDone] = layout{known: true, header: 8 + 4 + 4 + 4, owner: 1, text: true, maxText: MaxLabelLen}
 	l[OpLeader] = layout{known: true, header: 8 + 8 + 8, owner: 1}
 	l[OpView] = layout{known: true, header: 8 + 8 + 8 + 4 + 1 + 1, owner: 1, text: true, maxText: MaxAddrLen}
 	return l
@@ -126,6 +130,10 @@ func AppendReply(dst []byte, r *Reply) ([]byte, error) {
 		dst = binary.BigEndian.AppendUint32(dst, r.Holders)
 		dst = binary.BigEndian.AppendUint32(dst, r.Waiters)
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+	case OpDone:
+		dst = binary.BigEndian.AppendUint32(dst, r.RemainingMS)
+		dst = binary.BigEndian.AppendUint32(dst, r.CallMS)
+		dst = binary.BigEndian.AppendUint32(dst, r.AgeMS)
 	case OpLeader:
 		dst = binary.BigEndian.AppendUint64(dst, r.Epoch)
 		dst = binary.BigEndian.AppendUint64(dst, r.Node)
@@ -202,6 +210,10 @@ func (r *Reply) decode(frame []byte) {
 		r.Holders = binary.BigEndian.Uint32(frame[17:])
 		r.Waiters = binary.BigEndian.Uint32(frame[21:])
 		r.Token = binary.BigEndian.Uint64(frame[25:])
+	case OpDone:
+		r.RemainingMS = binary.BigEndian.Uint32(frame[9:])
+		r.CallMS = binary.BigEndian.Uint32(frame[13:])
+		r.AgeMS = binary.BigEndian.Uint32(frame[17:])
 	case OpLeader:
 		r.Epoch = binary.BigEndian.Uint64(frame[9:])
 		r.Node = binary.BigEndian.Uint64(frame[17:])

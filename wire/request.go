@@ -25,6 +25,9 @@ import "encoding/binary"
 //	OpAbandon       Owner Token Text(key)
 //	OpRegrant       LeaseMS Owner Token Text(key)
 //	OpReport        DelayMS Owner Token Result Text(key)
+//	OpRun           WaitMS LeaseMS PeriodMS CallMS Owner Text(key) Value
+//	OpSuccess       DelayMS Owner Token Result PeriodMS CallMS AgeMS Text(key)
+//	OpNotStarted    Owner Text(key)
 type Request struct {
 	Op      Op
 	Wait    uint8  // seconds to queue, 0..255; 0 is one attempt that never queues
@@ -40,6 +43,9 @@ type Request struct {
 	Limit          uint32 // the most holders that the acquire tolerates: 1..MaxLimit, or Unlimited
 	WaitedMS       uint32 // how long the caller has already waited, for example at an earlier leader
 	Result         uint32 // how the job under the grant has ended; PROTOCOL.md defines the bytes
+	PeriodMS       uint32 // how long a job's success is remembered, MinLeaseMS..MaxLeaseMS; in OpRun also 0
+	CallMS         uint32 // how long ago the call of a scheduled run began
+	AgeMS          uint32 // how long ago the job succeeded
 	HoldersVersion uint64 // reply once the holders differ from this version; 0 matches none
 	Holder         uint64 // owner of the acquire whose grant to find
 	LeaseVersion   uint64 // shorten only if the grant still has this Holder.LeaseVersion
@@ -74,6 +80,9 @@ var requestLayouts2 = func() [256]layout {
 	l[OpReleaseAfter] = l[OpKeepExt]
 	l[OpReport] = layout{known: true, header: 4 + 8 + 8 + 4, owner: 1 + 4, text: true, maxText: MaxKeyLen}
 	l[OpHolders] = layout{known: true, header: 4 + 8 + 8 + 8, owner: 1 + 4, text: true, maxText: MaxKeyLen}
+	l[OpRun] = l[OpAcquireExt]
+	l[OpSuccess] = layout{known: true, header: 4 + 8 + 8 + 4 + 4 + 4 + 4, owner: 1 + 4, text: true, maxText: MaxKeyLen}
+	l[OpNotStarted] = l[OpQuery]
 	l[OpAbandon] = l[OpRelease]
 	l[OpShorten] = l[OpHolders]
 	l[OpFind] = layout{known: true, header: 8 + 8, owner: 1, text: true, maxText: MaxKeyLen}
@@ -107,11 +116,13 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 		dst = binary.BigEndian.AppendUint32(dst, r.LeaseMS)
 		dst = binary.BigEndian.AppendUint32(dst, r.Limit)
 		dst = binary.BigEndian.AppendUint32(dst, r.WaitedMS)
-		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
-		dst = binary.BigEndian.AppendUint16(dst, uint16(len(r.Text)))
-		dst = append(dst, r.Text...)
-		dst = append(dst, r.Value...)
-		return append(dst, newline), nil
+		return r.appendAcquireTail(dst), nil
+	case OpRun:
+		dst = binary.BigEndian.AppendUint32(dst, r.WaitMS)
+		dst = binary.BigEndian.AppendUint32(dst, r.LeaseMS)
+		dst = binary.BigEndian.AppendUint32(dst, r.PeriodMS)
+		dst = binary.BigEndian.AppendUint32(dst, r.CallMS)
+		return r.appendAcquireTail(dst), nil
 	case OpShorten:
 		dst = binary.BigEndian.AppendUint32(dst, r.LeaseMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
@@ -125,11 +136,16 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 		dst = binary.BigEndian.AppendUint32(dst, r.DelayMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
-	case OpReport:
+	case OpReport, OpSuccess:
 		dst = binary.BigEndian.AppendUint32(dst, r.DelayMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
 		dst = binary.BigEndian.AppendUint32(dst, r.Result)
+		if r.Op == OpSuccess {
+			dst = binary.BigEndian.AppendUint32(dst, r.PeriodMS)
+			dst = binary.BigEndian.AppendUint32(dst, r.CallMS)
+			dst = binary.BigEndian.AppendUint32(dst, r.AgeMS)
+		}
 	case OpHolders:
 		dst = binary.BigEndian.AppendUint32(dst, r.WaitMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
@@ -138,7 +154,7 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	case OpFind:
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 		dst = binary.BigEndian.AppendUint64(dst, r.Holder)
-	default: // OpCancel, OpQuery, OpPing, OpSecret: validate rejects all other ops
+	default: // OpCancel, OpQuery, OpPing, OpSecret, OpNotStarted: validate rejects all other ops
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 	}
 
@@ -146,6 +162,15 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 		dst = append(dst, r.Text...)
 	}
 	return append(dst, newline), nil
+}
+
+// appendAcquireTail appends the fields with which OpAcquireExt and OpRun end, and the newline.
+func (r *Request) appendAcquireTail(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+	dst = binary.BigEndian.AppendUint16(dst, uint16(len(r.Text)))
+	dst = append(dst, r.Text...)
+	dst = append(dst, r.Value...)
+	return append(dst, newline)
 }
 
 // validate checks the request's content. The encoder and the decoder both use it, so they cannot
@@ -160,7 +185,7 @@ func (r *Request) validate() error {
 			code = CodeBadLease
 			reason = reasonLease
 		}
-	case OpRelease, OpAbandon, OpQuery:
+	case OpRelease, OpAbandon, OpQuery, OpNotStarted:
 		code, reason = checkKey(r.Text)
 	case OpHello:
 		if r.Version != Version && r.Version != Version2 {
@@ -169,7 +194,7 @@ func (r *Request) validate() error {
 		code, reason = checkLabel(r.Text)
 	case OpSecret:
 		code, reason = checkSecret(r.Text)
-	case OpAcquireExt, OpKeepExt, OpReleaseAfter, OpHolders, OpFind, OpShorten, OpRegrant, OpReport:
+	case OpAcquireExt, OpKeepExt, OpReleaseAfter, OpHolders, OpFind, OpShorten, OpRegrant, OpReport, OpRun, OpSuccess:
 		code, reason = r.checkVersion2()
 	case OpCancel, OpPing: // they have only an owner, and every owner is valid
 	default:
@@ -201,11 +226,16 @@ func (r *Request) decode(frame []byte) error {
 		r.Token = binary.BigEndian.Uint64(frame[10:])
 	case OpHello:
 		r.Version = frame[1]
-	case OpAcquireExt:
+	case OpAcquireExt, OpRun:
 		r.WaitMS = binary.BigEndian.Uint32(frame[1:])
 		r.LeaseMS = binary.BigEndian.Uint32(frame[5:])
-		r.Limit = binary.BigEndian.Uint32(frame[9:])
-		r.WaitedMS = binary.BigEndian.Uint32(frame[13:])
+		if r.Op == OpRun {
+			r.PeriodMS = binary.BigEndian.Uint32(frame[9:])
+			r.CallMS = binary.BigEndian.Uint32(frame[13:])
+		} else {
+			r.Limit = binary.BigEndian.Uint32(frame[9:])
+			r.WaitedMS = binary.BigEndian.Uint32(frame[13:])
+		}
 
 		// The text is the key followed by the value, with no separator.
 		keyLen := int(binary.BigEndian.Uint16(frame[25:]))
@@ -223,10 +253,15 @@ func (r *Request) decode(frame []byte) error {
 	case OpReleaseAfter:
 		r.DelayMS = binary.BigEndian.Uint32(frame[1:])
 		r.Token = binary.BigEndian.Uint64(frame[13:])
-	case OpReport:
+	case OpReport, OpSuccess:
 		r.DelayMS = binary.BigEndian.Uint32(frame[1:])
 		r.Token = binary.BigEndian.Uint64(frame[13:])
 		r.Result = binary.BigEndian.Uint32(frame[21:])
+		if r.Op == OpSuccess {
+			r.PeriodMS = binary.BigEndian.Uint32(frame[25:])
+			r.CallMS = binary.BigEndian.Uint32(frame[29:])
+			r.AgeMS = binary.BigEndian.Uint32(frame[33:])
+		}
 	case OpHolders:
 		r.WaitMS = binary.BigEndian.Uint32(frame[1:])
 		r.HoldersVersion = binary.BigEndian.Uint64(frame[13:])

@@ -41,8 +41,19 @@ const (
 // Revision is the lowest Reply.Version of a node that accepts OpReport.
 const Revision = 3
 
+// RevisionRuns is the lowest Reply.Version of a node that accepts the ops of scheduled runs.
+const RevisionRuns = 4
+
+// Request ops of scheduled runs. They are valid only after a welcome with RevisionRuns.
+const (
+	OpRun        Op = 'Y' // acquire exclusively, unless the job has succeeded within a period
+	OpSuccess    Op = 'Z' // record a job's success for a period, and release as OpReport does
+	OpNotStarted Op = 'N' // report that a run could not start; it needs no grant
+)
+
 // Reply ops of version 2.
 const (
+	OpDone    Op = 'D' // answers OpRun or OpSuccess with the success that the job's marker records
 	OpWelcome Op = 'I' // answers a version 2 hello with the cluster's identity
 	OpGranted Op = 'G' // answers an extended acquire or a regrant
 	OpPage    Op = 'O' // answers a holders request
@@ -76,6 +87,7 @@ const (
 	CodeBadDelay     Code = 14 // a delayed release whose delay is over the longest lease
 	CodeUnsupported  Code = 15 // no longer sent; the number stays reserved
 	CodeSessionLimit Code = 16 // the node or the identity has as many sessions as it may; also sent in version 1
+	CodeUnknownRun   Code = 17 // the job may have succeeded while the caller of OpRun was away
 )
 
 const (
@@ -88,6 +100,7 @@ const (
 	reasonWaitMS         = "the wait must be 0 to 24 hours"
 	reasonLeaseMS        = "the lease must be 1 second to 24 hours"
 	reasonDelayMS        = "the delay of a release must be 0 to 24 hours"
+	reasonPeriodMS       = "the period must be 1 second to 24 hours"
 	reasonLimit          = "the limit must be 1 to 65535, or unlimited"
 	reasonValueTooLong   = "the value is longer than 1024 bytes"
 	reasonValueUTF8      = "the value is not valid UTF-8"
@@ -119,15 +132,18 @@ func (r *Request) checkVersion2() (Code, string) {
 		return code, reason
 	}
 
-	acquire := r.Op == OpAcquireExt
+	acquire := r.Op == OpAcquireExt || r.Op == OpRun
+	needsPeriod := r.Op == OpSuccess || (r.Op == OpRun && r.PeriodMS != 0)
 	switch {
 	case (acquire || r.Op == OpHolders) && r.WaitMS > MaxWaitMS:
 		return CodeBadWait, reasonWaitMS
 	case (acquire || r.Op == OpKeepExt || r.Op == OpShorten || r.Op == OpRegrant) && leaseOutOfRange(r.LeaseMS):
 		return CodeBadLease, reasonLeaseMS
-	case (r.Op == OpReleaseAfter || r.Op == OpReport) && r.DelayMS > MaxLeaseMS:
+	case (r.Op == OpReleaseAfter || r.Op == OpReport || r.Op == OpSuccess) && r.DelayMS > MaxLeaseMS:
 		return CodeBadDelay, reasonDelayMS
-	case acquire && limitOutOfRange(r.Limit):
+	case needsPeriod && leaseOutOfRange(r.PeriodMS):
+		return CodeBadDelay, reasonPeriodMS
+	case r.Op == OpAcquireExt && limitOutOfRange(r.Limit):
 		return CodeBadLimit, reasonLimit
 	case acquire:
 		return checkValue(r.Value)

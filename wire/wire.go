@@ -98,6 +98,7 @@ var codeNames = [...]string{
 	CodeBadDelay:     "bad delay",
 	CodeUnsupported:  "unsupported",
 	CodeSessionLimit: "session limit",
+	CodeUnknownRun:   "unknown run",
 }
 
 // Known reports whether c is defined in any version of the protocol.

@@ -72,7 +72,7 @@ func TestAppendRefuses(t *testing.T) {
 		"revision 0":        {Op: OpWelcome, Owner: 7},
 		"holders version 0": {Op: OpPage, Text: []byte("[]")},
 		"code 0":            {Op: OpRefused},
-		"unlisted code":     {Op: OpRefused, Code: 17},
+		"unlisted code":     {Op: OpRefused, Code: 18},
 		"long address":      {Op: OpMoved, Text: make([]byte, MaxAddrLen+1)},
 		"0A in text":        {Op: OpRefused, Code: CodeBadKey, Text: []byte("a\nA")},
 		"bad UTF-8":         {Op: OpMoved, Text: []byte{0xff}},
