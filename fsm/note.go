@@ -7,11 +7,11 @@ import (
 
 // The table executes an operator's break like a release. An audit note directly before a run of breaks tells
 // readers of the log that they are breaks, and who made them. Likewise, a note directly before a client's release
-// has the result of the job that ran under the grant.
+// has the result of the job that ran under the grant, and one directly before a grant says that it starts a scheduled run.
 //
 // A note is encoded as an expiry whose key begins with auditNotePrefix. For breaks, the author follows, and the token is
-// their number. For a result, its decimal digits follow, and the token is 0. No grant has such a key, so a note has no
-// effect on the table in any version, and needs no kind of its own.
+// their number. For a result, its decimal digits follow, and the token is 0. For a run, a word follows, and the token is 0
+// too. No grant has such a key, so a note has no effect on the table in any version, and needs no kind of its own.
 
 // auditNotePrefix starts the key of an audit note. A newline ends a frame of the client protocol, so no client can
 // put one in a key.
@@ -24,9 +24,11 @@ func (op *Op) isAuditNote() bool {
 // BreakNote returns an audit note which says that the next n operations of its entry are breaks by author. A long
 // author is truncated.
 func BreakNote(author string, n int) Op {
-	key := auditNotePrefix + author
-	key = strings.ToValidUTF8(key[:min(len(key), MaxKeyLen)], "") // truncation may split a character
-	return Op{Kind: KindExpire, Key: key, Token: uint64(n)}
+	return Op{Kind: KindExpire, Key: truncatedKey(auditNotePrefix + author), Token: uint64(n)}
+}
+
+func truncatedKey(key string) string {
+	return strings.ToValidUTF8(key[:min(len(key), MaxKeyLen)], "") // truncation may split a character
 }
 
 // Breaks returns the arguments of [BreakNote] if op is an audit note. Otherwise n is 0.
@@ -53,4 +55,38 @@ func (op *Op) result() uint32 {
 		return 0
 	}
 	return uint32(result)
+}
+
+// The keys of the notes about scheduled runs. The caller's address, a space and its label follow notStartedNote.
+const (
+	runNote        = auditNotePrefix + "run"
+	notStartedNote = auditNotePrefix + "not-started "
+)
+
+// RunNote returns an audit note which says that the grant behind it starts a scheduled run.
+func RunNote() Op { return Op{Kind: KindExpire, Key: runNote, Token: noToken} }
+
+// NotStartedNote returns an audit note which says that a caller could not start a scheduled run. A release without a token
+// must follow, which names the key and the identity.
+func NotStartedNote(addr, label string) Op {
+	return Op{Kind: KindExpire, Key: truncatedKey(notStartedNote + addr + " " + label), Token: noToken}
+}
+
+// OnRun is like [Table.OnValue] for each scheduled run. The Grant has only the key, the token and the holder. Its Token
+// is 0 for a run that could not start. Its strings are valid only during the call.
+func (t *Table) OnRun(f func(Grant)) { t.onRun = f }
+
+// observeRun reports an operation that has been executed, if the audit note before it is about a scheduled run.
+func (t *Table) observeRun(note, op *Op, o Outcome) {
+	if t.onRun == nil || note.Token != noToken { // the author of a break may be any word
+		return
+	}
+
+	if note.Key == runNote && o.Code == Granted {
+		t.onRun(Grant{Key: op.Key, Token: o.Token, Label: op.Label, Addr: op.Addr, Identity: op.Identity})
+	}
+	if caller, ok := strings.CutPrefix(note.Key, notStartedNote); ok {
+		addr, label, _ := strings.Cut(caller, " ")
+		t.onRun(Grant{Key: op.Key, Label: label, Addr: addr, Identity: op.Identity})
+	}
 }

@@ -28,6 +28,7 @@ type Table struct {
 
 	endings endings
 	onValue func(Grant) // may be nil
+	onRun   func(Grant) // may be nil
 
 	mu        sync.RWMutex
 	decodeErr error // first decode error; no later entry is applied

@@ -20,13 +20,13 @@ type marker struct{ jobKey, identity string }
 
 // granted is called by the table during Apply.
 func (r *Recorder) granted(g fsm.Grant) {
-	jobKey, isMarker := strings.CutSuffix(g.Key, jobs.MarkerSuffix)
-	if isMarker && jobKey != "" && strings.HasPrefix(g.Value, jobs.MarkerDone) {
+	jobKey, isMarker := jobs.OfMarker(g.Key)
+	if isMarker && strings.HasPrefix(g.Value, jobs.MarkerDone) {
 		r.markers = append(r.markers, marker{strings.Clone(jobKey), strings.Clone(g.Identity)})
 	}
 }
 
-// indexEntry passes the markers and endings of the entry that has been applied to the index of jobs.
+// indexEntry passes the markers, endings and scheduled runs of the entry that has been applied to the index of jobs.
 func (r *Recorder) indexEntry() {
 	if !r.jobs.Advance(r.index, r.now) {
 		return
@@ -43,6 +43,10 @@ func (r *Recorder) indexEntry() {
 		if !runHadEnded && r.jobs.Notices(e.key, result, isRelease, r.now) {
 			r.jobs.Ended(r.jobEnding(e, result))
 		}
+		r.indexEndOfMarker(e)
+	}
+	for _, g := range r.runs {
+		r.indexRun(g)
 	}
 }
 

@@ -97,6 +97,7 @@ type Recorder struct {
 
 	jobs        *jobs.Index
 	markers     []marker      // of the entry being applied
+	runs        []fsm.Grant   // the scheduled runs in that entry; see fsm.Table.OnRun
 	unsavedJobs *jobs.Records // the next content of the jobs file, if any
 	jobsSize    int64
 }
@@ -118,6 +119,7 @@ func Open(cfg Config, table *fsm.Table) *Recorder {
 
 	table.OnEnd(r.ended)
 	table.OnValue(r.granted)
+	table.OnRun(r.scheduled)
 	go (&writer{Recorder: r}).run()
 	return r
 }
@@ -149,6 +151,7 @@ func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 	r.endings = r.endings[:0]
 	r.keys = r.keys[:0]
 	r.markers = r.markers[:0]
+	r.runs = r.runs[:0]
 
 	res := apply() // the table calls r.ended for each grant that ends
 	if res.Err != nil {
@@ -162,14 +165,15 @@ func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 		r.starts.shift(step)
 	}
 
-	for i := range r.endings {
-		r.record(&r.endings[i])
-	}
-
+	// The starts come first, because a marker is granted and released in one entry.
 	for i := range res.Outcomes {
 		if o := &res.Outcomes[i]; o.Code == fsm.Granted {
 			r.starts.add(o.Token, r.now)
 		}
+	}
+
+	for i := range r.endings {
+		r.record(&r.endings[i])
 	}
 
 	r.indexEntry()

@@ -2,9 +2,9 @@
 //
 //	holdfast lock -> Result -> wire.OpReport -> fsm.ResultNote -> history.Recorder -> Index -> List -> List.Check
 //
-// A job is a key that has reported a result, or whose --once marker has recorded a success. Every node derives an [Index]
-// of the jobs from the log, dated by the leaders' wall clocks. The index is not replicated state. A node whose log
-// begins at a snapshot completes its index with the [Records] of the other members.
+// A job is a key that has had a scheduled run, has reported a result, or whose --once marker has recorded a success. Every
+// node derives an [Index] of the jobs from the log, dated by the leaders' wall clocks. The index is not replicated state. A
+// node whose log begins at a snapshot completes its index with the [Records] of the other members.
 //
 // # Invariants
 //

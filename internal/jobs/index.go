@@ -31,13 +31,15 @@ type coverage struct {
 type record struct {
 	Key string `json:"key"`
 	group
-	SeenIndex uint64 `json:"seen_index"` // the log index of the latest result or marker
+	SeenIndex uint64 `json:"seen_index"` // the log index of the latest start, result or marker
 
 	Run       *Run   `json:"run,omitempty"` // immutable, so that copies of the record can share it
 	RunIndex  uint64 `json:"run_index,omitempty"`
 	SuccessAt int64  `json:"success_at,omitempty"`
 	// UnrecordedAt is the latest time at which the job may have had a success of which the index has no record.
 	UnrecordedAt int64 `json:"unrecorded_at,omitempty"`
+
+	Marker endedMarker `json:"ended_marker,omitzero"`
 }
 
 type job struct {
@@ -58,7 +60,7 @@ func NewIndex() *Index {
 }
 
 // Advance begins a log entry that the leader appended at now. It returns false if the index covers that entry already.
-// Otherwise the caller must pass on the entry's events, with [Index.Marked], [Index.Notices] and [Index.Ended].
+// Otherwise the caller must pass on the entry's events, such as [Index.Started], [Index.Marked] and [Index.Ended].
 func (x *Index) Advance(index uint64, now int64) bool {
 	if index <= x.Through {
 		return false
@@ -112,11 +114,8 @@ func (x *Index) Gap() uint64 { return x.After }
 
 // Marked records that the marker of key was granted with the value of a success. The job's own release may never come.
 func (x *Index) Marked(key, identity string, now int64) {
-	j := x.take(key)
-	j.Identity = identity
-	j.Scheduled = true
+	j := x.takeScheduled(key, identity)
 	j.succeed(now)
-	j.SeenIndex = x.Through
 	x.put(j)
 }
 

@@ -127,6 +127,10 @@ func (r record) merge(other record) record {
 		r.RunIndex = other.RunIndex
 	}
 
+	if other.Marker.EndedAt > r.Marker.EndedAt {
+		r.Marker = other.Marker
+	}
+
 	r.SuccessAt = max(r.SuccessAt, other.SuccessAt)
 	r.UnrecordedAt = max(r.UnrecordedAt, other.UnrecordedAt)
 	return r

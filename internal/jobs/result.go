@@ -2,16 +2,6 @@ package jobs
 
 import "fmt"
 
-// The marker of --once is an interface: other releases and users' programs use it too.
-const (
-	// MarkerSuffix ends the key in which a job's success is recorded. It is a suffix so that an access rule for a prefix
-	// of the job's key also covers the marker.
-	MarkerSuffix = ".holdfast-once"
-	// MarkerDone begins the value of a marker's grant that records a success. Other grants of the marker are probes.
-	// A delayed release alone would prove nothing, because a graceful break is one too.
-	MarkerDone = "once: done"
-)
-
 // Kind says how a job has ended. The values are part of the client protocol and of the log.
 type Kind uint8
 

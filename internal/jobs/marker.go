@@ -1,0 +1,73 @@
+package jobs
+
+import (
+	"strings"
+	"time"
+)
+
+// The marker of --once is an interface: other releases and users' programs use it too.
+const (
+	// MarkerSuffix ends the key in which a job's success is recorded.
+	MarkerSuffix = ".holdfast-once"
+	// MarkerDone begins the value of a marker's grant that records a success. A delayed release alone would prove
+	// nothing, because a graceful break is one too.
+	MarkerDone = "once: done"
+	// MarkerProbe is the value with which a caller that does not send wire.OpRun proves that the marker is free.
+	MarkerProbe = "once: checking"
+)
+
+// The fields that may follow MarkerDone. Programs take the last word for the end of the run, so that field comes last.
+const (
+	lateField    = ", late "
+	startedField = ", started "
+	endedField   = ", ended "
+)
+
+// OfMarker returns the key of the job whose marker key is, and false if key is no marker.
+func OfMarker(key string) (job string, isMarker bool) {
+	job, isMarker = strings.CutSuffix(key, MarkerSuffix)
+	return job, isMarker && job != ""
+}
+
+// A Completion is the success that a marker records. A field is zero if the marker's value lacks it.
+type Completion struct {
+	Started time.Time     // when the call began that completed the job
+	Ended   time.Time     // when the job succeeded
+	Late    time.Duration // from then until the marker's grant
+}
+
+// MarkerValue returns the value of a marker that records c. It omits the lateness of a punctual record.
+func (c Completion) MarkerValue() string {
+	value := MarkerDone
+	if c.Late >= time.Second {
+		value += lateField + c.Late.Truncate(time.Millisecond).String()
+	}
+	return value + startedField + c.Started.UTC().Format(time.RFC3339) + endedField + c.Ended.UTC().Format(time.RFC3339Nano)
+}
+
+// ParseMarker returns the success in a marker's value, and false if the value records none.
+func ParseMarker(value string) (c Completion, done bool) {
+	if !strings.HasPrefix(value, MarkerDone) {
+		return c, false
+	}
+
+	field := func(name string) string {
+		_, rest, _ := strings.Cut(value, name)
+		text, _, _ := strings.Cut(rest, ",")
+		return text
+	}
+	c.Started, _ = time.Parse(time.RFC3339, field(startedField))
+	c.Ended, _ = time.Parse(time.RFC3339, field(endedField))
+	c.Late, _ = time.ParseDuration(field(lateField))
+	return c, true
+}
+
+// Age returns how long before now the job succeeded. markerAge is the age of the marker's grant, or a lower bound unless
+// exact is set. The time that a marker has left says nothing, because an outage prolongs it, and a restore starts it again.
+func (c Completion) Age(markerAge time.Duration, exact bool, now time.Time) time.Duration {
+	age := markerAge + c.Late
+	if exact || c.Ended.IsZero() {
+		return age
+	}
+	return max(age, now.Sub(c.Ended))
+}
