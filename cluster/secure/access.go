@@ -1,6 +1,7 @@
 package secure
 
 import (
+	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -14,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // Right is a permission that an identity can have on a key.
@@ -192,13 +194,22 @@ func (a *Access) Knows(identity string) bool {
 	return identity != "" && a.rules.Load().clients[identity] != nil
 }
 
-// May reports whether an identity has a right on a key.
+// May reports whether an identity has a right on a key. The rights on a job's marker are those on the job's key.
 func (a *Access) May(identity string, right Right, key []byte) bool {
 	if a == nil {
 		return true
 	}
 	c := a.rules.Load().clients[identity]
-	return c != nil && identity != "" && covers(c.keys[right], key)
+	return c != nil && identity != "" && covers(c.keys[right], jobOf(key))
+}
+
+// jobOf returns the key of the job whose marker key is, and otherwise key. Without it, the prefix "nightly." would cover
+// the marker of the job "nightly", and could make that job's callers skip it.
+func jobOf(key []byte) []byte {
+	for len(key) > len(jobs.MarkerSuffix) && bytes.HasSuffix(key, []byte(jobs.MarkerSuffix)) {
+		key = key[:len(key)-len(jobs.MarkerSuffix)]
+	}
+	return key
 }
 
 // MayAny reports whether an identity has a right on at least one key.
