@@ -17,7 +17,7 @@ var replyOutcomes = [256]activity.Outcome{
 	wire.OpAcquired: activity.Granted, wire.OpGranted: activity.Granted, wire.OpTimeout: activity.Timeout,
 	wire.OpBusy: activity.Busy, wire.OpReleased: activity.Released, wire.OpKept: activity.Renewed,
 	wire.OpNotHeld: activity.NotHeld, wire.OpRefused: activity.Refused, wire.OpMoved: activity.Moved,
-	wire.OpState: activity.Read, wire.OpPage: activity.Read,
+	wire.OpState: activity.Read, wire.OpPage: activity.Read, wire.OpDone: activity.Read,
 }
 
 // countReply records the client's activity. Answers to pings and probes do not count, because an idle client gets

@@ -140,8 +140,11 @@ func (q *sequencer) admitHead(k *keyState) bool {
 
 	// A grant that takes one of the freed slots does not grow the table, so MaxGrants does not apply to it.
 	holders, freed := q.holdersAfter(k, q.admission.ending[k])
+	if k.successes > 0 { // the marker takes the place of its run
+		freed = 0
+	}
 	for w := k.head; w != nil; w = k.head {
-		blocked := !holders.Admits(w.limit) || q.awaitsReturningWaiters(w) || q.grantPause.active()
+		blocked := !holders.Admits(w.limit) || q.awaitsReturningWaiters(w) || q.grantPause.active() || q.awaitsMarker(w)
 		if blocked {
 			if !w.mustTimeOut() {
 				return true // the queue is FIFO, so no later waiter may pass w
@@ -157,6 +160,7 @@ func (q *sequencer) admitHead(k *keyState) bool {
 		q.dequeue(w)
 		op := w.grantOp()
 		switch {
+		case q.answersByMarker(w.sess, w.owner, k.key, w.call):
 		case q.atGrantQuota(w):
 			q.busyAcquire(w.sess, w.owner, k.key, limitQuotaGrants)
 		case holders.Len() >= q.cfg.MaxHoldersPerKey:
@@ -271,6 +275,10 @@ func (q *sequencer) eachRemoved(ending []*fsm.Op, f func(fsm.Grant)) {
 // startGrant adds the grant for w to the entry that is being closed, and counts it until endGrant.
 func (q *sequencer) startGrant(w *waiter, op *fsm.Op) {
 	a := &q.admission
+	if w.scheduled {
+		a.ops = append(a.ops, fsm.RunNote())
+		a.recs = append(a.recs, record{kind: auditNoteKind})
+	}
 	a.ops = append(a.ops, *op)
 	a.recs = append(a.recs, record{kind: fsm.KindGrant, key: w.key, wait: w})
 	a.size += encodedSize(op)

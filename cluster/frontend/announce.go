@@ -197,7 +197,7 @@ func (q *sequencer) replyView(s *session, owner uint64, v view) {
 	v.leads = v.leads && !s.graceStarted() // a session that is closing takes no more requests
 	r := wire.Reply{
 		Op: wire.OpView, Owner: owner, Epoch: v.epoch, Node: q.node, SpreadMS: uint32(v.spread.Milliseconds()),
-		Version: wire.Revision, Text: []byte(v.leader),
+		Version: wire.RevisionRuns, Text: []byte(v.leader),
 	}
 	if v.leads {
 		r.Role = wire.RoleLeader

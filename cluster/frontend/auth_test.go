@@ -118,11 +118,14 @@ func TestAccessMatrix(t *testing.T) {
 		wire.OpRegrant:      {"keep", wire.OpNotHeld},
 		wire.OpAbandon:      {"release", wire.OpNotHeld},
 		wire.OpReport:       {"release", wire.OpNotHeld},
+		wire.OpRun:          {"acquire", wire.OpGranted},
+		wire.OpSuccess:      {"release", wire.OpNotHeld},
+		wire.OpNotStarted:   {"release", wire.OpReleased},
 		wire.OpFind:         {"query", wire.OpState},
 	}
 	unkeyed := map[wire.Op]bool{wire.OpCancel: true, wire.OpHello: true, wire.OpSecret: true}
 	for op := range 256 {
-		_, err := wire.AppendRequest(nil, &wire.Request{Op: wire.Op(op), Lease: 1, LeaseMS: 1000, Limit: 1, Version: 1, Text: []byte("k")})
+		_, err := wire.AppendRequest(nil, &wire.Request{Op: wire.Op(op), Lease: 1, LeaseMS: 1000, PeriodMS: 1000, Limit: 1, Version: 1, Text: []byte("k")})
 		if _, tested := ops[wire.Op(op)]; err == nil && !tested && !unkeyed[wire.Op(op)] {
 			t.Errorf("no permission is specified for op %q", rune(op))
 		}
@@ -134,7 +137,7 @@ func TestAccessMatrix(t *testing.T) {
 				for op, what := range ops {
 					p := b.dialAs(identity)
 					owner++
-					p.send(wire.Request{Op: op, Owner: owner, Lease: 5, LeaseMS: 5000, Limit: 1, Token: 7, Text: []byte(key)})
+					p.send(wire.Request{Op: op, Owner: owner, Lease: 5, LeaseMS: 5000, PeriodMS: 1000, AgeMS: 1000, Limit: 1, Token: 7, Text: []byte(key)})
 					if what.name != "" && !strings.Contains(" "+rights+" ", " "+what.name+" ") {
 						r := p.next(wire.OpRefused, owner)
 						namesBoth := strings.Contains(string(r.Text), `identity "`+identity+`", key "`+key+`"`)
@@ -153,7 +156,8 @@ func TestAccessMatrix(t *testing.T) {
 		}
 		for _, e := range b.log.entries {
 			for _, op := range e.Ops {
-				if op.Key != "" && (op.Identity != "billing" || !strings.HasPrefix(op.Key, "billing/") && !strings.HasPrefix(op.Key, "shared/")) {
+				isNote := strings.HasPrefix(op.Key, "\n")
+				if op.Key != "" && !isNote && (op.Identity != "billing" || !strings.HasPrefix(op.Key, "billing/") && !strings.HasPrefix(op.Key, "shared/")) {
 					t.Errorf("a forbidden operation reached the log: %+v", op)
 				}
 			}

@@ -19,7 +19,10 @@ const roundLocks = 256
 
 // newRound returns a function that runs one round through session, sequencer and lock table, without
 // sockets or disks. Successive rounds rotate through the given number of key sets.
-func newRound(b testing.TB, sets int) func() {
+func newRound(b testing.TB, sets int) func() { return rounds(b, newLeaderConn(b), sets) }
+
+// newLeaderConn returns a connection to a new leader.
+func newLeaderConn(b testing.TB) net.Conn {
 	table := seeded.NewTable()
 	log := logtest.New(table)
 	takeover, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1", TokenFloor: 1000}}}})
@@ -41,8 +44,7 @@ func newRound(b testing.TB, sets int) func() {
 	conn, server := net.Pipe()
 	b.Cleanup(func() { _ = conn.Close() })
 	srv.admit(server)
-
-	return rounds(b, conn, sets)
+	return conn
 }
 
 // rounds is the client side of newRound. It allocates nothing per request.

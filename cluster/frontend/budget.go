@@ -64,11 +64,21 @@ func acquireBytes(s *session, r *request, key string) int {
 
 // reserve counts the memory of w if delta is 1, and stops counting it if delta is -1.
 func (q *sequencer) reserve(w *waiter, delta int) {
-	q.reserved += delta * int(w.bytes)
-	q.valueBytes += delta * len(w.value)
-	if w.account != nil {
-		w.account.bytes += delta * int(w.bytes)
+	q.reserveBytes(w.account, delta*int(w.bytes), delta*len(w.value))
+}
+
+// reserveBytes adds to the memory that is reserved in total and by a, and to the part of it that values take.
+func (q *sequencer) reserveBytes(a *account, bytes, valueBytes int) {
+	q.reserved += bytes
+	q.valueBytes += valueBytes
+	if a != nil {
+		a.bytes += bytes
 	}
+}
+
+// exceedsValueBytes reports whether one more grant with this value would exceed MaxValueBytes.
+func (q *sequencer) exceedsValueBytes(value string) bool {
+	return value != "" && q.table.ValueBytes()+q.valueBytes+len(value) > q.cfg.MaxValueBytes
 }
 
 // bytesLimit returns the limit that a session would exceed by reserving n bytes, or noLimit.
@@ -95,9 +105,14 @@ func (q *sequencer) atGrantQuota(w *waiter) bool {
 	}
 
 	identity := w.sess.identity
-	room := q.cfg.Access.Quota(identity).Grants - q.table.Usage(identity).Grants - w.account.granting
+	room := q.grantsLeft(identity, w.account)
 	// The entry's own releases make room too. Counting them takes a pass over the entry, so it is done only at the quota.
 	return room <= 0 && room+q.endedBy()[identity] <= 0
+}
+
+// grantsLeft returns how many more grants the quota of an identity allows, whose account is a.
+func (q *sequencer) grantsLeft(identity string, a *account) int {
+	return q.cfg.Access.Quota(identity).Grants - q.table.Usage(identity).Grants - a.granting
 }
 
 // endedBy returns how many grants of each identity the entry being closed removes.

@@ -44,8 +44,8 @@
 //
 // Only the replicated table knows who holds a key. Every acquire joins its key's queue (queue.go), and every
 // grant is decided in one place, when an entry is closed: from the table and the entry's own releases
-// (admission.go). Only the successor of a gateway's grant needs no admission (regrant.go). A key is in one of
-// three states:
+// (admission.go). Only the successor of a gateway's grant (regrant.go) and the marker of a job's success
+// (successes.go) need no admission. A key is in one of three states:
 //
 //	blocked   the head of its queue, if any, does not fit
 //	listed    the head may fit, so the next entry decides
@@ -80,6 +80,7 @@
 //
 //	from       event                                      to                       function
 //	arrival    it is forbidden or unsupported             Refused                  acquire
+//	arrival    it is a run that must not start            Done, Refused            answersRun
 //	arrival    its wait ends within a grant pause         waiting, or Busy         delayBusy
 //	arrival    it may fit                                 tentative                acquire
 //	arrival    it cannot fit                              waiting                  acquire
@@ -90,6 +91,7 @@
 //	queued     its wait ends, and it cannot fit           Timeout                  timeOutWaiters
 //	overdue    it does not fit                            Timeout                  admitHead, settleUnadmitted
 //	queued     it is at the head, and fits                granting, Busy, Refused  admitHead
+//	queued     it is a run, and a marker covers it        Done                     reconcileRuns, admitHead
 //	queued     it is cancelled                            Timeout                  cancel
 //	queued     the access rules forbid it                 Refused                  rejectForbiddenWaiters
 //	queued     the term ends                              Moved                    follow, pollRedirects
@@ -140,6 +142,8 @@
 //  10. There is no goroutine, timer or mutex per waiter, and every container is bounded (see [Config]).
 //  11. A request waits for at most the entries in flight, MaxBatchOps pending operations, the leader's own
 //     operations (expiries and releases of orphans) and the quotas of the other sessions.
+//  12. A run request is answered Done only for a committed marker that covers it, and is never granted behind such a
+//     marker in the log (runs.go).
 //
 // # Time
 //
@@ -200,7 +204,8 @@
 //   - links that drop, duplicate and reorder messages;
 //   - operators who break locks and change the access rules;
 //   - clients, with or without identities, that pipeline requests for one grant and guess tokens,
-//     including those of grants still in flight, and that mix limits, delay releases and watch keys.
+//     including those of grants still in flight, and that mix limits, delay releases, watch keys, and request and
+//     report scheduled runs.
 //
 // The checker knows true time. For every reply and every committed entry it verifies that:
 //
@@ -210,6 +215,7 @@
 //   - only the owning identity renews or releases a grant, and no grant violates the current rules;
 //   - holders never outnumber the smallest limit among them, and each gets the lowest free slot;
 //   - acquires are granted in queue order, and neither an acquire nor a watcher waits without a reason;
+//   - a run is skipped exactly if a committed marker covers it, and a report of success has its marker;
 //   - no lease or delayed release expires early, by true time or by its client's deadline; without faults it expires at most
 //     250 ms late; and waits time out on schedule;
 //   - once the faults stop, every request is answered or its session closed, and no state is left behind.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/testutil/logtest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -27,6 +28,7 @@ type memLog struct {
 	entries []fsm.Entry // every entry proposed, decoded
 	hint    string
 	resigns []string
+	missed  jobs.Missed // the answer of its index of jobs
 }
 
 func newMemLog(table *fsm.Table) *memLog { return &memLog{Log: logtest.New(table)} }
@@ -46,6 +48,12 @@ func (l *memLog) LeaderClientAddr() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.hint
+}
+
+func (l *memLog) MissedMarker(string, time.Duration, time.Duration) jobs.Missed {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.missed
 }
 
 func (l *memLog) Resign(why string) {

@@ -20,6 +20,9 @@ type waiter struct {
 	bytes   int32   // the memory that it reserves
 	reply   wire.Op // the reply that reports its grant
 
+	scheduled bool // it is a run request; see runs.go
+	call      call // of a run request
+
 	// tentative is set until admission has seen whether the acquire has to wait at all. Until then it counts
 	// as a pending operation, not as a waiter.
 	tentative   bool
@@ -66,9 +69,10 @@ type keyState struct {
 	overdueList        []*waiter // the overdue ones, and some that have left the queue since
 	skipIndex          []*waiter // a sparse, ordered sample of the queue; see findPredecessor
 
-	listed   bool // in termState.listedKeys; never while granting
-	granting int  // grants in flight
-	vacant   bool // the table had no holder, and no grant has been proposed since; saves admission a second lookup
+	listed    bool // in termState.listedKeys; never while granting
+	granting  int  // grants in flight
+	successes int  // unresolved reports of success
+	vacant    bool // the table had no holder, and no grant has been proposed since; saves admission a second lookup
 	// ends counts the releases, breaks and expiries built so far, and endsResolved those that are resolved.
 	ends, endsResolved uint64
 }

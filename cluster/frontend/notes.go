@@ -7,18 +7,21 @@ import "github.com/holdfast-lock/holdfast/fsm"
 const auditNoteKind = fsm.KindTick
 
 // appendPending appends the first n pending operations and their records to those of an entry. An audit note precedes
-// each run of breaks, with their author, and each release that has a result.
+// each run of breaks, with their author, each release that has a result, and each report that a run could not start.
 func (q *sequencer) appendPending(ops []fsm.Op, recs []record, n int) ([]fsm.Op, []record) {
 	for from, to := 0, 0; from < n; from = to {
 		first := &q.recs[from]
 		to++
-		for to < n && q.recs[to].brokenBy == first.brokenBy && q.recs[to].result == 0 {
+		for to < n && q.recs[to].brokenBy == first.brokenBy && q.recs[to].result == 0 && !q.recs[to].notStarted {
 			to++
 		}
 
 		switch {
 		case first.brokenBy != "":
 			ops = append(ops, fsm.BreakNote(first.brokenBy, to-from))
+			recs = append(recs, record{kind: auditNoteKind})
+		case first.notStarted:
+			ops = append(ops, fsm.NotStartedNote(first.sess.addr, *first.sess.label.Load()))
 			recs = append(recs, record{kind: auditNoteKind})
 		case first.result != 0:
 			ops = append(ops, fsm.ResultNote(first.result))

@@ -104,8 +104,8 @@ func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 	}
 
 	off := len(o.pending.buf)
-	if r.Op == wire.OpMoved && off >= o.limit/2 {
-		r.Text = nil // earlier replies carry the address; leave space to answer every request
+	if (r.Op == wire.OpMoved || r.Op == wire.OpDone) && off >= o.limit/2 {
+		r.Text = nil // earlier replies carry the address or the label; leave space to answer every request
 	}
 	buf, err := wire.AppendReply(o.pending.buf, r)
 	if err != nil {

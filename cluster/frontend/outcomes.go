@@ -78,6 +78,10 @@ func (q *sequencer) uncount(e *entry) {
 			q.endGrant(r.wait)
 		case fsm.KindRelease, fsm.KindBreak, fsm.KindExpire:
 			r.key.endsResolved++
+			if r.success != nil {
+				r.key.successes--
+				q.countMarker(r.success, -1)
+			}
 		}
 	}
 }
@@ -111,7 +115,7 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 		case fsm.KindGrant:
 			q.granted(e, r, outcomes[i], current)
 		case fsm.KindRelease, fsm.KindBreak:
-			q.replyReleaseOrKeep(r, code == fsm.Released || code == fsm.Delayed, wire.OpReleased)
+			q.replyRelease(r, code == fsm.Released || code == fsm.Delayed)
 		case fsm.KindKeep:
 			if r.successor != nil && code == fsm.Kept {
 				q.replyRegrant(r, successors[r.token])
@@ -139,8 +143,12 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 // reconcileKeys reconciles the keys whose holders a resolved entry may have changed.
 func (q *sequencer) reconcileKeys(e *entry) {
 	for i := range e.recs {
-		if r := &e.recs[i]; r.key != nil && r.kind != fsm.KindKeep {
+		r := &e.recs[i]
+		if r.key != nil && r.kind != fsm.KindKeep {
 			q.reconcileKey(r.key)
+		}
+		if r.kind == fsm.KindGrant || r.grantsMarker {
+			q.reconcileRuns(r.key.key)
 		}
 	}
 }
@@ -186,7 +194,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 }
 
 // requeue returns an acquire to the head of its queue, unless it missed an event while its grant was in
-// flight: a cancel that may have been meant for it, or a change of the access rules.
+// flight: a cancel that may have been meant for it, a change of the access rules, or its job's marker.
 func (q *sequencer) requeue(w *waiter) {
 	// A session remembers only the owner of its latest unmatched cancel, so any earlier one may have been for w.
 	missed := w.sess.unmatchedCancels - w.unmatchedCancels
@@ -197,8 +205,21 @@ func (q *sequencer) requeue(w *waiter) {
 		q.replyMoved(w.sess, w.owner)
 	case !q.mayAcquire(w.sess, w.key.key):
 		q.replyRevoked(w.sess, w.owner, w.key.key)
+	case q.answersByMarker(w.sess, w.owner, w.key.key, w.call):
 	default:
 		q.enqueue(w, true)
+	}
+}
+
+// replyRelease answers the request behind a release or a break. released says whether that has taken effect.
+func (q *sequencer) replyRelease(r *record, released bool) {
+	switch {
+	case r.success != nil:
+		q.replySuccess(r, released)
+	case r.notStarted:
+		q.reply(r.sess, &wire.Reply{Op: wire.OpReleased, Owner: r.owner}, grantRef{})
+	default:
+		q.replyReleaseOrKeep(r, released, wire.OpReleased)
 	}
 }
 

@@ -30,7 +30,11 @@ func (q *sequencer) newWaiter(s *session, r *request, k *keyState, bytes int) *w
 		endsBefore: k.ends, readAt: r.readAt, waitEnd: r.readAt.mono + r.wait, since: q.mono, arrival: q.arrivals,
 	}
 
-	if r.op == wire.OpAcquireExt {
+	if r.op == wire.OpRun {
+		w.scheduled = true
+		w.call = r.call()
+	}
+	if r.op != wire.OpAcquire {
 		w.reply = wire.OpGranted
 		// Early in a term, the time that the caller has waited at the previous leader restores its place.
 		if r.wait > 0 && q.requeueing() {
@@ -231,6 +235,9 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 	}
 
 	q.stats.acquires.Add(1)
+	if r.period > 0 && q.answersRun(s, r, key) {
+		return
+	}
 	if q.endsInGrantPause(r) {
 		q.delayBusy(s, r, key)
 		return
@@ -280,7 +287,7 @@ func (q *sequencer) limitFor(s *session, r *request, k *keyState, bytes int, may
 	}
 
 	switch {
-	case r.value != "" && q.table.ValueBytes()+q.valueBytes+len(r.value) > q.cfg.MaxValueBytes:
+	case q.exceedsValueBytes(r.value):
 		return limitValueBytes
 	case !mayFit:
 		return q.waiterLimit(s, k, r.wait, 1)

@@ -32,8 +32,12 @@ func (q *sequencer) handleRequests(in *inbound) {
 func (q *sequencer) handleRequest(s *session, r *request) {
 	key := q.intern(r.key)
 	switch r.op {
-	case wire.OpAcquire, wire.OpAcquireExt:
+	case wire.OpAcquire, wire.OpAcquireExt, wire.OpRun:
 		q.acquire(s, r, key)
+	case wire.OpSuccess:
+		q.addSuccess(s, r, key)
+	case wire.OpNotStarted:
+		q.addNotStarted(s, r.owner, key)
 	case wire.OpRelease, wire.OpReleaseAfter, wire.OpAbandon, wire.OpReport:
 		op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: r.token, Delay: r.delay, Identity: s.identity}
 		if q.permits(s, r.owner, &op) {

@@ -81,10 +81,11 @@ type sequencer struct {
 // pendingOps holds the operations of the current term that are built and not yet proposed. Grants are not among them,
 // because admission builds those when it closes an entry.
 type pendingOps struct {
-	ops      []fsm.Op
-	recs     []record // parallel to ops
-	expiring int      // expiries among ops
-	renewing int      // keeps among ops
+	ops       []fsm.Op
+	recs      []record // parallel to ops
+	expiring  int      // expiries among ops
+	renewing  int      // keeps among ops
+	successes int      // reports of success among ops
 }
 
 // termState is the rest of the state that is valid for one term of leadership only. resetTerm discards all of it, so
@@ -125,6 +126,10 @@ type record struct {
 	shortens     bool   // keep: it may end the lease sooner
 	result       uint32 // release: the result of the holder's job, for the audit note; 0 if there is none
 	leaseVersion uint64 // keep that shortens: the version that the lease must still have
+
+	success      *success // release: it is a report of success
+	notStarted   bool     // release: it has no token, and reports a run that could not start
+	grantsMarker bool     // the last operation for the marker of a report
 
 	successor *fsm.Op // keep of a regrant: the grant that replaces the renewed one, without its lease
 	replaces  uint64  // grant of a successor: the token that it replaces
@@ -249,6 +254,9 @@ func (q *sequencer) pending() bool { return len(q.ops) > 0 || len(q.listedKeys) 
 
 // mayPropose reports whether the entries in flight allow another one.
 func (q *sequencer) mayPropose() bool {
+	if q.successes > 0 { // see successes.go
+		return q.inflight == 0
+	}
 	return q.inflight < q.cfg.MaxEntriesInflight && q.firstRejected == 0
 }
 
@@ -362,6 +370,9 @@ func (q *sequencer) batch() (n, size int) {
 		if successor := q.recs[n].successor; successor != nil {
 			size += encodedSize(&q.ops[n]) + encodedSize(successor) // see replaceGrants
 		}
+		if q.recs[n].success != nil {
+			size += 3*encodedSize(&q.ops[n]) + markerBytes
+		}
 	}
 	return n, size
 }
@@ -404,10 +415,11 @@ func (q *sequencer) propose() {
 	}
 
 	regrants := q.replaceGrants(n)
+	ops, recs := q.appendMarkers(q.entryOps, q.spareRecs, n)
 
 	// The grants come last in the entry, behind the releases and expiries that make room for them.
 	q.admit(q.ops[:n])
-	ops, recs := q.appendPending(q.entryOps, q.spareRecs, n)
+	ops, recs = q.appendPending(ops, recs, n)
 	ops = append(ops, regrants.ops...)
 	recs = append(recs, regrants.recs...)
 	ops = append(ops, q.admission.ops...)

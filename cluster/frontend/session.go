@@ -38,7 +38,7 @@ type request struct {
 	value  string
 	readAt timestamp
 
-	wait, lease, delay, waited time.Duration
+	wait, lease, delay, waited, period, age time.Duration
 }
 
 // inbound is one batch of requests from one session.
@@ -66,7 +66,9 @@ func (in *inbound) add(req *wire.Request, readAt timestamp) {
 		wait:   time.Duration(req.Wait)*time.Second + millis(req.WaitMS),
 		lease:  time.Duration(req.Lease)*time.Second + millis(req.LeaseMS),
 		delay:  millis(req.DelayMS),
-		waited: millis(req.WaitedMS),
+		waited: millis(req.WaitedMS) + millis(req.CallMS),
+		period: millis(req.PeriodMS),
+		age:    millis(req.AgeMS),
 	})
 }
 

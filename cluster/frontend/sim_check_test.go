@@ -3,9 +3,11 @@ package frontend
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -17,6 +19,7 @@ type simChecker struct {
 	committed []simCommit
 	grants    map[uint64]*simGrant   // by token
 	holders   map[string][]*simGrant // by key, according to the committed log
+	markers   map[string][]*simGrant // by their job's key: all that were ever committed
 	lastToken uint64
 	answered  int                           // the latest entry for which a client has received a reply
 	queues    [simNodes]map[string][]uint64 // this term's acquires per key, in arrival order
@@ -34,7 +37,9 @@ type simRequest struct {
 	value string
 	known uint64 // version of the holders
 
-	wait, lease, delay, waited time.Duration
+	scheduledOp wire.Op // the op that was sent, if it is one of scheduled runs
+
+	wait, lease, delay, waited, period, age time.Duration
 
 	since      time.Duration // with arrival, its place in the queue
 	arrival    int
@@ -70,6 +75,11 @@ type simGrant struct {
 	clientDeadline time.Duration // the client-side lease deadline
 	delivered      bool          // its client received Acquired
 	claimed        bool          // a client's release of it may have taken effect
+
+	value                          string
+	replaced                       bool          // it is a marker that a break has ended
+	done                           bool          // it is a marker that records a success
+	earliestSuccess, latestSuccess time.Duration // true time; see noteMarker
 }
 
 type simCommit struct {
@@ -78,7 +88,8 @@ type simCommit struct {
 }
 
 func newSimChecker(w *simWorld) simChecker {
-	return simChecker{w: w, grants: map[uint64]*simGrant{}, holders: map[string][]*simGrant{}, versions: map[uint64]string{}}
+	return simChecker{w: w, grants: map[uint64]*simGrant{}, holders: map[string][]*simGrant{}, versions: map[uint64]string{},
+		markers: map[string][]*simGrant{}}
 }
 
 func (c *simChecker) fail(format string, args ...any) {
@@ -162,6 +173,7 @@ func (c *simChecker) applied(n *simNode, index int, e *simEntry, res fsm.Result)
 	}
 	if e.entry != nil {
 		c.checkNoBarging(index, e.entry.Ops, res.Outcomes)
+		c.checkMarkers(index, e.entry.Ops, res.Outcomes)
 	}
 }
 
@@ -223,7 +235,9 @@ func (c *simChecker) granted(index int, sealed time.Duration, op *fsm.Op, o *fsm
 	}
 	req.index, c.lastToken = index, o.Token
 	g := &simGrant{key: op.Key, token: o.Token, owner: op.Owner, limit: req.limit, slot: o.Slot, identity: req.sess.identity,
-		index: index, stampedAt: sealed, renewed: sealed, end: sealed + req.lease}
+		index: index, stampedAt: sealed, renewed: sealed, end: sealed + req.lease, value: op.Value}
+	c.checkNotCovered(op.Owner, "is granted")
+	c.noteMarker(g, req)
 	c.checkGrantRule(g)
 	c.grants[o.Token] = g
 }
@@ -244,6 +258,7 @@ func (c *simChecker) tookEffect(index int, sealed time.Duration, op *fsm.Op, g *
 	default:
 		c.w.seen.Releases++
 		g.released = index
+		g.replaced = op.Kind == fsm.KindBreak && strings.HasSuffix(g.key, jobs.MarkerSuffix)
 		c.removeHolder(g)
 	}
 }

@@ -100,14 +100,16 @@ func (c *simClient) request(key string, token uint64) {
 		r.wait, r.lease = time.Duration(w.rnd.IntN(6))*time.Second, lease
 	}
 	op := r.op
-	if w.chance(w.odds.version2) {
+	if (op == wire.OpAcquire || op == wire.OpRelease) && w.chance(w.odds.scheduled) {
+		op = c.schedule(&r)
+	} else if w.chance(w.odds.version2) {
 		op = c.extend(&r)
 	}
 	owner := w.onSend(r)
-	w.logf("c%d asks n%d: %c %d of %s token %d wait %v lease %v limit %d delay %v waited %v",
-		c.id, c.sess.node.id, op, owner, r.key, r.token, r.wait, r.lease, r.limit, r.delay, r.waited)
+	w.logf("c%d asks n%d: %c %d of %s token %d wait %v lease %v limit %d delay %v waited %v period %v age %v",
+		c.id, c.sess.node.id, op, owner, r.key, r.token, r.wait, r.lease, r.limit, r.delay, r.waited, r.period, r.age)
 	c.send(request{op: op, owner: owner, key: []byte(r.key), token: r.token, wait: r.wait, lease: r.lease,
-		limit: r.limit, value: r.value, delay: r.delay, waited: r.waited, known: r.known})
+		limit: r.limit, value: r.value, delay: r.delay, waited: r.waited, known: r.known, period: r.period, age: r.age})
 }
 
 // extend adds the fields of protocol version 2 to a request and returns the op to send.

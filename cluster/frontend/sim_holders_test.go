@@ -66,6 +66,12 @@ func (c *simChecker) proposed(n *simNode, e *fsm.Entry) {
 				c.w.seen.Handoffs++
 			}
 			req := &c.requests[op.Owner-1]
+			if req.scheduledOp == wire.OpSuccess { // its marker passes no queue
+				continue
+			}
+			if hasNote := i > 0 && e.Ops[i-1] == fsm.RunNote(); hasNote != (req.scheduledOp == wire.OpRun) {
+				c.fail("n%d proposed acquire %d with the note of a run: %v", n.id, op.Owner, hasNote)
+			}
 			for _, owner := range c.queues[n.id][op.Key] {
 				other := &c.requests[owner-1]
 				ahead := other.since < req.since || other.since == req.since && other.arrival < req.arrival
@@ -96,6 +102,9 @@ func (c *simChecker) checkWaiters(n *simNode) {
 	idle := q.inflight == 0 && !q.pending() && q.mono >= q.retryAt && !q.superseded()
 	for _, w := range q.waits {
 		c.requests[w.owner-1].overdue = c.requests[w.owner-1].overdue || w.overdue
+		if idle && n.applied == len(c.committed) {
+			c.checkNotCovered(w.owner, "still waits")
+		}
 		switch {
 		case !idle:
 		case w.watch != nil:
@@ -122,7 +131,7 @@ func (c *simChecker) checkPage(n *simNode, r *wire.Reply, req *simRequest) {
 	set := ""
 	for _, h := range holders {
 		g := c.findGrant(req.key, h.Token)
-		if g == nil || g.owner != h.Owner || g.slot != h.Slot || g.limit != h.Limit || c.requests[g.owner-1].value != h.Value {
+		if g == nil || g.owner != h.Owner || g.slot != h.Slot || g.limit != h.Limit || g.value != h.Value {
 			c.fail("holders request %d lists %+v, which was granted as %+v", r.Owner, h, g)
 		}
 		set += fmt.Sprint(h.Token, h.Released, " ")

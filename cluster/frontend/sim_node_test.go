@@ -51,6 +51,7 @@ func newSimNode(w *simWorld, id int) *simNode {
 func (n *simNode) start() {
 	cfg := DefaultConfig()
 	cfg.Logger = slog.New(slog.DiscardHandler)
+	cfg.wallClock = func() time.Time { return simWallStart.Add(n.w.now) }
 	if n.w.odds.tight {
 		cfg.MaxWaitersPerKey, cfg.MaxBatchOps, cfg.MaxEntriesInflight = 3, 2, 3
 	}
@@ -256,9 +257,6 @@ func (n *simNode) ClusterIdentity() (string, [16]byte) { return "sim", [16]byte{
 
 // VoterClientAddrs implements Log.
 func (n *simNode) VoterClientAddrs() string { return "" }
-
-// GrantAge implements Log.
-func (n *simNode) GrantAge(uint64) (time.Duration, bool) { return 0, false }
 
 // Resign implements Log as a no-op. It is called from another goroutine, which would make the history
 // nondeterministic, so run detects the step-down itself.

@@ -17,6 +17,9 @@ func (c *simChecker) checkReply(n *simNode, r *wire.Reply) {
 		c.fail("request %d was answered twice: %c and %c", r.Owner, req.reply, r.Op)
 	}
 	req.reply = r.Op
+	if req.scheduledOp != 0 && c.checkScheduledReply(r, req) {
+		return
+	}
 	g := c.findGrant(req.key, max(r.Token, req.token))
 	allowed := n.q.cfg.Access.May(req.sess.identity, secure.Acquire, []byte(req.key))
 	if (req.op == wire.OpAcquire || req.op == wire.OpHolders) && r.Op == wire.OpRefused {
@@ -121,6 +124,9 @@ func (c *simChecker) received(r *wire.Reply) *simGrant {
 	case wire.OpKept:
 		c.extendClientDeadline(g, req.sent, req.lease)
 	case wire.OpReleased:
+		if req.scheduledOp == wire.OpNotStarted {
+			break
+		}
 		if req.delay > 0 {
 			c.answered = max(c.answered, g.delayed)
 			c.requireHeldUntil(g, req.sent+req.delay)
@@ -154,6 +160,9 @@ func (c *simChecker) checkFinalState() {
 		switch {
 		case r.reply == 0 && !r.sess.serverClosed && r.sess.node.gen == r.sess.gen:
 			c.fail("%c %d to n%d has no answer and its session is open", r.op, i+1, r.sess.node.id)
+		case r.scheduledOp == wire.OpSuccess && (r.reply == wire.OpReleased || r.reply == wire.OpDone):
+		case r.scheduledOp == wire.OpSuccess && r.index != 0 && r.reply != 0:
+			c.fail("report %d was answered %c, and yet has a marker at entry %d", i+1, r.reply, r.index)
 		case r.index != 0 && r.reply != 0 && r.reply != wire.OpAcquired && r.reply != wire.OpRefused: // a refused grant is released
 			c.fail("acquire %d was answered %c and yet took effect at entry %d", i+1, r.reply, r.index)
 		case r.op == wire.OpRelease && r.reply == 0 && c.findGrant(r.key, r.token) != nil:
@@ -161,7 +170,7 @@ func (c *simChecker) checkFinalState() {
 		}
 	}
 	for _, g := range c.grants {
-		if g.released != 0 && !g.claimed {
+		if g.released != 0 && !g.claimed && !g.replaced {
 			if g.delivered {
 				c.fail("token %d was released at entry %d, but every release was answered otherwise", g.token, g.released)
 			}
@@ -178,12 +187,12 @@ func (c *simChecker) checkFinalState() {
 		}
 		busy := 0
 		for _, k := range n.q.keys {
-			if !k.idle() || !slices.Contains(n.q.keyCache.ring, k) {
+			if !k.idle() || k.successes != 0 || !slices.Contains(n.q.keyCache.ring, k) {
 				busy++
 			}
 		}
 		if q := n.q; len(q.waits)+len(q.ops)+len(q.reservations)+busy+len(q.renewals)+len(q.redirects)+q.inflight+q.grants+q.expiring+
-			q.renewing+q.tentative+q.reserved+q.valueBytes+len(q.expiryTokens)+len(q.listedKeys)+q.watchers.n+len(q.watchers.byKey) != 0 {
+			q.renewing+q.successes+q.tentative+q.reserved+q.valueBytes+len(q.expiryTokens)+len(q.listedKeys)+q.watchers.n+len(q.watchers.byKey) != 0 {
 			c.fail("n%d has leftover state: %+v", n.id, q)
 		}
 	}

@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 var (
 	simSeed  = flag.Uint64("sim.seed", 0, "replay TestSimulation with this seed and print a trace")
-	simSeeds = flag.Uint64("sim.seeds", 300, "how many seeds TestSimulation runs")
+	simSeeds = flag.Uint64("sim.seeds", 400, "how many seeds TestSimulation runs")
 	simFirst = flag.Uint64("sim.first", 1, "the first seed that TestSimulation runs")
 )
 
@@ -60,7 +61,7 @@ func TestSimulation(t *testing.T) {
 	}
 	wg.Wait()
 	t.Logf("%d histories, %.0f per second: %+v", done.Load(), float64(done.Load())/time.Since(start).Seconds(), seen)
-	if !t.Failed() && *simSeeds >= 300 {
+	if !t.Failed() && *simSeeds >= 400 {
 		seen.requireAll(t)
 	}
 }
@@ -85,12 +86,15 @@ type simSeen struct {
 	Guessed, Forbidden, Broken, Denied, Busy    int // Guessed: tokens sent before their grant that matched it
 	Shared, Delayed, Watched                    int // Shared: grants beside another holder
 	Requeued                                    int // grants ahead of an earlier arrival, for time already waited
+	Marked, Skipped, UnknownRuns                int // of scheduled runs
+	Unheld, Outdated                            int // reports recorded without their token, and runs that a marker was too old to cover
 }
 
 func (s *simSeen) fields() []*int {
 	return []*int{&s.Grants, &s.Releases, &s.Keeps, &s.Expiries, &s.Handoffs, &s.Timeouts, &s.Moved, &s.Unknown,
 		&s.Orphans, &s.Terms, &s.Deposed, &s.Stale, &s.Lost, &s.Crashes, &s.Restores, &s.Pauses,
-		&s.Guessed, &s.Forbidden, &s.Broken, &s.Denied, &s.Busy, &s.Shared, &s.Delayed, &s.Watched, &s.Requeued}
+		&s.Guessed, &s.Forbidden, &s.Broken, &s.Denied, &s.Busy, &s.Shared, &s.Delayed, &s.Watched, &s.Requeued,
+		&s.Marked, &s.Skipped, &s.UnknownRuns, &s.Unheld, &s.Outdated}
 }
 
 func (s *simSeen) add(o *simSeen) {
@@ -191,6 +195,9 @@ type simOdds struct {
 	small          bool          // minimal limits on grants, waiters and pending operations
 	identities     bool          // clients have identities
 	fastClock      bool          // the nodes' monotonic clocks are slewed to run a twelfth too fast
+	scheduled      int           // percentage of acquires and releases that belong to scheduled runs
+	exactAges      bool          // the nodes know the ages of grants
+	missed         jobs.Missed   // what their index of jobs answers
 }
 
 func newSimWorld(seed uint64) *simWorld {
@@ -208,6 +215,11 @@ func newSimWorld(seed uint64) *simWorld {
 		if w.rnd.IntN(2) == 0 {
 			w.odds.faults = append(w.odds.faults, f)
 		}
+	}
+	if seed%4 == 0 {
+		w.odds.scheduled = pick(40, 90)
+		w.odds.exactAges = pick(0, 1) == 1
+		w.odds.missed = jobs.Missed(w.rnd.IntN(3))
 	}
 	w.simChecker = newSimChecker(w)
 	for i := range simNodes {

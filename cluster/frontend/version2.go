@@ -11,7 +11,7 @@ import (
 // welcome returns the reply to a version 2 hello.
 func welcome(log Log, owner uint64) *wire.Reply {
 	name, id := log.ClusterIdentity()
-	return &wire.Reply{Op: wire.OpWelcome, Owner: owner, ClusterID: id, Version: wire.Revision, Text: []byte(name)}
+	return &wire.Reply{Op: wire.OpWelcome, Owner: owner, ClusterID: id, Version: wire.RevisionRuns, Text: []byte(name)}
 }
 
 // permits reports whether this cluster can execute op for a client. If not, it refuses the request.

@@ -86,6 +86,15 @@ func (s *jobSync) merge(ctx context.Context, node string) bool {
 	return err == nil && s.member.History().MergeJobs(records)
 }
 
+// MissedMarker implements frontend.Log.
+func (m *monitoredMember) MissedMarker(key string, callAge, period time.Duration) jobs.Missed {
+	recorder := m.History()
+	if recorder == nil {
+		return jobs.MaybeMissed
+	}
+	return recorder.MissedMarker(key, callAge, period)
+}
+
 func localJobs(member *cluster.Node) (report jobsReport) {
 	if recorder := member.History(); recorder != nil {
 		report.Records = recorder.JobRecords().Encode()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // Log applies entries to a table in the order proposed, and keeps none. It commits at once, unless a test
@@ -78,6 +79,9 @@ func (*Log) ClusterIdentity() (name string, id [16]byte) { return "test", [16]by
 
 // GrantAge knows no ages.
 func (*Log) GrantAge(uint64) (age time.Duration, exact bool) { return 0, false }
+
+// MissedMarker keeps no index of jobs.
+func (*Log) MissedMarker(string, time.Duration, time.Duration) jobs.Missed { return jobs.MaybeMissed }
 
 // Resign does nothing.
 func (*Log) Resign(string) {}
