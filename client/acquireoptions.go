@@ -22,6 +22,7 @@ type acquireConfig struct {
 	renew     bool
 	retry     bool
 	guardsJob bool
+	run       *scheduledRun // see withRun
 
 	partOfSet  bool // see asPartOfSet
 	earlierKey bool // of a set, and not its last

@@ -40,6 +40,7 @@ type call struct {
 	done       chan struct{} // signaled when there is a result to collect; nil for background calls
 	onSettle   func(*call)   // optional callback for the outcome; runs with c.mu held
 	relay      *relayed      // set if a gateway makes the call; see relay.go
+	run        *scheduledRun // set if the call is about a scheduled run; see run.go
 	lock       *Lock         // the lock to renew or release, if the caller has one
 	acquire    *acquisition  // contains this call, if op is OpAcquire
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/internal/clock"
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
@@ -18,6 +19,14 @@ func init() {
 	}
 	clienthook.WithResults = func(result func(key string, token uint64) uint32) any {
 		return Option(func(c *config) { c.results = result })
+	}
+	clienthook.Now = clock.Now
+	clienthook.WithRun = func(run clienthook.Run) any { return withRun(run) }
+	clienthook.ReportSuccess = func(ctx context.Context, lock any, run clienthook.Run, succeededAt, delay time.Duration) (bool, error) {
+		return lock.(*Lock).reportSuccess(ctx, run, succeededAt, delay)
+	}
+	clienthook.ReportNotStarted = func(ctx context.Context, client any, key string) error {
+		return client.(*Client).reportNotStarted(ctx, key)
 	}
 	clienthook.HoldersAfter = func(ctx context.Context, client any, key string, after uint64) (any, int, error) {
 		return client.(*Client).holdersAfter(ctx, key, after)

@@ -5,7 +5,6 @@ package client
 
 import (
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -65,6 +64,8 @@ func (k *call) append(buf []byte, now time.Duration) []byte {
 	case k.seeksOrphan():
 		req.Op = wire.OpFind
 		req.Holder = k.selector.holder
+	case k.run != nil && k.session.revision >= wire.RevisionRuns:
+		k.encodeRun(&req, wait, now)
 	case req.Result != 0:
 		req.Op = wire.OpReport
 		req.DelayMS = wholeMilliseconds(k.holdUntil - now)
@@ -96,8 +97,7 @@ func (k *call) extend(req *wire.Request, wait, now time.Duration) {
 		if k.hasWait() {
 			// A new leader orders its queue by this time. Read the clock again, because now is as old as the batch, and
 			// too short a time would put the acquire behind later ones.
-			waited := max(k.c.now()-k.start, 0)
-			req.WaitedMS = uint32(min(waited.Milliseconds(), math.MaxUint32))
+			req.WaitedMS = ageMilliseconds(k.c.now() - k.start)
 		}
 	case wire.OpKeep:
 		req.Op = wire.OpKeepExt

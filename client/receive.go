@@ -135,6 +135,8 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		} else {
 			k.acquire.receiveGrant(now)
 		}
+	case wire.OpDone:
+		k.receiveDone(reply)
 	case wire.OpTimeout:
 		k.settleUngranted(ErrTimeout, nil)
 	case wire.OpBusy:
@@ -196,13 +198,16 @@ func answers(op, reply wire.Op) bool {
 	case wire.OpAcquired:
 		return op == wire.OpAcquire
 	case wire.OpGranted:
-		return op == wire.OpAcquireExt || op == wire.OpRegrant
+		return op == wire.OpAcquireExt || op == wire.OpRun || op == wire.OpRegrant
+	case wire.OpDone:
+		return op == wire.OpRun || op == wire.OpSuccess
 	case wire.OpTimeout:
-		return op == wire.OpAcquire || op == wire.OpAcquireExt
+		return op == wire.OpAcquire || op == wire.OpAcquireExt || op == wire.OpRun
 	case wire.OpBusy:
-		return op == wire.OpAcquire || op == wire.OpAcquireExt || op == wire.OpHolders
+		return answers(op, wire.OpTimeout) || op == wire.OpHolders || op == wire.OpSuccess
 	case wire.OpReleased:
-		return op == wire.OpRelease || op == wire.OpReleaseAfter || op == wire.OpAbandon || op == wire.OpReport
+		isReport := op == wire.OpReport || op == wire.OpSuccess || op == wire.OpNotStarted
+		return op == wire.OpRelease || op == wire.OpReleaseAfter || op == wire.OpAbandon || isReport
 	case wire.OpKept:
 		return op == wire.OpKeep || op == wire.OpKeepExt || op == wire.OpShorten
 	case wire.OpNotHeld:
@@ -230,6 +235,8 @@ func opName(op wire.Op) string {
 		return "query"
 	case wire.OpHolders:
 		return "holders"
+	case wire.OpNotStarted:
+		return "report"
 	}
 	return "ping"
 }

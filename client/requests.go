@@ -150,7 +150,7 @@ func (c *Client) roundTrip(ctx context.Context, k *call, argErr error) error {
 		c.unlock()
 		return newError(opName(k.op), k.key, ErrClosed, nil)
 	}
-	k.generation = c.generation
+	k.generation = cmp.Or(k.generation, c.generation) // a call for a Lock has that lock's already
 	c.submit(k)
 	c.unlock()
 

@@ -35,7 +35,7 @@ func (k *acquisition) endAttempt(kind, cause error) {
 		} else {
 			k.endAcquire(kind, cause)
 		}
-	case kind == nil || len(k.orphans) == 0: // no earlier attempt can change the result
+	case kind == nil || len(k.orphans) == 0 || endsRun(cause): // no earlier attempt can change the result
 		k.endAcquire(kind, cause)
 	case errors.Is(kind, ErrTimeout) && !c.closed:
 		// A timeout promises that no lock is held for the caller, which includes the earlier attempts. The queries

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -304,6 +305,9 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 		// In this cluster the same token may be another client's grant.
 		kind = ErrNotHeld
 		cause = s.c.replacedErr
+	case !k.suits(s.revision):
+		kind = ErrRefused
+		cause = clienthook.ErrOtherRevision
 	case k.relay != nil && !s.acceptRelayed(k.relay):
 		kind = ErrTimeout // see relay.Request.Leader
 	default:

@@ -108,6 +108,20 @@ func TestJobResults(t *testing.T) {
 		c.expectJob("unstartable", "not-started", false)
 	})
 
+	t.Run("missing program", func(t *testing.T) {
+		c := cluster.For(t)
+		for _, flag := range []string{"--once=1m", "--at-least=1m"} {
+			key := freshKey("job")
+			if code := c.CLI("lock", key, flag, "--", "/no/such/program").Wait(Patience); code != 127 {
+				t.Errorf("%s: exit code %d", flag, code)
+			}
+			c.expectJob(key, "not-started", false)
+			if got := c.results(key, "--all"); got != "" {
+				t.Errorf("%s: the caller had a grant: %s", flag, got)
+			}
+		}
+	})
+
 	t.Run("takeover", func(t *testing.T) {
 		c := cluster.For(t)
 		first := lockCommand(t, c, "report", `echo $$ >$DIR/pid; until [ -e $DIR/end ]; do sleep 0.05; done; exit 3`, "--once", "1m")

@@ -120,7 +120,7 @@ var frontendMutants = []mutant{
 		"./cluster/frontend", "TestMemoryBudget"},
 	// A client passes its quota by pipelining.
 	{"grants of one entry escape the quota", "cluster/frontend/budget.go",
-		" - w.account.granting", "",
+		" - a.granting", "",
 		"./cluster/frontend", "TestGrantQuotaIsExact"},
 	// A break reports success, but misses a gateway's lock that was adopted after the preview.
 	{"a break does not follow a regrant", "cluster/frontend/regrant.go",

@@ -28,7 +28,7 @@ var historyMutants = []mutant{
 		"./internal/history", "TestJobsAfterLosingTheirFile"},
 	// Each run of a job under --once counts as a success, even if it fails.
 	{"a probe of the marker is a success", "internal/history/jobs.go",
-		`jobKey != "" && strings.HasPrefix(g.Value, jobs.MarkerDone)`, `jobKey != ""`,
+		"isMarker && strings.HasPrefix(g.Value, jobs.MarkerDone)", "isMarker",
 		"./internal/history", "TestLastRunAndSuccess"},
 	// After the leader's clock was ahead, a job that has stopped running passes its check.
 	{"a success in the future is kept", "internal/jobs/index.go",

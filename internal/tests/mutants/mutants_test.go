@@ -20,7 +20,7 @@ type mutant struct {
 
 var mutants = slices.Concat(leaseMutants, fsmMutants, frontendMutants, transportMutants, storageMutants, nodeMutants, replicaMutants,
 	identityMutants, secureMutants, historyMutants, clientMutants, redisMutants, superviseMutants, drillMutants,
-	gocronMutants, recoveryMutants)
+	gocronMutants, recoveryMutants, scheduledMutants)
 
 // TestEveryMutantApplies checks, without compiling anything, that each mutant still matches the source.
 func TestEveryMutantApplies(t *testing.T) {

@@ -18,14 +18,6 @@ var recoveryMutants = []mutant{
 	{"a rebuild trusts the backup's longest lease", "cmd/holdfast/internal/recovery/plan.go",
 		"if s.rebuilds() {", "if false {",
 		"./cmd/holdfast/internal/recovery", "TestRebuildPlans"},
-	// A completed job runs again when the key is granted after its marker has expired.
-	{"a waiter of --once ignores a success", "cmd/holdfast/internal/lockcmd/once.go",
-		"l.marker.awaitSuccess(waiting, l.calledAt())", "successIn(client.Holders{})",
-		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
-	// A job runs nowhere, because another caller was checking its marker.
-	{"a probe counts as a success", "cmd/holdfast/internal/lockcmd/marker.go",
-		"strings.HasPrefix(holders.List[0].Value, jobs.MarkerDone)", `strings.HasPrefix(holders.List[0].Value, "once: ")`,
-		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
 	// A restore cuts short the pause that an operator has chosen.
 	{"a restore shortens a pause", "cluster/admin/pause.go",
 		"own.StoredPauseLeft >= d", "false",

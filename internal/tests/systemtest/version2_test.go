@@ -43,7 +43,7 @@ func TestVersionsOnOneNode(t *testing.T) {
 	Run(t, Config{Nodes: 1}, func(t *testing.T, cluster *Cluster) {
 		node := cluster.Nodes[0]
 		c, welcome := node.Dial2()
-		if id := hex.EncodeToString(welcome.ClusterID[:]); welcome.Text != cluster.Name || id != node.Status().ClusterID || welcome.Version != wire.Revision {
+		if id := hex.EncodeToString(welcome.ClusterID[:]); welcome.Text != cluster.Name || id != node.Status().ClusterID || welcome.Version != wire.RevisionRuns {
 			t.Errorf("welcome to %q with ID %s and revision %d", welcome.Text, id, welcome.Version)
 		}
 		token := c.Lock("held", 60)

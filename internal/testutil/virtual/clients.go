@@ -29,10 +29,13 @@ func (c *Cluster) Endpoints() (list []string) {
 	return list
 }
 
+// ClientClock is the clock of the Go clients.
+func ClientClock() time.Duration { return time.Since(bubble.Start) + time.Hour }
+
 // Options returns the options that a Go client needs in this cluster, followed by the given ones.
 func (c *Cluster) Options(more ...client.Option) []client.Option {
 	options := []client.Option{
-		clienthook.WithClock(func() time.Duration { return time.Since(bubble.Start) + time.Hour }).(client.Option),
+		clienthook.WithClock(ClientClock).(client.Option),
 		client.WithDialer(c.Net.Host(ClientHost).Dial),
 		client.WithLogger(nil), // or each job that outlives its lock on purpose would print warnings
 	}

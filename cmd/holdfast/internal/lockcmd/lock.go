@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
 )
 
 // lockConfig holds the arguments of "holdfast lock".
@@ -38,9 +39,11 @@ type lockConfig struct {
 
 	leaveRunning bool
 
-	results resultReporter
+	calledAt time.Duration // a reading of now, from the start of the process
+	results  resultReporter
 
 	// Tests replace these.
+	now      func() time.Duration // the client's clock
 	open     func(context.Context, *cli.Env, *lockConfig) (locker, error)
 	watchdog []string // its command line
 }
@@ -51,6 +54,8 @@ func newLock(env *cli.Env) *cobra.Command {
 
 // lockCommand returns "holdfast lock", which parses its arguments into cfg.
 func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
+	cfg.now = clienthook.Now
+	cfg.calledAt = cfg.now()
 	cfg.killAfter = 10 * time.Second
 	cfg.killMode = string(supervise.KillAuto)
 	cmd := &cobra.Command{
@@ -127,7 +132,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		if !cfg.given("wait") {
 			cfg.wait = clientconf.DefaultWait(cfg.wait, cfg.atLeast)
 		}
-		if err := cfg.prepareOnce(env); err != nil {
+		if err := cfg.prepareOnce(); err != nil {
 			return err
 		}
 		cfg.dialFlags = connectionFlags(cmd)
@@ -139,6 +144,9 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 // runLocked acquires the lock, runs the command under it, and releases it. The error carries the exit code.
 func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	path, err := supervise.Find(cfg.argv[0])
+	if err != nil && cfg.isScheduled() {
+		reportNotStarted(ctx, cfg)
+	}
 	switch {
 	case errors.Is(err, supervise.ErrNotFound):
 		return exit.Errorf(exit.NotFound, "%s: %v", cfg.argv[0], err)
@@ -193,10 +201,10 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		if result.Stopped { // a clean shutdown is no proof that the job is complete
 			return r.finishStopped(lock, result)
 		}
-		_, err := unlessStopped(ctx, signals, func(ctx context.Context) (any, error) {
-			return nil, once.recordSuccess(ctx)
-		}, func(any) {})
-		return connect.InCluster(cluster, r.finishOnce(lock, result, err))
+		lost, err := unlessStopped(ctx, signals, func(ctx context.Context) (bool, error) {
+			return once.recordSuccess(ctx, r, lock, result)
+		}, func(bool) {})
+		return connect.InCluster(cluster, r.finishOnce(lock, result, lost, err))
 	}
 
 	restOfAtLeast := max(cfg.atLeast-time.Since(grantedAt), 0)

@@ -141,17 +141,6 @@ func TestLeaveRunningReleasesBesideALeftover(t *testing.T) {
 	}
 }
 
-func TestRecordedSuccessOfAJobThatOverran(t *testing.T) {
-	r := releaser{cfg: &lockConfig{lockRequest: &lockRequest{}}, warn: t.Logf}
-	for remains, releases := range map[bool]int{false: 1, true: 0} {
-		g := newFakeGrant()
-		got := exit.Of(r.finishOnce(g, supervise.Result{Lost: true, Overran: true, Completed: true, Remains: remains}, nil))
-		if got.Code != exit.Lost || !strings.Contains(got.Text, "success is recorded") || g.released != releases {
-			t.Errorf("remains %v: %+v, released %d times", remains, got, g.released)
-		}
-	}
-}
-
 func TestAtLeastCountsFromTheGrant(t *testing.T) {
 	g := newFakeGrant()
 	var grantedAt time.Time

@@ -41,14 +41,14 @@ type grantID struct {
 // clientLocker implements locker with the real client.
 type clientLocker struct {
 	*client.Client
-	waiter  *waiter
-	atLeast time.Duration
+	waiter *waiter
+	cfg    *lockConfig
 }
 
 // openClient opens a client that warns when renewals fail. The loss of a lock is reported by the code
 // that terminates the command.
 func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, error) {
-	l := &clientLocker{waiter: newWaiter(env, cfg.lockRequest), atLeast: cfg.atLeast}
+	l := &clientLocker{waiter: newWaiter(env, cfg.lockRequest), cfg: cfg}
 	warn := func(lock *client.Lock, format string, args ...any) {
 		env.Warnf("%s: %s%s", lock.Key(), fmt.Sprintf(format, args...), connect.ClusterSuffix(l.Cluster()))
 	}
@@ -67,7 +67,7 @@ func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, err
 		return nil, err
 	}
 	if cfg.once > 0 {
-		return newOnceLocker(l, env, cfg), nil
+		return &onceLocker{l, env}, nil
 	}
 	return l, nil
 }
@@ -75,7 +75,13 @@ func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, err
 func (l *clientLocker) Cluster() string { return l.Client.Cluster().Name }
 
 func (l *clientLocker) Acquire(ctx context.Context) (heldLock, error) {
-	locks, err := l.waiter.acquire(ctx, l.Client, client.WithAtLeast(l.atLeast))
+	opts := []client.AcquireOption{client.WithAtLeast(l.cfg.atLeast)}
+	oneExclusiveKey := len(l.cfg.keys) == 1 && l.cfg.limit == 1 && !l.cfg.shared
+	if l.cfg.isScheduled() && oneExclusiveKey {
+		opts = append(opts, withRun(l.cfg.run()))
+	}
+
+	locks, err := l.waiter.acquire(ctx, l.Client, opts...)
 	if errors.Is(err, client.ErrAtLeast) {
 		return nil, exit.Errorf(exit.Refused, "--at-least: %s", exit.OneLine(err))
 	}

@@ -12,12 +12,12 @@ Give those as flags: a variable such as HOLDFAST_ONCE is refused.
 
 With --once, one machine runs the job while the others wait. After a failure or
 a crash, the next one runs it. After exit code 0 they skip it and exit with 0,
-as does any caller for the given period. Keep that above the lease and above the
-difference between the machines' start times, and well below the schedule's
-interval minus the job's duration: for an hourly job, use 10m, not 1h. Every
-caller of the key must use --once, or the job runs twice. Use one key per job: a
-different job with the same key would be skipped too. Limit the run time with
---at-most, or a job that hangs keeps the others waiting.
+as does any caller for the given period. Keep that above the difference between
+the machines' start times, and well below the schedule's interval minus the
+job's duration: for an hourly job, use 10m, not 1h. Every caller of the key must
+use --once, or the job runs twice. Use one key per job: a different job with the
+same key would be skipped too. Limit the run time with --at-most, or a job that
+hangs keeps the others waiting.
 
 If a failed job must not be repeated, use --at-least with half of the schedule's
 interval, at most 10m. The other machines then skip the job (exit code 75).

@@ -15,11 +15,12 @@ const detailsTopic = `These details add to "holdfast lock --help".
 --once records the success in the key KEY.holdfast-once; break that to force a
 rerun. If it cannot be recorded, or holdfast was told to stop before the command
 exited with 0, the exit code is 76. It is also 76, and nothing runs, if this
-machine was cut off from a working cluster for a whole period. With --once,
---wait defaults to 1h, or enough for three earlier attempts of --at-most if that
-is longer, up to 24h.
+machine was away for a whole period in which the job may have succeeded. With
+--once, --wait defaults to 1h, or enough for three earlier attempts of --at-most
+if that is longer, up to 24h.
 --once takes one exclusive key, and cannot be combined with --at-least or
---conflict-exit-code 0.
+--conflict-exit-code 0. Nor may its command be a "holdfast lock" with that code.
+Under --once, an inner lock that is told to stop exits with 76 instead of 0.
 
 --at-least keeps the key taken until that long after the grant, however the
 command ends. holdfast does not wait for that time. If the command could not be

@@ -1,11 +1,11 @@
 package lockcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
@@ -26,12 +27,12 @@ const (
 	earlierAttempts = 3
 	// minRecordTime is how long a success waits to be recorded if --wait is shorter.
 	minRecordTime = time.Minute
-	// markerRetryInterval is the pause between two attempts on a marker.
-	markerRetryInterval = 250 * time.Millisecond
+	// retryInterval is the pause between two attempts of retryUntil.
+	retryInterval = 250 * time.Millisecond
 )
 
 // prepareOnce checks --once against the other arguments, and applies its default wait.
-func (c *lockConfig) prepareOnce(env *cli.Env) error {
+func (c *lockConfig) prepareOnce() error {
 	const maxKeyLen = wire.MaxKeyLen - len(jobs.MarkerSuffix)
 	switch {
 	case !c.given("once"):
@@ -56,17 +57,7 @@ func (c *lockConfig) prepareOnce(env *cli.Env) error {
 	if !c.given("wait") {
 		c.wait = c.defaultOnceWait()
 	}
-	if err := checkDuration("once", c.once, client.MinLease, client.MaxExtendedLease); err != nil {
-		return err
-	}
-
-	// A frozen waiter is granted the key after the success, and holds it for a lease. The next waiter checks the
-	// marker only after that, when a shorter period has already ended.
-	if c.once <= c.lease {
-		env.Warnf("warning: --once %s is not above --lease %s, so the job can run twice if a waiting machine freezes; "+
-			"raise --once or lower --lease", settings.FormatDuration(c.once), settings.FormatDuration(c.lease))
-	}
-	return nil
+	return checkDuration("once", c.once, client.MinLease, client.MaxExtendedLease)
 }
 
 // defaultOnceWait returns the default of --wait with --once.
@@ -80,144 +71,88 @@ func (c *lockConfig) defaultOnceWait() time.Duration {
 	return min(max(earlierAttempts*attempt, onceWait), longest)
 }
 
-// onceLocker is the locker of --once. It grants the key only if the job has no recorded success.
+// onceLocker is the locker of --once. The leader grants it the key only if the job has no recorded success.
 type onceLocker struct {
 	*clientLocker
-	env    *cli.Env
-	cfg    *lockConfig
-	marker marker
+	env *cli.Env
 }
 
-func newOnceLocker(l *clientLocker, env *cli.Env, cfg *lockConfig) *onceLocker {
-	m := marker{client: l.Client, key: cfg.keys[0] + jobs.MarkerSuffix, period: cfg.once}
-	return &onceLocker{clientLocker: l, env: env, cfg: cfg, marker: m}
-}
-
-// Acquire returns an error with exit code 0 if the job is to be skipped. It skips as soon as it has seen a success,
-// without waiting for the key: a pause of grants can withhold the key until the record has expired.
+// Acquire returns an error with exit code 0 if the job is to be skipped.
 func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
-	// A short wait could end before the watch has its first answer.
-	if done := successIn(lookUpHolders(ctx, l.Client, l.marker.key, 0).Holders); l.marker.covers(done, l.calledAt()) {
-		return nil, l.skip(done)
-	}
-
-	waiting, stopWaiting := context.WithCancel(ctx)
-	seen := make(chan *client.Holder, 1)
-	go func() {
-		done := l.marker.awaitSuccess(waiting, l.calledAt())
-		if done != nil {
-			l.cfg.results.recordSkip()
-			stopWaiting()
-		}
-		seen <- done
-	}()
-	lock, err := l.acquireAndCheck(waiting)
-	stopWaiting()
-
-	done := <-seen
-	if done == nil {
-		return lock, err
-	}
-	if err == nil {
-		_ = lock.ReleaseAfter(context.WithoutCancel(ctx), 0) // a failure only delays the next caller by a lease
-	}
-	return nil, l.skip(done)
-}
-
-// skip returns the result of a caller that has just seen the record of a success.
-func (l *onceLocker) skip(done *client.Holder) error {
-	return &exit.Error{Code: exit.OK, Text: l.skipNotice(done, time.Since(l.calledAt()))}
-}
-
-// acquireAndCheck waits for the key, and returns it only if the marker then proves that the job must run.
-func (l *onceLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
-	absence := &absenceWatch{period: l.cfg.once, lastContact: l.calledAt()}
-	watchCtx, stopWatching := context.WithCancel(ctx)
-	defer stopWatching()
-	go absence.watch(watchCtx, l.Client, l.cfg.keys[0])
-
-	var announceWait sync.Once
 	for {
-		// If the job succeeds during an outage, the key must keep the waiters out until that is recorded.
-		locks, err := l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease())
-		if err != nil {
-			return nil, err
+		lock, err := l.acquireRun(ctx)
+		if errors.Is(err, clienthook.ErrOtherRevision) {
+			lock, err = l.byMarker().acquire(ctx)
 		}
-
-		waited := time.Since(l.calledAt())
-		var done *client.Holder // the record of an earlier success, if any
-		err = retryUntil(ctx, l.waiter.until, []int{exit.Refused, exit.Busy}, func() (err error) {
-			done, err = l.marker.check(ctx, l.cfg.lease)
-			if outdated := l.marker.checkCurrent(done, l.calledAt()); outdated != nil {
-				done = nil
-				if time.Now().Before(l.waiter.until) {
-					announceWait.Do(func() { l.env.Warnf("%q: waiting, because %v", l.cfg.name(), outdated) })
-				}
-				return outdated
-			}
-			return err
-		})
-		if errors.Is(err, client.ErrBusy) {
-			err = fmt.Errorf("the marker needs a grant of its own: %w", err)
-		}
-		absence.recordContact(0) // the previous run has ended
-		mayBeDone := absence.mayHaveMissedARun(locks.All()[0].Token())
-		mustRun := err == nil && done == nil && !mayBeDone
-		if mustRun && locks.Err() == nil {
-			return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
-		}
-
-		if done != nil {
-			l.cfg.results.recordSkip()
-		}
-		_ = locks.Release(context.WithoutCancel(ctx)) // a failure only delays the next caller by a lease
-		if err != nil {
-			return nil, exit.Errorf(exit.Of(err).Code, "--once %s: the command was not started: %s",
-				settings.FormatDuration(l.cfg.once), exit.OneLine(err))
-		}
-		if done != nil {
-			return nil, &exit.Error{Code: exit.OK, Text: l.skipNotice(done, waited)}
-		}
-		if mayBeDone {
-			return nil, exit.Errorf(exit.Indeterminate, "--once %s: the command was not started, because this machine had no contact "+
-				"with the leader for that long, and another may have completed the job meanwhile; check that, and run it again if not",
-				settings.FormatDuration(l.cfg.once))
-		}
-
-		// The key was lost during the check, so another caller may be running the job. Queue again.
-		if time.Now().After(l.waiter.until) {
-			return nil, notStarted(l.cfg, supervise.Result{Lost: true}, nil)
+		if !errors.Is(err, clienthook.ErrOtherRevision) {
+			return lock, err
 		}
 	}
 }
 
-// skipNotice returns the message for a job that is skipped after a wait for its key. It is empty for an ordinary skip
-// under cron.
-func (l *onceLocker) skipNotice(done *client.Holder, waited time.Duration) string {
-	started, startIsKnown := timeIn(done, startedField)
+// acquireRun asks the leader for a run.
+func (l *onceLocker) acquireRun(ctx context.Context) (heldLock, error) {
+	locks, err := l.acquireKey(ctx, l.cfg.run())
+	done, isDone := errors.AsType[*clienthook.Done](err)
+	refusal, isRefusal := errors.AsType[*wire.Refusal](err)
+	switch {
+	case err == nil:
+		return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
+	case isDone:
+		return nil, l.skip(done)
+	case isRefusal && refusal.Code == wire.CodeUnknownRun:
+		return nil, l.unknownRun()
+	case isRefusal && (refusal.Code == wire.CodeBadKey || refusal.Code == wire.CodeBadDelay): // no success could be recorded
+		return nil, l.notStarted(exit.Refused, refusal.Reason)
+	}
+	return nil, err
+}
+
+// acquireKey waits for the job's key. If the job succeeds during an outage, the key must keep the waiters out until that
+// is recorded, so it is renewed until its release.
+func (l *onceLocker) acquireKey(ctx context.Context, run clienthook.Run) (*client.Locks, error) {
+	return l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease(), withRun(run))
+}
+
+func (l *onceLocker) markerKey() string { return l.cfg.keys[0] + jobs.MarkerSuffix }
+
+// callAge returns the time since the call began, which is the schedule's tick on a waiter too.
+func (l *onceLocker) callAge() time.Duration { return l.cfg.now() - l.cfg.calledAt }
+
+func (l *onceLocker) notStarted(code int, why string) error {
+	return exit.Errorf(code, "--once %s: the command was not started: %s", settings.FormatDuration(l.cfg.once), why)
+}
+
+func (l *onceLocker) unknownRun() error {
+	return l.notStarted(exit.Indeterminate, "this machine had no contact with the leader for that long, "+
+		"and another may have completed the job meanwhile; check that, and run it again if not")
+}
+
+// skip returns the result of a caller that a success covers. Its text is empty for an ordinary skip under cron.
+func (l *onceLocker) skip(done *clienthook.Done) error {
+	startIsKnown := done.CallAge > 0
 	when := ""
 	if startIsKnown {
-		when = " (started " + started.Format(time.RFC3339) + ")"
+		when = " (started " + time.Now().Add(-done.CallAge).Round(time.Second).UTC().Format(time.RFC3339) + ")"
 	}
+	covered := min(done.Remaining, l.cfg.once-done.Age)
 	notice := fmt.Sprintf("%q: skipped, because %q has completed it%s; to run it again within %s: holdfast break -- %s",
-		l.cfg.name(), done.Label, when, settings.FormatDuration(max(done.Remaining.Round(time.Second), time.Second)),
-		escape.ShellWord(l.marker.key))
+		l.cfg.name(), cmp.Or(done.Label, "another client"), when,
+		settings.FormatDuration(max(covered.Round(time.Second), time.Second)), escape.ShellWord(l.markerKey()))
 
-	// A caller that starts about a period after the recorded run is probably the schedule's next tick. The machines'
-	// wall clocks decide only about this warning.
-	gap := l.calledAt().Sub(started).Truncate(time.Second)
-	if startIsKnown && gap >= l.cfg.once*9/10 {
+	// A caller that starts about a period after the recorded run is probably the schedule's next tick.
+	gap := (done.CallAge - l.callAge()).Truncate(time.Second)
+	switch {
+	case startIsKnown && gap >= l.cfg.once*9/10:
 		advice := "so if this is the next scheduled run, lower --once below the interval minus the job's duration"
-		if done.AgeExact && done.Age < waited { // however short the period, it would cover this caller
+		if done.Age < l.callAge() { // however short the period, it would cover this caller
 			advice = "and succeeded only while this one waited"
 		}
-		return fmt.Sprintf("warning: %s; that run was due %s earlier, %s", notice, settings.FormatDuration(gap), advice)
+		notice = fmt.Sprintf("warning: %s; that run was due %s earlier, %s", notice, settings.FormatDuration(gap), advice)
+	case !noticesAreHarmless(l.env):
+		notice = ""
 	}
-
-	if noticesAreHarmless(l.env) {
-		return notice
-	}
-	return ""
+	return &exit.Error{Code: exit.OK, Text: notice}
 }
 
 // noticesAreHarmless reports whether stderr is known to be a terminal or a log. cron mails any output, and nothing identifies it.
@@ -226,21 +161,41 @@ func noticesAreHarmless(env *cli.Env) bool {
 	return cli.IsTerminal(env.RawErr) || inCI(env) || env.InJournal() || inPod
 }
 
-// calledAt returns when the wait began. Unlike the time of the grant, it is the schedule's tick on a waiter too.
-func (l *onceLocker) calledAt() time.Time { return l.waiter.until.Add(-l.cfg.wait) }
-
-// recordSuccess records this caller's run. It waits through an outage as long as a waiter does.
-func (l *onceLocker) recordSuccess(ctx context.Context) error {
-	ended := time.Now()
+// recordSuccess records this caller's run, and releases its key. It waits through an outage as long as a waiter does.
+// lost is set if the key had been taken away before.
+func (l *onceLocker) recordSuccess(ctx context.Context, r releaser, lock heldLock, run supervise.Result) (lost bool, err error) {
+	succeededAt := l.cfg.now()
 	limit := max(l.cfg.wait, minRecordTime)
 	notice := time.AfterFunc(releaseTimeout, func() {
 		l.env.Warnf("%q: the command succeeded; trying for up to %s to record that",
 			l.cfg.name(), settings.FormatDuration(limit))
 	})
 	defer notice.Stop()
-	return retryUntil(ctx, time.Now().Add(limit), []int{exit.Refused}, func() error {
-		return l.marker.record(ctx, l.calledAt(), ended)
+
+	mayHaveReleased := false // an attempt without an answer
+	err = retryUntil(ctx, time.Now().Add(limit), []int{exit.Refused}, func() (err error) {
+		lost, err = l.report(ctx, lock, run, succeededAt)
+		mayHaveReleased = mayHaveReleased || errors.Is(err, client.ErrIndeterminate)
+		if errors.Is(err, clienthook.ErrOtherRevision) {
+			lost, err = l.byMarker().record(ctx, r, lock, run, succeededAt)
+		}
+		return err
 	})
+	return lost && !mayHaveReleased, err
+}
+
+// report makes one attempt of recordSuccess.
+func (l *onceLocker) report(ctx context.Context, lock heldLock, run supervise.Result, succeededAt time.Duration) (lost bool, err error) {
+	var delay time.Duration
+	if run.Remains { // the key protects a surviving process for one more lease
+		delay = l.cfg.lease
+	}
+
+	lost, err = clienthook.ReportSuccess(ctx, lock.(*clientLock).All()[0], l.cfg.run(), succeededAt, delay)
+	if errors.Is(err, client.ErrNotHeld) {
+		return false, exit.Errorf(exit.Refused, "the lock and the period had both ended when the leader was reached")
+	}
+	return lost, err
 }
 
 // retryUntil repeats attempt until it succeeds, its error has one of the final exit codes, the deadline has passed,
@@ -255,7 +210,7 @@ func retryUntil(ctx context.Context, deadline time.Time, final []int, attempt fu
 		if isFinal || !time.Now().Before(deadline) {
 			return err
 		}
-		if !cli.Sleep(ctx, markerRetryInterval) {
+		if !cli.Sleep(ctx, retryInterval) {
 			return err
 		}
 	}

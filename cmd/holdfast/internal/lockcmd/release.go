@@ -35,7 +35,7 @@ type releaser struct {
 // finish releases the lock after the command has run, and decides the exit code. delay is what remains
 // of --at-least.
 func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Duration) error {
-	lost := &exit.Error{Code: exit.Lost, Typed: result.Typed, Text: r.cfg.name() + ": the lock was lost while the command ran"}
+	lost := r.lostError(result)
 	if result.Overran {
 		lost.Text = fmt.Sprintf("%s: the command was terminated at its maximum hold (--at-most %s)",
 			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
@@ -51,7 +51,7 @@ func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Dura
 		return lost
 	}
 
-	ended := &exit.Error{Code: result.Code, Interrupted: result.Interrupted, Typed: result.Typed}
+	ended := endedError(result)
 	if result.Remains {
 		return ended
 	}
@@ -73,8 +73,9 @@ func (r releaser) finishStopped(lock heldLock, result supervise.Result) error {
 		"%q: the command was told to stop, so no success is recorded and the next caller runs it", r.cfg.name())}
 }
 
-// finishOnce is finish for a command that has succeeded under --once. recordErr is the result of recording that.
-func (r releaser) finishOnce(lock heldLock, result supervise.Result, recordErr error) error {
+// finishOnce is finish for a command that has succeeded under --once. lost and recordErr are the results of
+// onceLocker.recordSuccess, which has released the key unless it has failed.
+func (r releaser) finishOnce(lock heldLock, result supervise.Result, lost bool, recordErr error) error {
 	if recordErr != nil {
 		// The sender of the signal may have signalled the command first, so its exit code 0 proves nothing.
 		signalled := exit.Of(recordErr).Code > exit.Signal
@@ -90,16 +91,26 @@ func (r releaser) finishOnce(lock heldLock, result supervise.Result, recordErr e
 			r.cfg.name(), exit.OneLine(recordErr))
 	}
 
-	if result.Completed {
-		r.releaseUnlessInUse(lock, result)
+	if result.Remains {
+		r.warnOfSurvivor()
+	}
+	switch {
+	case result.Completed:
 		return exit.Errorf(exit.Lost, "%s: the command's success is recorded, but its other processes were terminated at the maximum hold (--at-most %s)",
 			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
+	case lost && lock.Remaining() > 0: // otherwise the lease covered the command, and ran out while the record waited for a leader
+		return r.lostError(result)
 	}
-	if lock.Remaining() <= 0 { // the lease covered the command, and ran out while the record waited for a leader
-		r.bestEffort(lock, 0)
-		return nil
-	}
-	return r.finish(lock, result, 0)
+	return endedError(result)
+}
+
+func (r releaser) lostError(result supervise.Result) *exit.Error {
+	return &exit.Error{Code: exit.Lost, Typed: result.Typed, Text: r.cfg.name() + ": the lock was lost while the command ran"}
+}
+
+// endedError passes on how the command has ended.
+func endedError(result supervise.Result) *exit.Error {
+	return &exit.Error{Code: result.Code, Interrupted: result.Interrupted, Typed: result.Typed}
 }
 
 // releaseUnlessInUse is bestEffort, but leaves the key to its lease if a process has survived SIGKILL.

@@ -69,6 +69,14 @@ func (r *lockRequest) given(flag string) bool { return r.cmd.Flags().Changed(fla
 // usesSlots reports whether the caller asked for a kind of lock that can have several holders.
 func (r *lockRequest) usesSlots() bool { return r.shared || r.given("limit") }
 
+// labelOptions returns the client's options for --label.
+func (r *lockRequest) labelOptions() []client.Option {
+	if !r.given("label") {
+		return nil
+	}
+	return []client.Option{client.WithLabel(r.label)}
+}
+
 // acquireOptions returns the options for a wait that ends at until.
 func (r *lockRequest) acquireOptions(until time.Time) []client.AcquireOption {
 	kind := client.WithLimit(r.limit)

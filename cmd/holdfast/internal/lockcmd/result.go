@@ -13,7 +13,7 @@ import (
 // client also releases by itself: an orphan, a grant that arrives after a cancel, or the first of several keys.
 type resultReporter struct {
 	mu      sync.Mutex
-	skipped bool               // --once has found a success
+	skipped bool               // --once has found a success by itself; see oldleader.go
 	grants  map[string]grantID // under which the command has run
 	result  jobs.Result        // of that run
 }
@@ -25,7 +25,7 @@ func (c *lockConfig) reportResults() client.Option {
 			return 0
 		}
 		result := c.results.of(key, token)
-		result.Scheduled = c.once > 0 || c.atLeast > 0
+		result.Scheduled = c.isScheduled()
 		return result.Pack()
 	}).(client.Option)
 }
@@ -42,13 +42,6 @@ func (r *resultReporter) of(key string, token uint64) jobs.Result {
 		return jobs.Result{Kind: jobs.Skipped}
 	}
 	return jobs.Result{Kind: jobs.NotStarted}
-}
-
-// recordSkip must be called before the skip releases the key or cancels its acquire.
-func (r *resultReporter) recordSkip() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.skipped = true
 }
 
 // recordRun must be called before lock is released.

@@ -3,11 +3,11 @@ package lockcmd
 import (
 	"io"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
@@ -25,56 +25,39 @@ func reported(c *virtual.Cluster, query string) (results []string) {
 	return results
 }
 
-// A waiter can learn of the success before its grant, with it, or in its own check. If it gets the key, it reports a skip.
+// Under a leader of 0.19, a waiter can learn of the success before its grant, with it, or in its own check. If it gets the
+// key, it reports a skip. Any other leader grants it nothing.
 func TestWaitersReportSkips(t *testing.T) {
-	skips := 0
-	for gap := time.Duration(0); gap < 12*time.Millisecond; gap += time.Millisecond {
-		virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
-			first := virtualOnce(c)
-			lock, err := first.Acquire(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			var waiters sync.WaitGroup
-			for _, l := range []*onceLocker{virtualOnce(c), virtualOnce(c)} {
-				waiters.Go(func() {
-					if _, err := l.Acquire(t.Context()); err == nil {
-						t.Error("the job ran again")
-					}
-				})
-			}
-			time.Sleep(time.Second)
+	underBothLeaders(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster, r *release) {
+		first := r.caller(c, "web1")
+		lock := first.mustAcquire(t)
+		want := callAll(t, r.callers(c)...)
+		time.Sleep(time.Second)
 
-			first.cfg.results.recordRun(lock, jobs.Result{Kind: jobs.Succeeded})
-			waiters.Go(func() { _ = first.recordSuccess(t.Context()) })
-			time.Sleep(gap)
-			if err := lock.ReleaseAfter(t.Context(), 0); err != nil {
-				t.Fatal(err)
-			}
-			waiters.Wait()
+		// A slow link keeps the waiters from seeing the marker before the key is released.
+		for _, host := range []string{"web2", "web3"} {
+			c.Net.Isolate(host)
+		}
+		first.mustSucceed(t, lock)
+		c.Net.Heal()
+		want(0, skipped)
 
-			got := reported(c, "key=job")
-			skips += len(got) - 1
-			if got[0] != "succeeded" || slices.ContainsFunc(got[1:], func(result string) bool { return result != "skipped" }) {
-				t.Errorf("with a gap of %v, the results are %q", gap, got)
-			}
-			if got := reported(c, "key=job"+jobs.MarkerSuffix); slices.Max(got) != "" {
-				t.Errorf("the marker has the results %q", got)
-			}
-		})
-	}
-	if skips == 0 {
-		t.Error("no waiter got the key")
-	}
+		got := reported(c, "key=job")
+		skips := got[1:]
+		if got[0] != "succeeded" || (len(skips) > 0) != r.isOld.Load() || slices.ContainsFunc(skips, func(result string) bool { return result != "skipped" }) {
+			t.Errorf("the results are %q", got)
+		}
+		if got := reported(c, "key=job"+jobs.MarkerSuffix); slices.Max(got) != "" {
+			t.Errorf("the marker has the results %q", got)
+		}
+	})
 }
 
 func TestRefusedMarkerIsNoSkip(t *testing.T) {
-	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+	underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
 		c.Leader().Dial().Lock("job"+jobs.MarkerSuffix, 200) // as an ordinary key
-		if _, err := virtualOnce(c).Acquire(t.Context()); err == nil {
-			t.Fatal("the job was started")
-		}
-		if got := reported(c, "key=job"); !slices.Equal(got, []string{"not-started"}) {
+		callAll(t, r.caller(c, "web1"))(0, exit.Refused)
+		if got := reported(c, "key=job"); slices.ContainsFunc(got, func(result string) bool { return result != "not-started" }) {
 			t.Errorf("the results are %q", got)
 		}
 	})
@@ -87,7 +70,7 @@ func TestFirstOfSeveralKeysReportsNoStart(t *testing.T) {
 		cfg := new(lockConfig)
 		lockCommand(env, cfg)
 		cfg.keys = []string{"a", "b"}
-		l := clientLocker{Client: c.Client(cfg.reportResults()), waiter: newWaiter(env, cfg.lockRequest)}
+		l := clientLocker{Client: c.Client(cfg.reportResults()), waiter: newWaiter(env, cfg.lockRequest), cfg: cfg}
 		if _, err := l.Acquire(t.Context()); err == nil {
 			t.Fatal("got a key that is held")
 		}

@@ -48,11 +48,7 @@ func (w *waiter) clientOptions(hooks client.Hooks) []client.Option {
 		}
 	}
 
-	opts := []client.Option{client.WithHooks(hooks)}
-	if w.request.given("label") {
-		opts = append(opts, client.WithLabel(w.request.label))
-	}
-	return opts
+	return append(w.request.labelOptions(), client.WithHooks(hooks))
 }
 
 // acquire returns a lock on every key of the request.

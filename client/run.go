@@ -1,0 +1,100 @@
+package client
+
+// The requests of scheduled runs; see section 22 of wire/PROTOCOL.md. Package clienthook exposes them to the command.
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// A scheduledRun makes an acquire a wire.OpRun, and a release a wire.OpSuccess.
+type scheduledRun struct {
+	clienthook.Run
+	succeededAt time.Duration // of a release
+}
+
+func withRun(run clienthook.Run) AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
+		a.run = &scheduledRun{Run: run}
+		return a
+	}}
+}
+
+// suits reports whether the call may be sent to a node of this revision. The leader can change between two attempts, so
+// each is checked. A minimum hold suits every node, because it is a plain acquire where wire.OpRun is unknown.
+func (k *call) suits(revision uint8) bool {
+	knowsRuns := revision >= wire.RevisionRuns
+	switch {
+	case k.op == wire.OpNotStarted:
+		return knowsRuns
+	case k.run == nil || k.run.Period == 0:
+		return true
+	}
+	return knowsRuns != k.run.ByMarker
+}
+
+// encodeRun turns req into the request for the call's scheduled run.
+func (k *call) encodeRun(req *wire.Request, wait, now time.Duration) {
+	req.PeriodMS = wholeMilliseconds(k.run.Period)
+	req.CallMS = ageMilliseconds(now - k.run.CalledAt)
+	k.extend(req, wait, now)
+
+	req.Op = wire.OpRun
+	if k.op == wire.OpRelease {
+		req.Op = wire.OpSuccess
+		req.AgeMS = ageMilliseconds(now - k.run.succeededAt)
+	}
+}
+
+// ageMilliseconds rounds d down to milliseconds, and clamps it to what a frame can carry.
+func ageMilliseconds(d time.Duration) uint32 {
+	return uint32(min(max(d.Milliseconds(), 0), math.MaxUint32))
+}
+
+// receiveDone handles the reply that describes a job's recorded success. Requires c.mu.
+func (k *call) receiveDone(reply *wire.Reply) {
+	if k.op == wire.OpRelease {
+		k.reply.Op = reply.Op
+		k.settle(nil, nil)
+		return
+	}
+	k.settle(ErrRefused, &clienthook.Done{
+		Label: string(reply.Text), Remaining: milliseconds(reply.RemainingMS),
+		Age: milliseconds(reply.AgeMS), CallAge: milliseconds(reply.CallMS),
+	})
+}
+
+// endsRun reports whether cause answers a run request, whatever has become of its earlier attempts.
+func endsRun(cause error) bool {
+	_, isDone := errors.AsType[*clienthook.Done](cause)
+	refusal, isRefusal := errors.AsType[*wire.Refusal](cause)
+	isUnknown := isRefusal && refusal.Code == wire.CodeUnknownRun
+	return isDone || isUnknown || errors.Is(cause, clienthook.ErrOtherRevision)
+}
+
+// reportSuccess implements clienthook.ReportSuccess. Unlike Lock.Release, it renews the lock until a leader has answered,
+// because the key must keep the waiters out until the success is recorded.
+func (l *Lock) reportSuccess(ctx context.Context, run clienthook.Run, succeededAt, delay time.Duration) (lost bool, err error) {
+	c := l.c
+	k := &call{
+		op: wire.OpRelease, key: l.key, token: l.token, generation: l.generation, holdUntil: c.now() + delay,
+		attemptTimeout: maxAttemptTimeout, run: &scheduledRun{run, succeededAt},
+	}
+	if err := c.request(ctx, k, checkDelay(delay)); err != nil {
+		return false, err
+	}
+
+	c.markEnded(l.key, l.token, ErrReleased)
+	return k.reply.Op == wire.OpDone && !k.retried, nil // an earlier attempt may have released the lock
+}
+
+// reportNotStarted implements clienthook.ReportNotStarted.
+func (c *Client) reportNotStarted(ctx context.Context, key string) error {
+	k := &call{op: wire.OpNotStarted, key: key, attemptTimeout: maxAttemptTimeout}
+	return c.request(ctx, k, wire.ValidKey(key))
+}
