@@ -41,6 +41,7 @@ func (wrongAddress) Is(target error) bool { return target == ErrWrongAddress } /
 var (
 	errNoReplyYet  = errors.New("no reply yet")
 	errNoAnswerYet = errors.New("no answer from DNS yet")
+	errAwaitsInit  = errors.New(`all nodes are empty: nodes that have had data need their volumes, and no init; only for a new cluster, run "holdfast init" once`)
 	errAdminPort   = wrongAddress(fmt.Sprintf("this port speaks HTTP, so it is probably the admin port: use the client port (%d by default)", tcp.DefaultClientPort))
 	errPeerPort    = wrongAddress(tcp.PeerPortNotice)
 )
@@ -328,7 +329,16 @@ func (d *diagnosis) whyNoLeader() error {
 	if i := slices.IndexFunc(all, isSessionLimit); i >= 0 && !slices.ContainsFunc(all, suggestsOutage) {
 		return explained{errSessionLimit, all[i].Error()}
 	}
+	if slices.ContainsFunc(all, awaitsInit) {
+		return opaque{append(all, errAwaitsInit)}
+	}
 	return opaque{all}
+}
+
+// awaitsInit reports whether a node has said that no cluster has formed, and that only an operator's init is missing.
+func awaitsInit(err error) bool {
+	moved, ok := errors.AsType[*movedError](err)
+	return ok && moved.awaitsInit
 }
 
 // markIfStale makes err match clientconf.ErrStaleEndpoint if one endpoint has presented the expected cluster name, and

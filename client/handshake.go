@@ -30,11 +30,20 @@ type nodeConn struct {
 
 // movedError reports that the server is not the leader.
 type movedError struct {
-	leader string
-	peer   identity // of the server that redirected
+	leader     string
+	peer       identity // of the server that redirected
+	awaitsInit bool     // see wire.RoleAwaitsInit
+}
+
+// movedBy returns the error for a view from a node that does not lead.
+func movedBy(view *wire.Reply, peer identity) *movedError {
+	return &movedError{leader: string(view.Text), peer: peer, awaitsInit: view.Role == wire.RoleAwaitsInit}
 }
 
 func (e *movedError) Error() string {
+	if e.awaitsInit {
+		return "not a member of a cluster yet"
+	}
 	if e.leader == "" {
 		return "not the leader, and no leader is known"
 	}
@@ -260,10 +269,10 @@ func (h handshaker) readProbeAnswer(nc *nodeConn, secretOwner uint64) error {
 		answersProbe := (reply.Op == wire.OpLeader || nc.subscribed) && reply.Owner == h.probe
 		switch {
 		case reply.Op == wire.OpMoved:
-			nc.moved = &movedError{string(reply.Text), nc.peer}
+			nc.moved = &movedError{leader: string(reply.Text), peer: nc.peer}
 			return nil
 		case nc.subscribed && reply.Role != wire.RoleLeader:
-			nc.moved = &movedError{string(reply.Text), nc.peer}
+			nc.moved = movedBy(&reply, nc.peer)
 			nc.term = term{node: reply.Node}
 			return nil
 		case reply.Op == wire.OpRefused:

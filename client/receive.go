@@ -172,7 +172,7 @@ func (s *session) redirect(k *call) {
 // Requires c.mu.
 func (s *session) moved(leader string, now time.Duration) {
 	c := s.c
-	moved := &movedError{leader, s.peer}
+	moved := &movedError{leader: leader, peer: s.peer}
 	if !s.draining && !s.standby { // only the first of a burst of redirects lengthens the backoff
 		c.tracker.recordFailure(s.addr, moved, now)
 	}

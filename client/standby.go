@@ -29,7 +29,7 @@ func (s *session) receiveView(view *wire.Reply, now time.Duration) {
 		return
 	}
 
-	moved := &movedError{string(view.Text), s.peer}
+	moved := movedBy(view, s.peer)
 	s.demote(moved, now)
 
 	// The follower may know of a later term than that of the client's leader.
@@ -85,7 +85,7 @@ func (s *session) promote(now time.Duration) {
 		switch {
 		case other == s || other.standby || other.draining:
 		case other.subscribed && s.term.supersedes(other.term):
-			other.demote(&movedError{s.addr.Name, other.peer}, now)
+			other.demote(&movedError{leader: s.addr.Name, peer: other.peer}, now)
 			if other.load > 0 {
 				other.suspect(now) // it redirects its calls, or is closed once the ping is overdue
 			}

@@ -40,6 +40,9 @@ type joiner struct {
 
 	openInits   atomic.Int32 // calls of Node.Init on this node
 	peerHasInit atomic.Bool  // a peer had one in the latest round of probes
+
+	// missingPeers is the result of findMissingPeers for the latest round of probes, or nil before the first.
+	missingPeers atomic.Pointer[string]
 }
 
 // maintainMembership runs until ctx ends. Until the node is a voter, it bootstraps the cluster with its
@@ -138,6 +141,7 @@ func (j *joiner) bootstrapOrJoin(ctx context.Context, isMember bool) string {
 	// A fresh node joins if any peer has state, and otherwise waits for the bootstrap. See "Bootstrap" in doc.go.
 	if !isMember && j.isFresh() {
 		j.peerHasInit.Store(slices.ContainsFunc(probes, func(p probeResult) bool { return p.Err == nil && p.Resp.Init }))
+		j.missingPeers.Store(new(strings.Join(j.findMissingPeers(probes), "; ")))
 		allFresh, missing := j.canBootstrap(probes)
 		bootstrapper := n.cfg.initialMembers()[0]
 		blocker := j.bootstrapBlocker()
@@ -185,6 +189,10 @@ func (j *joiner) bootstrapBlocker() string {
 		return why
 	}
 	if j.awaitsInit() {
+		// An init cannot succeed while peers are missing. It may be open on one of them, and quotes this text if it fails.
+		if missing := j.missingPeers.Load(); missing != nil && *missing != "" {
+			return *missing
+		}
 		return `an operator: nodes that have had data need their volumes, and no init, so mount them and restart; ` +
 			`if the data is lost, see "Lost quorum" in the manual; only for a new cluster, run "holdfast init" once`
 	}
@@ -198,6 +206,13 @@ func (j *joiner) bootstrapBlocker() string {
 // awaitsInit reports whether this node needs an operator's permission for a bootstrap, and lacks it.
 func (j *joiner) awaitsInit() bool {
 	return j.n.cfg.AwaitInit && j.openInits.Load() == 0 && !j.peerHasInit.Load()
+}
+
+// lacksOnlyInit reports whether this node has found all initial members running and empty, and waits for an init.
+func (j *joiner) lacksOnlyInit() bool {
+	missing := j.missingPeers.Load()
+	foundAllPeers := missing != nil && *missing == ""
+	return foundAllPeers && j.awaitsInit() && j.isFresh() && j.n.stream.Claim() == nil
 }
 
 // whyJoinOnly returns why this node may join a cluster but not form one, whatever its peers say, or "".
@@ -238,11 +253,22 @@ func (j *joiner) bootstrapDelay() time.Duration {
 	return delay
 }
 
-// canBootstrap reports whether every initial member answered that it is fresh and has the same initial
-// members, and no other peer has state. Otherwise it returns what is missing. An unreachable initial
-// member may hold the cluster's state, so a majority is not enough.
+// canBootstrap reports whether no peer is missing, and none has a reason of its own to block a bootstrap. Otherwise it
+// returns what is missing.
 func (j *joiner) canBootstrap(probes []probeResult) (bool, string) {
-	var missing []string
+	missing := j.findMissingPeers(probes)
+	for _, p := range probes {
+		if p.Err == nil && p.Resp.Claimed != "" {
+			missing = append(missing, p.Peer.ID+" (it is waiting for "+p.Resp.Claimed+")")
+		}
+	}
+	return len(missing) == 0, strings.Join(missing, "; ")
+}
+
+// findMissingPeers describes the initial members that have not answered, and the peers that have state or other initial
+// members. An unreachable initial member may hold the cluster's state, so a majority is not enough. The result goes into
+// this node's answer to probes, so it must not quote what the peers wait for: those texts would grow with each round.
+func (j *joiner) findMissingPeers(probes []probeResult) (missing []string) {
 	initial := j.n.cfg.initialMembers()
 	for _, p := range probes {
 		switch {
@@ -253,11 +279,9 @@ func (j *joiner) canBootstrap(probes []probeResult) (bool, string) {
 			missing = append(missing, fmt.Sprintf("%s to have the same peer list (its initial members are %s, this node's are %s)", p.Peer.ID, strings.Join(p.Resp.Founders, ","), strings.Join(initial, ",")))
 		case !p.Resp.Fresh:
 			missing = append(missing, p.Peer.ID+" (it has state from an earlier cluster)")
-		case p.Resp.Claimed != "":
-			missing = append(missing, p.Peer.ID+" (it is waiting for "+p.Resp.Claimed+")")
 		}
 	}
-	return len(missing) == 0, strings.Join(missing, "; ")
+	return missing
 }
 
 // anyPeerHasState reports whether a peer has answered that it is, or has been, part of a cluster.

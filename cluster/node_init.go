@@ -5,18 +5,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // Init permits the bootstrap that Config.AwaitInit holds back, for as long as the call lasts. It returns the leader's ID
-// once there is one, or "" if a cluster had formed before. If ctx ends first, the error says what is missing.
+// once there is one, or "" if a cluster had formed before and has a leader. If ctx ends first, the error says what is missing.
 func (n *Node) Init(ctx context.Context) (leader string, err error) {
 	if n.replica.Raft() == nil {
 		return "", errors.New("the node is not running")
 	}
-	if !n.joiner.isFresh() || anyPeerHasState(n.discovery.probeAll(ctx)) {
+	if n.Status().LeaderID != "" {
 		return "", nil
+	}
+
+	probes := n.discovery.probeAll(ctx)
+	if slices.ContainsFunc(probes, probeResult.isFromLeader) {
+		return "", nil
+	}
+	if !n.joiner.isFresh() || anyPeerHasState(probes) {
+		return "", fmt.Errorf("the cluster has formed already, but %s knows no leader: it is waiting for %s",
+			n.cfg.NodeID, cmp.Or(n.Status().Waiting, "an election"))
 	}
 	if why := n.joiner.whyJoinOnly(); why != "" {
 		return "", fmt.Errorf("%w: the node waits for %s", ErrRefused, why)
@@ -35,3 +45,6 @@ func (n *Node) Init(ctx context.Context) (leader string, err error) {
 		}
 	}
 }
+
+// LacksOnlyInit reports whether all initial members are running and empty, and this node waits for Init.
+func (n *Node) LacksOnlyInit() bool { return n.joiner.lacksOnlyInit() }

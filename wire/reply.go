@@ -43,7 +43,7 @@ type Reply struct {
 	SpreadMS       uint32   // ms that the node takes to announce a leader to all of its sessions
 	CallMS         uint32   // how long ago the call began that completed a job; 0 if that is unknown
 	AgeMS          uint32   // how long ago that job succeeded
-	Role           uint8    // RoleLeader, or 0
+	Role           uint8    // RoleLeader, RoleAwaitsInit or 0
 }
 
 // replyLayouts is indexed by the op byte.

@@ -73,6 +73,10 @@ const MembersOwner = 0x6d656d6265727300
 // RoleLeader is the Reply.Role of the leader. A node with any other role serves no locks.
 const RoleLeader = 1
 
+// RoleAwaitsInit is the Reply.Role of a node that has found all initial members running and empty, and that forms a
+// cluster with them only at "holdfast init".
+const RoleAwaitsInit = 2
+
 // ProbeOwner is the owner of a probe: a ping, on a version 2 session, that asks the leader to identify itself. Its
 // first six bytes spell "leader". A client whose leader is silent puts the low 16 bits of that leader's epoch in the
 // last two, and a follower then waits for another leader before it answers. A node that lacks OpLeader treats a probe

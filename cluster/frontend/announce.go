@@ -201,6 +201,8 @@ func (q *sequencer) replyView(s *session, owner uint64, v view) {
 	}
 	if v.leads {
 		r.Role = wire.RoleLeader
+	} else if q.replicated.LacksOnlyInit() {
+		r.Role = wire.RoleAwaitsInit
 	}
 	q.reply(s, &r, grantRef{})
 

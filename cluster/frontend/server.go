@@ -37,6 +37,8 @@ type Log interface {
 	VoterClientAddrs() string
 	// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined.
 	ClusterIdentity() (name string, id [16]byte)
+	// LacksOnlyInit reports whether all initial members are running and empty, and this node waits for an operator's init.
+	LacksOnlyInit() bool
 	// GrantAge returns how long the grant with this token has been held, or a lower bound if exact is false.
 	GrantAge(token uint64) (age time.Duration, exact bool)
 	// MissedMarker asks the index of jobs about a call of the job with this key, which began callAge ago.

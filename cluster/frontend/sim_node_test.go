@@ -255,6 +255,9 @@ func (n *simNode) LeaderClientAddr() string {
 // ClusterIdentity implements Log.
 func (n *simNode) ClusterIdentity() (string, [16]byte) { return "sim", [16]byte{1} }
 
+// LacksOnlyInit implements Log.
+func (n *simNode) LacksOnlyInit() bool { return false }
+
 // VoterClientAddrs implements Log.
 func (n *simNode) VoterClientAddrs() string { return "" }
 

@@ -74,6 +74,9 @@ func (*Log) LeaderClientAddr() string { return "" }
 // VoterClientAddrs knows no voters.
 func (*Log) VoterClientAddrs() string { return "" }
 
+// LacksOnlyInit is false, because the cluster has formed.
+func (*Log) LacksOnlyInit() bool { return false }
+
 // ClusterIdentity names the cluster "test".
 func (*Log) ClusterIdentity() (name string, id [16]byte) { return "test", [16]byte{1} }
 

@@ -1,6 +1,7 @@
 package adminclient
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
-// Init lets empty nodes form a cluster, and waits for its leader. It retries while a node is missing, until the timeout.
+// Init lets empty nodes form a cluster, and waits for its leader. It retries while a node or the leader is missing, until the timeout.
 func (c *Client) Init(ctx context.Context) (adminapi.Changed, error) {
 	end := time.Now().Add(c.Timeout)
 	for {
@@ -28,10 +29,21 @@ func (c *Client) initOnce(ctx context.Context) (done adminapi.Changed, err error
 	if err != nil {
 		return done, err
 	}
+
+	// The statuses tell whether the cluster has formed. Unlike the route, they need no admin's rights.
+	var leaderless error
 	for _, node := range nodes {
-		if node.ClusterID != "" { // the status needs no admin's rights, unlike the route
+		switch {
+		case node.ClusterID == "":
+		case node.Leader.Node != "":
 			return adminapi.Changed{Done: adminapi.AlreadyFormed, Cluster: node.Cluster, ClusterID: node.ClusterID}, nil
+		default:
+			leaderless = Errorf(ErrUnavailable, "the cluster has formed already, but %s knows no leader: it is waiting for %s",
+				node.Node, cmp.Or(node.Waiting, "an election"))
 		}
+	}
+	if leaderless != nil {
+		return done, leaderless
 	}
 
 	for _, node := range nodes {

@@ -15,7 +15,7 @@ func newInit(env *cli.Env) *cobra.Command {
 		Short: "Let empty nodes form a new cluster",
 		Long: `Let empty nodes form a new cluster, and wait for its leader. Run this once,
 against any one node, after the first start. On a cluster that has formed, it
-changes nothing and exits with 0.
+changes nothing, and exits with 0 once there is a leader.
 
 Nodes that have had data need their volumes, and no init: a new cluster would
 grant the keys that jobs still hold. So never run init at each boot or sync.
@@ -29,7 +29,7 @@ command. Nodes with --join-only refuse it. Nodes on loopback, and those with
 	}
 	o, _ := connect.AdminFlags(env, cmd)
 	o.Timeout = time.Minute
-	env.Flags(cmd).Duration(&o.Timeout, "timeout", "Maximum time to retry while a node is missing")
+	env.Flags(cmd).Duration(&o.Timeout, "timeout", "Maximum time to retry while a node or the leader is missing")
 	out := cli.OutputFlag(env, cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -2,12 +2,16 @@ package operatorcmd
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -16,6 +20,7 @@ import (
 const (
 	formed        = "has formed, and its leader is n"
 	formedAlready = "formed already; nothing was changed"
+	noLeader      = `formed already, but n\d knows no leader`
 )
 
 // beforeInit runs a test on empty nodes that have not been started, and that wait for an init.
@@ -57,6 +62,20 @@ func (o operator) wantNoCluster() {
 		}
 	}
 	o.exits(exit.Unavailable, "status", advice)
+	if err := o.connectError(o.c.Endpoints()...); !regexp.MustCompile(advice).MatchString(err) {
+		o.t.Errorf("a client gets: %s", err)
+	}
+}
+
+// connectError returns the error of a client that finds no leader at the endpoints.
+func (o operator) connectError(endpoints ...string) string {
+	o.t.Helper()
+	cl, err := client.Open(o.t.Context(), endpoints, o.c.Options()...)
+	if err == nil {
+		cl.Close()
+		o.t.Fatalf("a client has found a leader at %s", endpoints)
+	}
+	return err.Error()
 }
 
 func TestEachEmptyStartNeedsInit(t *testing.T) {
@@ -143,7 +162,7 @@ func TestInitFormsNothingBesideANodeWithData(t *testing.T) {
 		c.WaitReady() // it rejoins without a command
 
 		startEmpty(c.Nodes[:2]...)
-		all.at(c.Nodes[0]).exits(0, "init", formedAlready)
+		all.at(c.Nodes[0]).exits(exit.Unavailable, "init", noLeader)
 		c.Nodes[2].Kill()
 		all.exits(exit.Unavailable, "init", " n3 at ")
 		for _, n := range c.Nodes[:2] {
@@ -152,6 +171,100 @@ func TestInitFormsNothingBesideANodeWithData(t *testing.T) {
 			}
 		}
 	})
+}
+
+// As with the default endpoints on a node's host, only one of the client's addresses leads to a node.
+func TestOneNodeTellsAClientOfInit(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		start(c.Nodes...)
+		time.Sleep(time.Minute)
+		for _, n := range c.Nodes {
+			if err := all.connectError(n.Client, n.Host+":1"); strings.Count(err, `"holdfast init"`) != 1 {
+				all.t.Errorf("a client of %s gets: %s", n.ID, err)
+			}
+		}
+	})
+}
+
+// In an outage of a cluster that has formed, init fails, and neither its error nor a client's advises it.
+func TestOutageNeedsNoInit(t *testing.T) {
+	for name, c := range map[string]struct {
+		emptied, killed []int
+		initError       string
+	}{
+		"two nodes are down":           {nil, []int{1, 2}, noLeader + ".*unreachable: n2"},
+		"two nodes are empty":          {[]int{0, 1}, nil, noLeader + ".*Lost quorum"},
+		"one is empty and one is down": {[]int{0}, []int{1}, noLeader},
+		"one is empty and two down":    {[]int{0}, []int{1, 2}, "waiting for n2 at "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			beforeInit(t, 3, func(all operator, cluster *virtual.Cluster) {
+				start(cluster.Nodes...)
+				all.exits(0, "init", formed)
+				cluster.WaitReady()
+				for _, i := range slices.Concat(c.killed, c.emptied) {
+					cluster.Nodes[i].Kill()
+				}
+				for _, i := range c.emptied {
+					cluster.Nodes[i].WipeDisk()
+					cluster.Nodes[i].Start()
+				}
+				time.Sleep(time.Minute)
+
+				for _, n := range cluster.Running() {
+					all.at(n).exits(exit.Unavailable, "init --timeout 1s", c.initError)
+					if text := all.connectError(n.Client) + n.Status().Waiting; strings.Contains(text, "holdfast init") {
+						t.Errorf("%s advises init: %s", n.ID, text)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestRepeatedInitWaitsForTheLeader(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		start(c.Nodes...)
+		all.exits(0, "init", formed)
+		c.WaitReady()
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+
+		start(c.Nodes[0])
+		var command sync.WaitGroup
+		command.Go(func() {
+			all.exits(0, "init", formedAlready)
+			if c.Leader() == nil {
+				all.t.Error("init has succeeded without a leader")
+			}
+		})
+		time.Sleep(20 * time.Second)
+		start(c.Nodes[1])
+		command.Wait()
+	})
+}
+
+// The node with the wrong list cannot learn of an init on another node, so it goes on waiting for one.
+func TestFailedInitNamesSwappedAddresses(t *testing.T) {
+	for wrong := range 3 {
+		t.Run(fmt.Sprint("n", wrong+1), func(t *testing.T) {
+			beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+				confused := c.Nodes[wrong]
+				peers := slices.Clone(confused.Config.Cluster.Peers)
+				a, b := &peers[(wrong+1)%3], &peers[(wrong+2)%3]
+				a.Addr, b.Addr = b.Addr, a.Addr
+				confused.Config.Cluster.Peers = peers
+				start(c.Nodes...)
+
+				// The pattern ends with the last peer, so no advice follows it.
+				want := confused.ID + ` \(it is waiting for n\d at [^;]*; n\d at [^;]*$`
+				for _, n := range c.Others(confused) {
+					all.at(n).exits(exit.Unavailable, "init --timeout 20s", want)
+				}
+			})
+		})
+	}
 }
 
 func TestJoinOnlyRefusesInit(t *testing.T) {
