@@ -11,6 +11,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/kustomize/api/provider"
+	"sigs.k8s.io/kustomize/api/resmap"
 )
 
 const startOverHeading = "### Start over"
@@ -275,7 +277,7 @@ func TestReinstallKeepsRecord(t *testing.T) {
 	}
 }
 
-// The refusal's command must not leave the permission behind, which only the record had overridden.
+// The refusal's command deletes the record, which had overridden the first install's permission.
 func TestRefusedReinstallSaysHowToStartOver(t *testing.T) {
 	t.Parallel()
 	s := newAPIServer(t)
@@ -290,6 +292,44 @@ func TestRefusedReinstallSaysHowToStartOver(t *testing.T) {
 
 	s.mustHelm(s.upgrade(chartDir, "check: {enabled: false}")...)
 	s.wantJoinOnly(awaitsInit, "after an install that creates no record")
+}
+
+// The permission of an install whose wait has failed serves that release's late pods, and no later install.
+func TestReinstallInheritsNoPermission(t *testing.T) {
+	t.Parallel()
+	for name, first := range map[string]string{"this chart": chartDir, "the last release's": releasedChart(t, lastRelease(t))} {
+		s := newAPIServer(t)
+		s.run = withoutLeader
+		for _, chart := range []string{first, chartDir, chartDir} {
+			s.helmFails("post-install", s.upgrade(chart, "")...)
+			s.wantJoinOnly(formsByItself, name+": after the failure")
+			s.mustHelm(s.upgrade(chartDir, "")...)
+			s.wantJoinOnly(formsByItself, name+": after a repairing upgrade")
+			s.mustHelm("uninstall", "locks", "--no-hooks")
+
+			for _, flag := range []string{"--no-hooks", "--set=check.enabled=false"} {
+				s.mustHelm(s.upgrade(chartDir, "", flag)...)
+				s.wantJoinOnly(awaitsInit, name+": after an install with "+flag)
+				s.mustHelm("uninstall", "locks")
+			}
+		}
+	}
+}
+
+// Helm 4 passes the hooks to a post-renderer too, and Kustomize, which is Flux's, rejects two objects of one name.
+func TestHooksHaveDistinctNames(t *testing.T) {
+	t.Parallel()
+	s := newAPIServer(t)
+	s.run = withoutLeader
+	for range 3 {
+		s.helmFails("post-install", s.upgrade(chartDir, "")...)
+		all := s.mustHelm("get", "hooks", "locks") + s.mustHelm("get", "manifest", "locks")
+		factory := resmap.NewFactory(provider.NewDefaultDepProvider().GetResourceFactory())
+		if _, err := factory.NewResMapFromBytes([]byte(all)); err != nil {
+			t.Error(err)
+		}
+		s.mustHelm("uninstall", "locks")
+	}
 }
 
 // After a deleted namespace, the manual installs with join-only, and the cluster has no leader until its recovery.

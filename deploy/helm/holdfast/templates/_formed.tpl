@@ -8,6 +8,11 @@ The nodes import join-only from two ConfigMaps:
 Both are hooks and no part of a revision: the record's creation restarts no pod, and neither a rollback nor an uninstall
 removes them. A permission comes only from a run that is also to create the record. A run that skips hooks creates neither,
 so its nodes wait for "holdfast init".
+
+An earlier StatefulSet may have left its permission behind without a record, as after an install whose wait has failed. A new
+StatefulSet then imports NAME-bootstrap-2 instead, and the names alternate. A post-delete hook could not delete the permission:
+it would need the same name as the hook that creates it, and Helm 4 passes both to a post-renderer such as Flux's, where
+Kustomize rejects the duplicate.
 */}}
 
 {{/* Not empty if the StatefulSet exists. .Release.IsInstall does not tell: a parent chart's upgrade can add this chart. */}}
@@ -53,20 +58,30 @@ atOnce
 {{- end }}
 
 {{/*
-The nodes' envFrom, in which the last source wins. A change would restart the pods, so the list depends on no value, and
+What follows NAME in the name of the nodes' permission, or nothing if they import none. A change would restart the pods, so
 an existing StatefulSet keeps its own. Plain "helm template" never has a permission.
 */}}
+{{- define "holdfast.permissionSuffix" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if $set -}}
+{{- $node := include "holdfast.nodeContainer" $set.spec.template.spec | fromJson -}}
+{{- range list "-bootstrap" "-bootstrap-2" -}}
+{{ if toJson $node.envFrom | contains (print $name . | quote) }}{{ . }}{{ end }}
+{{- end -}}
+{{- else if lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-bootstrap" $name) -}}
+-bootstrap-2
+{{- else if or (include "holdfast.connected" .) (include "holdfast.knowsKinds" .) -}}
+-bootstrap
+{{- end -}}
+{{- end }}
+
+{{/* The nodes' envFrom, in which the last source wins. A change would restart the pods, so the list depends on no value. */}}
 {{- define "holdfast.joinOnlySources" -}}
 {{- $name := include "holdfast.name" . -}}
-{{- $permission := printf "%s-bootstrap" $name -}}
-{{- $importsPermission := or (include "holdfast.connected" .) (include "holdfast.knowsKinds" .) -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- $node := include "holdfast.nodeContainer" .spec.template.spec | fromJson -}}
-{{- $importsPermission = toJson $node.envFrom | contains (quote $permission) -}}
-{{- end -}}
-{{- if $importsPermission -}}
+{{- with include "holdfast.permissionSuffix" . -}}
 - prefix: HOLDFAST_JOIN_
-  configMapRef: {name: {{ $permission }}, optional: true}
+  configMapRef: {name: {{ $name }}{{ . }}, optional: true}
 {{ end -}}
 - prefix: HOLDFAST_JOIN_
   configMapRef: {name: {{ $name }}-formed, optional: true}
@@ -82,7 +97,7 @@ an existing StatefulSet keeps its own. Plain "helm template" never has a permiss
 {{- if lookup "v1" "PersistentVolumeClaim" $ns (printf "data-%s-%d" $name .) }}{{ $hasClaim = true }}{{ end -}}
 {{- end -}}
 {{- if not $hasClaim -}}
-{{- fail (printf "a cluster has formed under this name, but its claims are gone, and a new one would grant the keys that jobs still hold. To recover it, set settings.join-only=true, install without --wait, and follow docs/kubernetes-recovery.md. To start over without its locks, stop those jobs, and run \"kubectl -n %s delete --ignore-not-found configmap/%s-bootstrap configmap/%s-formed\"" $ns $name $name) -}}
+{{- fail (printf "a cluster has formed under this name, but its claims are gone, and a new one would grant the keys that jobs still hold. To recover it, set settings.join-only=true, install without --wait, and follow docs/kubernetes-recovery.md. To start over without its locks, stop those jobs, and run \"kubectl -n %s delete configmap/%s-formed\"" $ns $name) -}}
 {{- end -}}
 {{- end -}}
 {{- end }}

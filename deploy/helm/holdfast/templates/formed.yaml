@@ -1,9 +1,22 @@
 {{- $recording := include "holdfast.recording" . -}}
 {{- if eq $recording "afterLeader" "afterSync" -}}
+{{- $suffix := include "holdfast.permissionSuffix" . -}}
+{{- $otherSuffix := eq $suffix "-bootstrap" | ternary "-bootstrap-2" "-bootstrap" -}}
+{{- if lookup "v1" "ConfigMap" .Release.Namespace (print (include "holdfast.name" .) $otherSuffix) -}}
+# Deletes the permission of an earlier StatefulSet, so that the next one finds that name free. Helm deletes whatever
+# has a hook's name, and then the hook.
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  {{- include "holdfast.metadata" (list . "-bootstrap") | nindent 2 }}
+  {{- include "holdfast.metadata" (list . $otherSuffix) | nindent 2 }}
+  annotations:
+    {{- include "holdfast.checkSupport" . | nindent 4 }}
+---
+{{ end -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "holdfast.metadata" (list . $suffix) | nindent 2 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade # which Argo CD runs as PreSync
     helm.sh/hook-weight: "1" # after the check, so that a refused release leaves no permission
