@@ -96,13 +96,21 @@ done`},
 	{"operations.md", "Reboot the hosts", ""},
 	{"certificates.md", "Rotate certificates", `
 holdfast leader transfer n3
+prod/cluster.sh push billing --host 10.0.0.3 --user app # this host runs jobs too
 console 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
 	{"nodes.md", "Move a node", `
 holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
+sed -i s/10.0.0.3/10.0.0.7/ prod/client-hosts
 console 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
 	{"nodes.md", "Replace a lost node", `
 . prod/clients/ops/holdfast.env; holdfast status | grep 10.0.0.8:7423
-grep 64MiB 10.0.0.8/etc/holdfast/holdfast.yaml; grep 999 10.0.0.1/etc/holdfast/holdfast.yaml`},
+grep 64MiB 10.0.0.8/etc/holdfast/holdfast.yaml; grep 999 10.0.0.1/etc/holdfast/holdfast.yaml
+sed -i /10.0.0.7/d prod/client-hosts`},
+	{"nodes.md", "Update the clients", `
+for host in 10.0.0.8 10.0.0.9; do
+	ssh app@$host '. /etc/holdfast/clients/billing/holdfast.env && holdfast lock billing/check -- true'
+	grep ENDPOINTS.*10.0.0.8 $host/etc/holdfast/clients/billing/holdfast.env
+done`},
 	{"certificates.md", "Replace the CA", `
 until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 holdfast status --wait 1m --expect-voters 3`},

@@ -170,9 +170,15 @@ func install(ctx context.Context, env *cli.Env, from, to, owner string, allowRev
 			return err
 		}
 	}
+	// Root rarely runs the jobs itself, and nothing else shows that their user cannot read the key.
+	guessesOwner := owner == "" && os.Geteuid() == 0 && missing(filepath.Join(to, keyFile))
 	changed, pending, err := b.update(env, s.files)
 	if err != nil {
 		return err
+	}
+	if guessesOwner {
+		env.Warnf("warning: the key of %s on this host belongs to %s; if its jobs run as another user, install or push it again with --user NAME",
+			s.identity, cmp.Or(env.Getenv("SUDO_USER"), "root"))
 	}
 	if pending {
 		return exit.Configf("%s is only partly installed: resolve the warnings above, and run the command again", s.identity)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -120,6 +121,33 @@ func TestInstallPrintsNothingWhileTheKeyIsStaged(t *testing.T) {
 	s.check(install(t.Context(), env, "prod/nodes/n1", "etc", fmt.Sprint(os.Getuid()), false))
 	if stderr.writes == 0 || len(stderr.copies) > 0 {
 		t.Errorf("got %d warnings beside the copies %q, want a warning and no copy", stderr.writes, stderr.copies)
+	}
+}
+
+// Root's first installation of a client warns, unless it names the owner.
+func TestInstallWarnsOfAGuessedOwner(t *testing.T) {
+	s := newScriptSite(t)
+	self := fmt.Sprint(os.Getuid())
+	for _, c := range []struct {
+		from, to, owner, sudoUser string
+		guess                     string // the owner in root's warning, if there is one
+	}{
+		{"prod/clients/billing", "first", "", "", "root"},
+		{"prod/clients/billing", "first", "", "", ""}, // an update keeps the owner
+		{"prod/clients/billing", "sudo", "", "admin", "admin"},
+		{"prod/clients/billing", "named", self, "", ""},
+		{"prod/clients/billing", "named", "", "", ""},
+		{"prod/nodes/n1", "node", self, "", ""},
+	} {
+		var stderr strings.Builder
+		env := cli.New([]string{"SUDO_USER=" + c.sudoUser, "SUDO_UID=" + self, "SUDO_GID=0"}, nil, io.Discard, &stderr)
+		s.check(install(t.Context(), env, c.from, c.to, c.owner, false))
+
+		want := c.guess != "" && os.Geteuid() == 0
+		warned := strings.Contains(stderr.String(), "--user NAME")
+		if warned != want || (warned && !strings.Contains(stderr.String(), "belongs to "+c.guess+";")) {
+			t.Errorf("%+v: got %q", c, stderr.String())
+		}
 	}
 }
 
