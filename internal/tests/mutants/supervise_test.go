@@ -50,6 +50,10 @@ var superviseMutants = []mutant{
 	{"another user's process gives up the key", "cmd/holdfast/internal/supervise/job.go",
 		"max(j.KilledAt, j.deniedAt)", "j.KilledAt",
 		"./cmd/holdfast/internal/supervise", "TestRules/awaitOtherUsers"},
+	// The database that such a script restarts at its end keeps the key for ever.
+	{"late daemon of another user is a member", "cmd/holdfast/internal/supervise/members.go",
+		"j.killed() && !j.NamedDenied", "j.killed()",
+		"./cmd/holdfast/internal/supervise", "TestRules/awaitOtherUsers"},
 	// Behind "su -c", a script's trap never runs.
 	{"script is left to su", "cmd/holdfast/internal/supervise/targets.go",
 		`parent.name == "su" || `, "",

@@ -184,9 +184,11 @@ func (j *job) observeOrphan(p process) {
 			f.OfDaemon = true
 		default:
 			firstWasJustKilled := j.ExitedAt > j.calmAt && j.diedOf(unix.SIGKILL)
+			// A step of another user outlives the SIGKILL, and may start a daemon later, for which the run must not wait.
+			jobWasJustKilled := j.killed() && !j.NamedDenied
 			f.AdoptedAt = j.now
 			f.OldFork = p.forked && j.now-j.bornAt(p) > workerAge && !j.stopped() && !j.ending()
-			f.Bound = f.Bound || firstWasJustKilled || j.killed()
+			f.Bound = f.Bound || firstWasJustKilled || jobWasJustKilled
 		}
 
 		// A daemon may detach itself only after its parent's exit.

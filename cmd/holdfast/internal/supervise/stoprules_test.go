@@ -215,6 +215,14 @@ var stopRules = map[string]scenario{
 		p.sleep(time.Minute)
 		relay(30)(p)
 	})},
+	"awaitOtherUsers/step that ends by starting a daemon": {plan: atMostASecond, want: endsAfter(time.Minute), job: behindSudo(func(p *proc) {
+		p.sleep(time.Minute)
+		p.detach("daemon", serves)
+	})},
+	"awaitOtherUsers/cleanup that SIGKILL orphans in its own session": {plan: atMostASecond, want: endsAfter(time.Minute), job: func(p *proc) {
+		drains(p)
+		behindSudo(inSession(lasts(time.Minute - 2*time.Second)))(p)
+	}},
 	"awaitOtherUsers/polls": {plan: atMostASecond, job: behindSudo(lasts(3 * time.Minute)), want: func(s *simulation) bool {
 		return s.k.listings < int(2*s.lasted()/maxPollInterval)
 	}},
