@@ -56,8 +56,12 @@ var superviseMutants = []mutant{
 		"./cmd/holdfast/internal/supervise", "TestRules/awaitOtherUsers"},
 	// Behind "su -c", a script's trap never runs.
 	{"script is left to su", "cmd/holdfast/internal/supervise/targets.go",
-		`parent.name == "su" || `, "",
+		" && !parent.isSu()", "",
 		"./cmd/holdfast/internal/supervise", "TestRules/isLeftToParent"},
+	// Or su sends the script a second SIGTERM, which cuts its trap short.
+	{"su repeats the stop", "cmd/holdfast/internal/supervise/stop.go",
+		"j.spareSu(targets)", "",
+		"./cmd/holdfast/internal/supervise", "TestRules/spareSu"},
 	// If that su is a step of another script, the trap's cleanup is terminated.
 	{"cleanup below an orphan gets the stop", "cmd/holdfast/internal/supervise/stop.go",
 		"f.Bound && f.Owed == 0", "f.Bound && false",

@@ -60,6 +60,7 @@
 //     has the deadlines of a failure.
 //   - isLeftToParent: below a program other than a shell, SIGTERM skips a fork, and a child in another group. That
 //     does not apply directly below su and runuser, which kill their child after 2 s.
+//   - spareSu: those two get no SIGTERM if their child gets and catches one, because they would send it a second.
 //   - targets: the other three signals go to all processes that a terminal would reach, and to a shell's steps in
 //     other groups.
 //   - passOn: a process that was spared gets the signal when it becomes an orphan. So do its new descendants, except

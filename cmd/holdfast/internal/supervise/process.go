@@ -42,6 +42,9 @@ func (p process) isDetached(session int, jobIgnoredHUP bool) bool {
 // isVisible reports whether /proc has described the process.
 func (p process) isVisible() bool { return p.parent != 0 }
 
+// isSu reports whether p is su or runuser, which pass SIGTERM on to their child, and kill it 2 s later.
+func (p process) isSu() bool { return p.name == "su" || p.name == "runuser" }
+
 // WatchdogName is the process name that a watchdog gives itself. It lacks "holdfast" and "lock", so that a SIGKILL from
 // "pkill holdfast" or "pkill -f 'holdfast lock'" leaves a process that ends the job.
 const WatchdogName = "job-watchdog"

@@ -171,7 +171,9 @@ func (j *job) passOn(members []process) {
 
 		j.oweLateChildren(member, sig)
 		family := j.tree.own(member)
-		j.deliver(j.targets(member, sig))
+		targets := j.targets(member, sig)
+		j.spareSu(targets)
+		j.deliver(targets)
 		j.wake(family)
 	}
 }

@@ -217,6 +217,7 @@ func TestStopPassesThroughAnInnerLockOnce(t *testing.T) {
 }
 
 // su and runuser pass SIGTERM only to the script, whose trap waits for the step, and kill the script after 2 s.
+// They return the script's exit code only if they have had no signal, and so have not sent it a second one.
 func TestStepOfATrappingShellBehindSuIsStopped(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can use su without a password")
@@ -227,6 +228,7 @@ func TestStepOfATrappingShellBehindSuIsStopped(t *testing.T) {
 		tr.pid()
 		tr.signal(unix.SIGTERM)
 		tr.expect("trap")
+		tr.expectResult(Result{Code: 1, Stopped: true})
 	})
 }
 

@@ -52,14 +52,17 @@ func suspends(p *proc) {
 	drains(p)
 }
 
-// behind runs a script in a new session below a program that kills it 2 s after a stop, as "su -c" does.
+// behind runs a script in a new session below a program that passes a stop on, and kills it 2 s later, as "su -c" does.
 func behind(name string, script program) program {
 	return func(p *proc) {
 		p.exec(name)
 		p.catchStops()
 		child := p.start("sh", inSession(script))
-		p.awaitStop()
-		p.sleep(2 * time.Second)
+		p.await(forever, func() bool { return child.exited || len(p.signals) > 0 })
+		if !child.ignored.has(unix.SIGTERM) { // an ignored signal is no second one
+			child.receive(unix.SIGTERM)
+		}
+		p.await(2*time.Second, func() bool { return child.exited })
 		child.receive(unix.SIGKILL)
 		p.wait(child)
 	}
@@ -72,6 +75,10 @@ func cleansUp(p *proc) {
 }
 
 func hasCleanedUp(s *simulation) bool { return s.got("cleanup") }
+
+func suGot(signals ...syscall.Signal) func(*simulation) bool {
+	return func(s *simulation) bool { return s.got("su", signals...) }
+}
 
 // asStep is a script without a trap, which dies at a stop and orphans its step.
 func asStep(step program) program {
@@ -153,6 +160,14 @@ var stopRules = map[string]scenario{
 		drains(p)
 		p.start("step", lasts(time.Second))
 	}},
+
+	"spareSu/script with a trap": {job: behind("su", cleansUp), ending: sigterm, want: suGot()},
+	"spareSu/su as a step":       {job: trapping(behind("su", cleansUp)), ending: loseLock, want: suGot()},
+	"spareSu/program":            {job: behind("su", scheduler), ending: sigterm, want: suGot(unix.SIGTERM)},
+	"spareSu/script that ignores SIGTERM": {ending: sigterm, want: suGot(unix.SIGTERM), job: behind("su", func(p *proc) {
+		p.ignore(unix.SIGTERM)
+		p.sleep(forever)
+	})},
 
 	"passOn/cleanup of a trap below an orphaned su": {job: asStep(behind("su", cleansUp)), ending: sigterm, want: hasCleanedUp},
 	"passOn/cleanup of a trap below an orphaned launcher": {

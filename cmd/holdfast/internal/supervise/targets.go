@@ -68,6 +68,23 @@ func (j *job) termTargets(p process, chosen bool) []process {
 // each child into a group of its own, and stops them in its own order. "su -c" and "runuser -c" also give their
 // child a group, but kill it 2 s after a SIGTERM, so the trap of a script would never get its turn.
 func isLeftToParent(child, parent process, parentIsShell bool) bool {
-	killsItsChild := parent.name == "su" || parent.name == "runuser"
-	return !parentIsShell && !killsItsChild && (child.forked || child.group != parent.group)
+	return !parentIsShell && !parent.isSu() && (child.forked || child.group != parent.group)
+}
+
+// spareSu cancels the SIGTERM of each su whose child is a target that catches it. su would send that child a second
+// one, which enters a trap twice, and kills bash in the middle of its EXIT trap.
+func (j *job) spareSu(targets []process) {
+	if j.plan.Mode == KillGroup {
+		return
+	}
+
+	for _, p := range targets {
+		parent, _ := j.kernel.process(p.parent)
+		if parent.isSu() && p.caught.has(unix.SIGTERM) && j.factsOf(parent).Owed == unix.SIGTERM {
+			j.remember(parent, func(f *facts) {
+				f.Owed = 0
+				f.HadTERM = true
+			})
+		}
+	}
 }
