@@ -209,9 +209,5 @@ func (t terse) Error() string {
 
 // refusal converts a Refused reply into a *wire.Refusal.
 func refusal(reply *wire.Reply) error {
-	r := &wire.Refusal{Code: reply.Code, Owner: reply.Owner, Reason: string(reply.Text), Fatal: reply.Code.Fatal()}
-	if r.Code == wire.CodeUnsupported {
-		return explained{joined{ErrUnsupported, r}, unsupported(r.Reason).Error()}
-	}
-	return r
+	return &wire.Refusal{Code: reply.Code, Owner: reply.Owner, Reason: string(reply.Text), Fatal: reply.Code.Fatal()}
 }

@@ -67,10 +67,10 @@ func TestChoiceOfFrame(t *testing.T) {
 			if c.want.Owner, c.want.Text = req.Owner, []byte("k"); !reflect.DeepEqual(req, c.want) {
 				t.Errorf("got %+v, want %+v", req, c.want)
 			}
-			p.reply(wire.Reply{Op: wire.OpRefused, Owner: req.Owner, Code: wire.CodeUnsupported, Text: []byte("member n3 is old")})
+			p.reply(wire.Reply{Op: wire.OpRefused, Owner: req.Owner, Code: wire.CodeForbidden, Text: []byte("not yours")})
 			err := (<-got).err
-			wantErr(t, err, ErrRefused, ErrUnsupported)
-			if !errors.As(err, new(*wire.Refusal)) || err.Error() != `acquire "k": not supported by this cluster: member n3 is old` {
+			wantErr(t, err, ErrRefused)
+			if !errors.As(err, new(*wire.Refusal)) || err.Error() != `acquire "k": not yours (forbidden)` {
 				t.Error(err)
 			}
 		})

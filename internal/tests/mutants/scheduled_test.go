@@ -45,7 +45,7 @@ var scheduledMutants = []mutant{
 	// A waiter that was cut off repeats a completed job under a new leader.
 	{"the index forgets the end of a marker", "internal/history/jobs.go",
 		"r.indexEndOfMarker(e)", "",
-		"./cmd/holdfast/internal/lockcmd", "TestOnceWaiterThatWasAbsent"},
+		"./internal/history", "TestMissedMarker"},
 	// After an outage, the job runs nowhere.
 	{"the end of an outdated marker stops a call", "internal/jobs/runs.go",
 		" && calledAt-m.SuccessAt < period", "",
