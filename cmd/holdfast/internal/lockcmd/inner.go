@@ -37,16 +37,15 @@ func failIfStoppedUnderOnce(env *cli.Env, cfg *lockConfig, result supervise.Resu
 // skipsWithZero reports whether argv is a "holdfast lock" that exits with 0 if its key is taken, or is a chain of locks
 // that has such a one. It does not look into a script, where the lock may guard a step that is optional.
 func skipsWithZero(argv []string) bool {
-	isLock := len(argv) > 1 && filepath.Base(argv[0]) == "holdfast" && argv[1] == "lock"
-	if !isLock {
+	if len(argv) == 0 || filepath.Base(argv[0]) != "holdfast" {
 		return false
 	}
 
 	env := cli.New(nil, nil, io.Discard, io.Discard)
-	cmd := newLock(env)
-	root := cli.Assemble(env, new(cobra.Command), cmd)
-	words := cli.ProtectKey(root, argv[1:])
-	if cmd.ParseFlags(words[1:]) != nil { // the inner lock reports that itself
+	lock := newLock(env)
+	root := cli.Assemble(env, &cobra.Command{Use: "holdfast"}, lock)
+	cmd, words, _ := root.Find(cli.ProtectKey(root, argv[1:]))
+	if cmd != lock || cmd.ParseFlags(words) != nil { // the inner lock reports a bad flag itself
 		return false
 	}
 	_, innerArgv, _ := lockArgs(cmd, cmd.Flags().Args())

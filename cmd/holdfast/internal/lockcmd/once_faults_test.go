@@ -21,6 +21,10 @@ func withoutHistory(cfg *node.Config) { cfg.Cluster.HistoryBytes = 0 }
 
 // Each fault strikes at each stage of three callers' requests. An upgrade or a downgrade changes the revision in an outage.
 func TestOnceThroughFaults(t *testing.T) {
+	step := time.Millisecond
+	if testing.Short() {
+		step *= 3
+	}
 	for name, fault := range map[string]func(*virtual.Cluster, *release){
 		"leader's crash": func(c *virtual.Cluster, _ *release) { c.Leader().Kill() },
 		"outage":         func(c *virtual.Cluster, _ *release) { outage(c) },
@@ -29,7 +33,7 @@ func TestOnceThroughFaults(t *testing.T) {
 			stopFor(c, time.Second)
 		},
 	} {
-		for at := time.Duration(0); at < 30*time.Millisecond; at += 2 * time.Millisecond {
+		for at := time.Duration(0); at < 30*time.Millisecond; at += step {
 			t.Run(fmt.Sprint(name, " at ", at), func(t *testing.T) {
 				t.Parallel()
 				underBothLeaders(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster, r *release) {
@@ -71,7 +75,7 @@ func TestOnceRunsWhenItIsDueAfterAnOutage(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(name, tc), func(t *testing.T) {
 				t.Parallel()
-				virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
+				virtual.Run(t, virtual.Config{Nodes: 1, Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
 					callAll(t, virtualOnce(c))(1, skipped)
 					stopFor(c, tc.down)
 					callers := new(release).callers(c)
@@ -90,7 +94,7 @@ func TestLateSuccessDoesNotSwallowTheNextRun(t *testing.T) {
 	for name, tune := range map[string]func(*node.Config){"history": nil, "no history": withoutHistory} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
+			virtual.Run(t, virtual.Config{Nodes: 1, Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
 				first := virtualOnce(c)
 				lock := first.mustAcquire(t)
 				wantWaiters := callAll(t, new(release).callers(c)...)
@@ -159,7 +163,10 @@ func TestOnceWaiterThatWasAbsent(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var cfg virtual.Config
+			cfg := virtual.Config{Nodes: 1}
+			if tc.newLeader {
+				cfg.Nodes = 3
+			}
 			if tc.noHistory {
 				cfg.Tune = withoutHistory
 			}
