@@ -16,6 +16,9 @@ type Index struct {
 	// can only turn a failure into an unknown.
 	unrecorded [cellCount]int64
 
+	// markersSince is the time up to which the ends of markers may be missing, because records of release 0.19 have none.
+	markersSince int64
+
 	scheduled, unscheduled pool
 }
 

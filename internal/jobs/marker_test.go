@@ -65,3 +65,22 @@ func TestEndedMarkerIsMergedAndDoubted(t *testing.T) {
 		t.Errorf("under a clock that is behind the marker's end: got %d", got)
 	}
 }
+
+func TestRecordsOfRelease019HaveNoEndsOfMarkers(t *testing.T) {
+	old := apply(NewIndex(), event{at: hour, key: "job", result: Result{Kind: Succeeded}}, event{at: 5 * hour, key: "job"}).Records()
+	old.MarkersSince = nil
+
+	x := old.Index()
+	for range 2 { // the doubt is saved
+		for called, want := range map[int64]Missed{4 * hour: MaybeMissed, 6 * hour: NoneMissed} {
+			if got := x.MissedMarker("job", called, hour, 10*hour); got != want {
+				t.Errorf("a call at %d: got %d, want %d", called, got, want)
+			}
+		}
+		saved, err := DecodeRecords(x.Records().Encode())
+		if err != nil {
+			t.Fatal(err)
+		}
+		x = saved.Index()
+	}
+}

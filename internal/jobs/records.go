@@ -17,14 +17,15 @@ const maxRecordsBytes = 64 << 20
 // Records are a copy of an index, for a file or for another member.
 type Records struct {
 	coverage
-	Cluster    [16]byte         `json:"cluster"` // only in a file: the ID of the cluster whose log they cover
-	Jobs       []record         `json:"jobs"`
-	Unrecorded [cellCount]int64 `json:"unrecorded"`
+	Cluster      [16]byte         `json:"cluster"` // only in a file: the ID of the cluster whose log they cover
+	Jobs         []record         `json:"jobs"`
+	Unrecorded   [cellCount]int64 `json:"unrecorded"`
+	MarkersSince *int64           `json:"markers_since"` // nil in the records of release 0.19
 }
 
 // Records returns a copy of the index.
 func (x *Index) Records() *Records {
-	r := &Records{coverage: x.coverage, Jobs: make([]record, 0, len(x.jobs)), Unrecorded: x.unrecorded}
+	r := &Records{coverage: x.coverage, Jobs: make([]record, 0, len(x.jobs)), Unrecorded: x.unrecorded, MarkersSince: new(x.markersSince)}
 	for _, j := range x.jobs {
 		r.Jobs = append(r.Jobs, j.record)
 	}
@@ -79,6 +80,7 @@ func (x *Index) Merge(other *Records) bool {
 	}
 	x.Through = max(x.Through, other.Through)
 	x.Latest = max(x.Latest, other.Latest)
+	x.markersSince = max(x.markersSince, *cmp.Or(other.MarkersSince, &other.Latest))
 
 	merged := x.mergeJobs(other)
 	for i, at := range other.Unrecorded {

@@ -51,7 +51,7 @@ func (x *Index) MissedMarker(key string, calledAt, period, now int64) Missed {
 
 	// A marker that an outage has prolonged may have ended since, but it was too old to cover the call.
 	coveredCall := m.EndedAt >= calledAt && calledAt-m.SuccessAt < period
-	hasGap := x.Since == 0 || x.Since > calledAt || unrecordedAt >= calledAt
+	hasGap := x.Since == 0 || x.Since > calledAt || max(unrecordedAt, x.markersSince) >= calledAt
 	switch {
 	case m.EndedAt > now+maxSkew: // a wrong clock has dated it
 		return MaybeMissed
