@@ -91,7 +91,7 @@ const (
 	CodeBadDelay     Code = 14 // a delayed release whose delay is over the longest lease
 	CodeUnsupported  Code = 15 // no longer sent; the number stays reserved
 	CodeSessionLimit Code = 16 // the node or the identity has as many sessions as it may; also sent in version 1
-	CodeUnknownRun   Code = 17 // the job may have succeeded while the caller of OpRun was away
+	CodeUnknownRun   Code = 17 // the leader cannot tell whether the job of an OpRun is due
 )
 
 const (

@@ -34,6 +34,7 @@ func (q *sequencer) lead(epoch uint64, base time.Duration) {
 	q.updateGrantPause()
 
 	q.ledAt = q.mono
+	q.tokenAtLead = q.table.LastToken()
 	q.proposedAt = q.mono
 	q.retryAt = 0
 	q.announcedAt = q.mono + leaderRound(q.spread())

@@ -29,6 +29,7 @@ func (r *request) call() call { return call{period: r.period, began: r.readAt.mo
 type marker struct {
 	fsm.Grant
 	done      bool          // it records a success
+	undated   bool          // its date is known to be wrong, and nothing else bounds its age
 	successAt time.Duration // monotonic: when the job succeeded
 	callAge   time.Duration // of the call that completed the job; 0 if the marker does not say
 }
@@ -45,6 +46,8 @@ func (q *sequencer) markerOf(key string) marker {
 	now := q.cfg.wallClock()
 	markerAge, exact := q.replicated.GrantAge(g.Token)
 	m.done = true
+	// A marker of this term is about as old as this node has seen it. An earlier one may come from a backup of any age.
+	m.undated = !exact && g.Token <= q.tokenAtLead && success.IsAfter(now)
 	m.successAt = q.mono - min(success.Age(markerAge, exact, now), maxAge)
 	if !success.Started.IsZero() {
 		m.callAge = min(max(now.Sub(success.Started), time.Millisecond), maxAge)
@@ -77,6 +80,8 @@ func (q *sequencer) answersByMarker(s *session, owner uint64, key string, c call
 
 	m := q.markerOf(key)
 	switch {
+	case m.covers(c) && m.undated:
+		q.refuse(s, owner, wire.CodeUnknownRun, "the job's last success is dated in the future, so a clock is wrong, and this run may be due or complete")
 	case m.covers(c):
 		q.replyDone(s, owner, &m)
 	case m.isOrdinaryKey():
@@ -119,7 +124,7 @@ func (q *sequencer) answersAbsentee(s *session, r *request, key string) bool {
 	missed := q.replicated.MissedMarker(key, callAge, r.period)
 	unknown := missed == jobs.MarkerMissed || (missed == jobs.MaybeMissed && ledForAPeriod)
 	if unknown {
-		q.refuse(s, r.owner, wire.CodeUnknownRun, "this caller was away for a whole period, and another may have completed the job meanwhile")
+		q.refuse(s, r.owner, wire.CodeUnknownRun, "this call reached the leader a whole period after it began, and another caller may have completed the job meanwhile")
 	}
 	return unknown
 }
@@ -145,7 +150,7 @@ func (q *sequencer) reconcileRuns(key string) {
 	m := q.markerOf(job)
 	for w := k.head; w != nil && m.done; {
 		next := w.next // dequeue clears it
-		if m.covers(w.call) {
+		if m.covers(w.call) && !m.undated {
 			q.dequeue(w)
 			q.replyDone(w.sess, w.owner, &m)
 		}

@@ -83,6 +83,23 @@ func TestMarkerCoversACallByTheAgeOfItsSuccess(t *testing.T) {
 	}
 }
 
+// The marker is from before this leader's term, as after a restore, and the leader's clock is behind its writer's.
+func TestMarkerThatIsDatedInTheFuture(t *testing.T) {
+	for ahead, want := range map[time.Duration]wire.Op{time.Hour: wire.OpRefused, 4 * time.Second: wire.OpDone} {
+		inBubble(t, nil, func(b *harness) {
+			p := b.dial2()
+			p.send(takeMarker(1, endedAgo(-ahead)))
+			p.next(wire.OpGranted, 1)
+			b.takeOver()
+
+			p.send(runRequest(2, 0))
+			if r := p.next(want, 2); want == wire.OpRefused && r.Code != wire.CodeUnknownRun {
+				t.Errorf("got %+v", r)
+			}
+		})
+	}
+}
+
 func TestRunsWaitForTheCommitOfTheMarker(t *testing.T) {
 	for name, record := range map[string]func(token uint64) []wire.Request{
 		"report": func(token uint64) []wire.Request { return []wire.Request{successReport(5, token, 0)} },
@@ -194,7 +211,7 @@ func TestCallThatIsAPeriodOld(t *testing.T) {
 				p := b.dial2()
 				p.send(runRequest(1, tc.callAge))
 				if tc.unknown {
-					p.wantRefused(1, wire.CodeUnknownRun, "away for a whole period")
+					p.wantRefused(1, wire.CodeUnknownRun, "a whole period after it began")
 				} else {
 					p.next(wire.OpGranted, 1)
 				}

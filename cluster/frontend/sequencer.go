@@ -31,6 +31,7 @@ type sequencer struct {
 	epoch       uint64
 	clock       leaderClock
 	ledAt       time.Duration // monotonic time at which the term began
+	tokenAtLead uint64        // the table's token counter at that time
 	announcedAt time.Duration // monotonic time by which the term has been announced to every subscriber
 	announcing  bool          // the term's first round of announcements is in progress
 	proposedAt  time.Duration // monotonic time of the latest proposal

@@ -62,6 +62,9 @@ func ParseMarker(value string) (c Completion, done bool) {
 	return c, true
 }
 
+// IsAfter reports whether the success is dated after now, by more than the clocks of healthy machines differ.
+func (c Completion) IsAfter(now time.Time) bool { return c.Ended.Sub(now) > maxSkew*time.Millisecond }
+
 // Age returns how long before now the job succeeded. markerAge is the age of the marker's grant, or a lower bound unless
 // exact is set. The time that a marker has left says nothing, because an outage prolongs it, and a restore starts it again.
 func (c Completion) Age(markerAge time.Duration, exact bool, now time.Time) time.Duration {

@@ -38,6 +38,10 @@ var scheduledMutants = []mutant{
 	{"a young call depends on the index", "cluster/frontend/runs.go",
 		"if callAge < r.period {", "if false {",
 		"./cluster/frontend", "TestCallThatIsAPeriodOld"},
+	// After a restore under a leader whose clock is behind, a run that is due is skipped in silence.
+	{"a marker that is dated in the future covers a call", "cluster/frontend/runs.go",
+		"case m.covers(c) && m.undated:", "case false:",
+		"./cluster/frontend", "TestMarkerThatIsDatedInTheFuture"},
 	// After a rebuild, the job runs nowhere.
 	{"a new leader doubts every old call", "cluster/frontend/runs.go",
 		"jobs.MaybeMissed && ledForAPeriod", "jobs.MaybeMissed && (ledForAPeriod || true)",

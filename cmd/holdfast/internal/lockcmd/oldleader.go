@@ -129,7 +129,7 @@ func (l markerLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 			return nil, l.skip(describeSuccess(done))
 		}
 		if mayBeDone {
-			return nil, l.unknownRun()
+			return nil, l.unknownRun("this machine had no contact with the leader for that long")
 		}
 
 		// The key was lost during the check, so another caller may be running the job. Queue again.

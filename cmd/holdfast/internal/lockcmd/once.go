@@ -101,7 +101,7 @@ func (l *onceLocker) acquireRun(ctx context.Context) (heldLock, error) {
 	case isDone:
 		return nil, l.skip(done)
 	case isRefusal && refusal.Code == wire.CodeUnknownRun:
-		return nil, l.unknownRun()
+		return nil, l.unknownRun(refusal.Reason)
 	case isRefusal && (refusal.Code == wire.CodeBadKey || refusal.Code == wire.CodeBadDelay): // no success could be recorded
 		return nil, l.notStarted(exit.Refused, refusal.Reason)
 	}
@@ -123,9 +123,8 @@ func (l *onceLocker) notStarted(code int, why string) error {
 	return exit.Errorf(code, "--once %s: the command was not started: %s", settings.FormatDuration(l.cfg.once), why)
 }
 
-func (l *onceLocker) unknownRun() error {
-	return l.notStarted(exit.Indeterminate, "this machine had no contact with the leader for that long, "+
-		"and another may have completed the job meanwhile; check that, and run it again if not")
+func (l *onceLocker) unknownRun(why string) error {
+	return l.notStarted(exit.Indeterminate, why+"; check whether the job is complete, and run it again if not")
 }
 
 // skip returns the result of a caller that a success covers. Its text is empty for an ordinary skip under cron.
