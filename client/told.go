@@ -44,8 +44,17 @@ func (l *Lock) isObservedByHook() bool {
 		return false
 	}
 
-	hookMayRun := event != 0 || l.c.cfg.hooks.Done != nil // otherwise spare the walk over the stack
-	return hookMayRun && isInsideHook()
+	// The walk over the stack is slow, and a program may poll Lost. Once it has been told, the caller makes no difference.
+	hookMayRun := event != 0 || l.c.cfg.hooks.Done != nil
+	callerMatters := hookMayRun && !l.isTold()
+	return callerMatters && isInsideHook()
+}
+
+// isTold reports whether markTold has taken effect. The caller must not hold c.mu.
+func (l *Lock) isTold() bool {
+	l.c.lock()
+	defer l.c.unlock()
+	return l.told
 }
 
 // markToldLocked is markTold for this lock alone. It ends the renewals of a lock that is already lost, unless they are

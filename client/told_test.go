@@ -194,6 +194,28 @@ func TestHookDoesNotTell(t *testing.T) {
 	}
 }
 
+// A program may poll Lost or Context at each step of its work. Only the first call may search the stack for a hook.
+func TestPollingAllocatesNothingWithAHook(t *testing.T) {
+	for form, hold := range handleForms {
+		t.Run(form, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				w := newNetwork(t, "a:1")
+				cl, p := w.open(WithHooks(Hooks{Done: func(string, string, time.Duration, error) {}}))
+				h := hold(cl, p)
+				defer h.Release(t.Context())
+
+				poll := func() {
+					h.Lost()
+					h.Context()
+				}
+				if n := testing.AllocsPerRun(100, poll); n > 0 {
+					t.Errorf("%v objects per poll", n)
+				}
+			})
+		})
+	}
+}
+
 // A standby that sees its loss and drops the lock must not be kept out by its old grant.
 func TestProgramIsToldWhileAHookRuns(t *testing.T) {
 	bubble(t, func(t *testing.T) {
