@@ -98,7 +98,13 @@ export function printable(text: string): string {
 }
 
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  if (error instanceof Error) return error.message;
+
+  try {
+    return String(error);
+  } catch {
+    return "an object without a usable toString"; // a program can throw anything, such as Object.create(null)
+  }
 }
 
 /** Returns the error for a refusal of the named operation. */

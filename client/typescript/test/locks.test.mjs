@@ -190,6 +190,17 @@ test("a rejection among other values is a warning, and the caller gets the funct
   assert.match(warnings[0], /rejected \(no mail\), and 1 more/);
 });
 
+test("a rejection among other values never fails the call, whatever its reason is", async (t) => {
+  const warnings = [];
+  const client = cluster.client(t, { onWarning: (message) => warnings.push(message) });
+  const reasons = [undefined, Symbol("no mail"), Object.create(null), JSON.parse('{"toString": 1}')];
+  for (const reason of reasons) {
+    const [id] = await client.withLock("mixed", () => [7, Promise.reject(reason)]);
+    assert.equal(id, 7);
+  }
+  assert.equal(warnings.length, reasons.length);
+});
+
 for (const [name, handler] of [["handled", "mail.catch(() => undefined);"], ["ignored", ""]]) {
   test(`a rejection among other values that is ${name} is shown, and does not end the process`, async () => {
     const { stdout, stderr } = await runScript(cluster, `
