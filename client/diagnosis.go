@@ -41,7 +41,7 @@ func (wrongAddress) Is(target error) bool { return target == ErrWrongAddress } /
 var (
 	errNoReplyYet  = errors.New("no reply yet")
 	errNoAnswerYet = errors.New("no answer from DNS yet")
-	errAwaitsInit  = errors.New(`all nodes are empty: nodes that have had data need their volumes, and no init; only for a new cluster, run "holdfast init" once`)
+	errAwaitsInit  = errors.New(`all initial members are empty: nodes that have had data need their volumes, and no init; only for a new cluster, run "holdfast init" once`)
 	errAdminPort   = wrongAddress(fmt.Sprintf("this port speaks HTTP, so it is probably the admin port: use the client port (%d by default)", tcp.DefaultClientPort))
 	errPeerPort    = wrongAddress(tcp.PeerPortNotice)
 )

@@ -186,6 +186,21 @@ func TestOneNodeTellsAClientOfInit(t *testing.T) {
 	})
 }
 
+// The nodes need not find a peer that is no initial member. That peer may have data, so the error must not call it empty.
+func TestClientCallsOnlyInitialMembersEmpty(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		for _, n := range c.Nodes {
+			n.Config.Cluster.Founders = 2
+		}
+		start(c.Nodes[:2]...)
+		time.Sleep(time.Minute)
+
+		if err := all.connectError(c.Endpoints()...); !strings.Contains(err, "all initial members are empty") {
+			all.t.Errorf("a client gets: %s", err)
+		}
+	})
+}
+
 // In an outage of a cluster that has formed, init fails, and neither its error nor a client's advises it.
 func TestOutageNeedsNoInit(t *testing.T) {
 	for name, c := range map[string]struct {
