@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
@@ -71,5 +73,36 @@ func TestBreakAllRejects(t *testing.T) {
 	}
 	if code, _ := s.post(breakPath, `{"key":"jobs/1","token":"1","dry_run":true}`, here, "Authorization: Bearer oncall"); code != 400 {
 		t.Errorf("a dry run of one break: %d", code)
+	}
+}
+
+func TestEventOfABreakByIdentityIsHiddenFromOtherTenants(t *testing.T) {
+	for body, readers := range map[string][]string{
+		`{"identity":"mail"}`:                  {"boss", "auditor", "mail"},
+		`{"identity":"mail","prefix":"mail/"}`: {"boss", "auditor", "mail"},
+		`{"identity":"mail","prefix":"shop/"}`: {"boss", "auditor", "shop"},
+	} {
+		for _, route := range []string{breakAllPath, gracefulAllPath} {
+			s := newSite(t)
+			rights := map[string]string{"boss": "admin: true, break: ['*']", "auditor": "query: ['*']", "mail": "acquire: [mail/]", "shop": "acquire: [shop/]"}
+			rules := "clients:"
+			for name, right := range rights {
+				rules += fmt.Sprintf("\n  %s: {secrets: ['%s'], %s}", name, secure.ProofOf([]byte(name)), right)
+			}
+			s.setRules(rules)
+			s.grantTo("mail", "mail/1")
+			if code, answer := s.post(route, body, here, "Authorization: Bearer boss"); code != http.StatusOK {
+				t.Fatalf("%s %s: %d %s", route, body, code, answer)
+			}
+
+			for who := range rights {
+				for _, path := range []string{"/", "/v1/overview"} {
+					code, page := s.getFrom(elsewhere, "https://node"+path, "Authorization: Bearer "+who)
+					if shown := strings.Contains(page, "held by mail"); code != http.StatusOK || shown != slices.Contains(readers, who) {
+						t.Errorf("after %s %s, %s gets status %d on %s, and sees the event: %v", route, body, who, code, path, shown)
+					}
+				}
+			}
+		}
 	}
 }

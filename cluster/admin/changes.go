@@ -281,12 +281,13 @@ func (h *handler) audit(cmd command, done adminapi.Changed, err error) {
 	}
 
 	h.eventLog.add(adminapi.Event{
-		At:     time.Now(),
-		Kind:   adminapi.EventOperator,
-		Text:   fmt.Sprintf("%s, by %s", done.Done, who),
-		Key:    c.Key,
-		Prefix: c.Prefix,
-		Token:  c.Token,
+		At:       time.Now(),
+		Kind:     adminapi.EventOperator,
+		Text:     fmt.Sprintf("%s, by %s", done.Done, who),
+		Key:      c.Key,
+		Prefix:   c.Prefix,
+		Token:    c.Token,
+		Identity: c.Identity,
 	})
 }
 

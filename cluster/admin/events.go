@@ -145,3 +145,14 @@ func (j *eventLog) read(expired []frontend.Lapsed) (adminapi.Rates, []adminapi.E
 	slices.SortStableFunc(events, func(a, b adminapi.Event) int { return b.At.Compare(a.At) })
 	return rates, events[:min(len(events), eventsShown)]
 }
+
+// maySeeEvent reports whether the identity who, whose keyFilter is visible, may see an event.
+func maySeeEvent(e adminapi.Event, who string, visible func(key string) bool) bool {
+	switch {
+	case e.Key != "" || e.Prefix != "":
+		return visible(e.Key + e.Prefix)
+	case e.Identity != "": // the break may have hit any key, and only the empty prefix matches the empty key
+		return e.Identity == who || visible("")
+	}
+	return true
+}

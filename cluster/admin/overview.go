@@ -103,7 +103,8 @@ func (h *handler) newOverview(r *http.Request) adminapi.Overview {
 	o := adminapi.Overview{Status: h.newStatus(), Members: h.newMembers(roster), Hot: firstVisible(view.Hot, hotKeys, visible)}
 
 	o.Rates, o.Events = h.eventLog.read(view.Lapsed)
-	o.Events = slices.DeleteFunc(o.Events, func(e adminapi.Event) bool { return e.Key+e.Prefix != "" && !visible(e.Key+e.Prefix) })
+	who, _ := h.identify(r) // "" for invalid credentials
+	o.Events = slices.DeleteFunc(o.Events, func(e adminapi.Event) bool { return !maySeeEvent(e, who, visible) })
 
 	o.Health = h.healthOf(o)
 	return o

@@ -55,4 +55,6 @@ type Event struct {
 	Key    string    `json:"key,omitempty"`
 	Prefix string    `json:"prefix,omitempty"` // of a break of many locks
 	Token  string    `json:"token,omitempty"`
+
+	Identity string `json:"identity,omitempty"` // of the holders that a break of many locks has selected
 }

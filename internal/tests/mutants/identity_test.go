@@ -129,6 +129,10 @@ var identityMutants = []mutant{
 	{"a relayed read counts as local", "cluster/admin/origin.go",
 		"return read.Local", "return read.Local || true",
 		"./cluster/admin", "TestRelayKeepsTheCallersOrigin"},
+	// A tenant learns the name of another from the recent events.
+	{"everyone sees a break by identity", "cluster/admin/events.go",
+		`return e.Identity == who || visible("")`, "return true",
+		"./cluster/admin", "TestEventOfABreakByIdentityIsHiddenFromOtherTenants"},
 	// Any host reads the cluster's health from an error page.
 	{"every error page has the banner", "cluster/admin/page_error.go",
 		"data.Framed = mayRead && h.mayRepeat(r)", "data.Framed = h.mayRepeat(r)",
