@@ -78,7 +78,7 @@ func (h *handler) admit(w http.ResponseWriter, r *http.Request, e *endpoint) boo
 	case who == "" && needsIdentity:
 		if e.isPlainRead() && wantsPage(r) {
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			h.signInForm(w, r, http.StatusUnauthorized, r.URL.RequestURI(), "")
+			h.signInForm(w, r, http.StatusUnauthorized, r.URL.RequestURI())
 		} else {
 			h.unauthorized(w, "authentication required")
 		}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -19,21 +20,23 @@ import (
 // cookieIdentity is the context key of the identity that a request's cookie proves.
 type cookieIdentity struct{}
 
-// cookieName depends on the port, because browsers share a host's cookies among its ports.
-func cookieName(r *http.Request) string {
-	return fmt.Sprintf("__Host-holdfast-%.4x", sha256.Sum256([]byte(r.Host)))
+// cookieName depends on the node, because browsers share a host's cookies among its ports and paths, which may lead to
+// different nodes. The incarnation tells apart the nodes that have the same ID in different clusters.
+func (h *handler) cookieName() string {
+	s := h.cfg.Node.Status()
+	return fmt.Sprintf("__Host-holdfast-%.4x", sha256.Sum256([]byte(s.NodeID+" "+s.Incarnation)))
 }
 
-func setCookie(w http.ResponseWriter, r *http.Request, value string, maxAge int) {
+func (h *handler) setCookie(w http.ResponseWriter, value string, maxAge int) {
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName(r), Value: value, MaxAge: maxAge,
+		Name: h.cookieName(), Value: value, MaxAge: maxAge,
 		Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 	})
 }
 
 // cookieOf returns the request's cookie, or "".
-func cookieOf(r *http.Request) string {
-	cookie, err := r.Cookie(cookieName(r))
+func (h *handler) cookieOf(r *http.Request) string {
+	cookie, err := r.Cookie(h.cookieName())
 	if err != nil {
 		return ""
 	}
@@ -42,7 +45,7 @@ func cookieOf(r *http.Request) string {
 
 // withCookie adds the identity of a valid cookie to the request.
 func (h *handler) withCookie(r *http.Request) *http.Request {
-	e, signedIn := h.signIns.lookup(cookieOf(r))
+	e, signedIn := h.signIns.lookup(h.cookieOf(r))
 	if !signedIn || h.signInObstacle(r) != "" || h.cfg.Access.OwnerOf(e.proof) != e.owner {
 		return r
 	}
@@ -67,6 +70,18 @@ func (h *handler) signInObstacle(r *http.Request) string {
 	return ""
 }
 
+// formObstacle is signInObstacle for a request that gets the form. A proxy can use TLS towards the node and plain HTTP
+// towards the browser. Browsers send Sec-Fetch-Site only over HTTPS or to their own machine, so its absence reveals such
+// a proxy before the secret is sent. A browser that never sends it would fail the check of the form's origin anyway.
+func (h *handler) formObstacle(r *http.Request) string {
+	obstacle := h.signInObstacle(r)
+	if obstacle == "" && wantsPage(r) && r.Header.Get("Sec-Fetch-Site") == "" {
+		return "Signing in requires HTTPS, also between the browser and a proxy. Open this page with https://. " +
+			"If you already have, update the browser, or let the proxy pass on the header Sec-Fetch-Site."
+	}
+	return obstacle
+}
+
 // signInURL returns the URL of the form for a sign-in that leads back to the requested page.
 func (h *handler) signInURL(r *http.Request) string {
 	next := r.URL.RequestURI()
@@ -82,21 +97,38 @@ func redirect(w http.ResponseWriter, r *http.Request, target string) {
 	w.WriteHeader(http.StatusSeeOther)
 }
 
+// signInData is the input of signin.html.
+type signInData struct {
+	Base, Obstacle, Next string
+	Refused              bool // the previous secret was unknown
+}
+
 // signInForm responds with the form, which leads to the page next.
-func (h *handler) signInForm(w http.ResponseWriter, r *http.Request, code int, next, problem string) {
-	h.render(w, code, "signin.html", struct{ Base, Obstacle, Next, Problem string }{baseOf(r), h.signInObstacle(r), next, problem})
+func (h *handler) signInForm(w http.ResponseWriter, r *http.Request, code int, next string) {
+	data := signInData{Base: baseOf(r), Obstacle: h.formObstacle(r), Next: next, Refused: r.URL.Query().Has("refused")}
+	h.render(w, code, "signin.html", data)
+}
+
+// refuseSignIn sends a browser back to the form. A form in this response would have an address that only accepts POST.
+func (h *handler) refuseSignIn(w http.ResponseWriter, r *http.Request, next string) {
+	w.Header().Set("Connection", "close") // each guess costs a handshake
+	if wantsPage(r) {
+		redirect(w, r, withQuery("/sign-in", url.Values{"next": {next}, "refused": {"true"}}))
+		return
+	}
+	writeError(w, http.StatusForbidden, "%s", cmp.Or(h.signInObstacle(r), "unknown secret"))
 }
 
 func (h *handler) signInEndpoints() []endpoint {
 	sameOrigin := func(f http.HandlerFunc) http.HandlerFunc { return http.NewCrossOriginProtection().Handler(f).ServeHTTP }
 	return []endpoint{
-		{path: "/sign-in", params: []string{"next"}, open: true, serve: func(w http.ResponseWriter, r *http.Request) {
-			h.signInForm(w, r, http.StatusOK, r.URL.Query().Get("next"), "")
+		{path: "/sign-in", params: []string{"next", "refused"}, open: true, serve: func(w http.ResponseWriter, r *http.Request) {
+			h.signInForm(w, r, http.StatusOK, r.URL.Query().Get("next"))
 		}},
 		{path: "/session", open: true, mutates: true, serve: sameOrigin(h.signIn)},
 		{path: "/sign-out", open: true, mutates: true, serve: sameOrigin(func(w http.ResponseWriter, r *http.Request) {
-			h.signIns.end(cookieOf(r))
-			setCookie(w, r, "", -1)
+			h.signIns.end(h.cookieOf(r))
+			h.setCookie(w, "", -1)
 			redirect(w, r, "/sign-in")
 		})},
 	}
@@ -119,13 +151,12 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 		owner = h.cfg.Access.OwnerOf(proof)
 	}
 	if owner.Identity == "" {
-		w.Header().Set("Connection", "close") // each guess costs a handshake
-		h.signInForm(w, r, http.StatusForbidden, next, "Unknown secret. Enter the secret itself, not its hash from the access file.")
+		h.refuseSignIn(w, r, next)
 		return
 	}
 
 	h.cfg.Logger.Info("signed in to the status page", "identity", owner.Identity, "from", r.RemoteAddr)
-	h.signIns.end(cookieOf(r)) // the browser is about to lose this cookie, and could no longer sign out with it
-	setCookie(w, r, h.signIns.begin(proof, owner), 0)
+	h.signIns.end(h.cookieOf(r)) // the browser is about to lose this cookie, and could no longer sign out with it
+	h.setCookie(w, h.signIns.begin(proof, owner), 0)
 	redirect(w, r, next)
 }

@@ -134,7 +134,7 @@ func TestOnlyBrowsersGetTheSignInForm(t *testing.T) {
 	s := newSite(t)
 	s.rules()
 	for accept, want := range map[string]string{fromBrowser: `id="secret"`, "Accept: text/html, image/gif, */*; q=.2": `"error":`} {
-		if code, body := s.getFrom(elsewhere, "https://node/v1/locks", accept); code != http.StatusUnauthorized || !strings.Contains(body, want) {
+		if code, body := s.getFrom(elsewhere, "https://node/v1/locks", accept, "Sec-Fetch-Site: none"); code != http.StatusUnauthorized || !strings.Contains(body, want) {
 			t.Errorf("%s: %d %s", accept, code, body)
 		}
 	}
@@ -177,5 +177,33 @@ func TestSignInStaysEndedWhenItsSecretReturns(t *testing.T) {
 		if c.accepts(cookie) || c.accepts(unused) || !c.accepts(c.signIn("boss", nil)) {
 			t.Errorf("%s: an old sign-in works again, or a new one does not", name)
 		}
+	}
+}
+
+func TestNoFormForABrowserOnPlainHTTPBehindAProxy(t *testing.T) {
+	s := newSite(t)
+	s.rules()
+	for _, path := range []string{"/sign-in", "/", "/nodes/n2/locks"} {
+		_, plain := s.getFrom(elsewhere, "https://node"+path, fromBrowser)
+		if strings.Contains(plain, "<form") || !strings.Contains(plain, "requires HTTPS") {
+			t.Errorf("%s over plain HTTP: %s", path, plain)
+		}
+		if _, secured := s.getFrom(elsewhere, "https://node"+path, fromBrowser, "Sec-Fetch-Site: cross-site"); !strings.Contains(secured, "<form") {
+			t.Errorf("%s over HTTPS: %s", path, secured)
+		}
+	}
+}
+
+func TestNodesBehindOneHostHaveTheirOwnCookies(t *testing.T) {
+	names := make(map[string]bool)
+	for _, node := range [][2]string{{"n1", "a1"}, {"n2", "b2"}, {"n1", "c3"}} { // the last is in another cluster
+		c := signInClient{newSite(t)}
+		c.rules()
+		c.node.status.NodeID = node[0]
+		c.node.status.Incarnation = node[1]
+		names[c.signIn("boss", nil).Name] = true
+	}
+	if len(names) != 3 {
+		t.Errorf("three nodes use the cookies %v", names)
 	}
 }

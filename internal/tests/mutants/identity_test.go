@@ -133,6 +133,10 @@ var identityMutants = []mutant{
 	{"everyone sees a break by identity", "cluster/admin/events.go",
 		`return e.Identity == who || visible("")`, "return true",
 		"./cluster/admin", "TestEventOfABreakByIdentityIsHiddenFromOtherTenants"},
+	// A browser sends its secret to a proxy without encryption.
+	{"the form trusts the proxy's TLS", "cluster/admin/signin.go",
+		"Obstacle: h.formObstacle(r)", "Obstacle: h.signInObstacle(r)",
+		"./cluster/admin", "TestNoFormForABrowserOnPlainHTTPBehindAProxy"},
 	// Any host reads the cluster's health from an error page.
 	{"every error page has the banner", "cluster/admin/page_error.go",
 		"data.Framed = mayRead && h.mayRepeat(r)", "data.Framed = h.mayRepeat(r)",

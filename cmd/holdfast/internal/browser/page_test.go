@@ -57,7 +57,7 @@ func openBrowser(t *testing.T) *browser {
 		t.Skip("SKIPPED, the status page is not tested: no chromium is installed (Debian: apt-get install chromium)")
 	}
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.WindowSize(1280, 1000),
-		chromedp.IgnoreCertErrors, chromedp.WSURLReadTimeout(patience))
+		chromedp.IgnoreCertErrors, chromedp.Flag("host-resolver-rules", "MAP "+proxyName+" 127.0.0.1"), chromedp.WSURLReadTimeout(patience))
 	alloc, cancel := chromedp.NewExecAllocator(context.Background(), opts...)
 	t.Cleanup(cancel)
 	ctx, cancelTab := context.WithTimeout(alloc, browserLife)

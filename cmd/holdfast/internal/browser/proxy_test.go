@@ -2,10 +2,12 @@ package browser
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,8 +18,12 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
-// startNginx serves an admin port under /holdfast/, as docs/security.md shows, and returns that URL. Nothing else is served.
-func startNginx(t *testing.T, admin string) string {
+// proxyName is a name of the loopback address that the browser does not take for its own machine.
+const proxyName = "proxy"
+
+// startNginx serves each admin port under its path, as docs/security.md shows. Nothing else is served. It returns the
+// proxy's origins with and without TLS.
+func startNginx(t *testing.T, admins map[string]string) (secured, plain string) {
 	nginx, err := exec.LookPath("nginx")
 	if err != nil {
 		t.Skip("SKIPPED: nginx is not installed (Debian: apt-get install nginx-light)")
@@ -27,25 +33,31 @@ func startNginx(t *testing.T, admin string) string {
 		t.Fatalf("%v: %s", err, out)
 	}
 
-	addr := testport.Addr(testport.Reserve(t, 1))
+	var locations strings.Builder
+	for path, admin := range admins {
+		fmt.Fprintf(&locations, "location %s { proxy_pass https://%s/; }\n", path, admin)
+	}
+	tlsPort, plainPort := testport.Reserve(t, 1), testport.Reserve(t, 1)
 	config := fmt.Sprintf(`daemon off; master_process off; pid nginx.pid; events {}
 http {
 	access_log off;
 	server {
 		listen %s ssl;
+		listen %s;
 		ssl_certificate proxy.pem;
 		ssl_certificate_key proxy-key.pem;
 		proxy_ssl_protocols TLSv1.3;
-		location /holdfast/ { proxy_pass https://%s/; }
+		proxy_set_header Host $http_host;
+		%s
 		location / { return 404; }
 	}
-}`, addr, admin)
+}`, testport.Addr(tlsPort), testport.Addr(plainPort), &locations)
 	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
 	proxy := clustertest.StartProcess(t, nil, nginx, "-p", dir, "-c", "nginx.conf", "-e", "stderr")
-	for _, port := range []string{addr, admin} {
+	for _, port := range append(slices.Collect(maps.Values(admins)), testport.Addr(tlsPort)) {
 		clustertest.Eventually(t, func() error {
 			conn, err := net.Dial("tcp", port)
 			if err != nil {
@@ -54,12 +66,13 @@ http {
 			return conn.Close()
 		})
 	}
-	return "https://" + addr + "/holdfast/"
+	return fmt.Sprintf("https://%s:%d", proxyName, tlsPort), fmt.Sprintf("http://%s:%d", proxyName, plainPort)
 }
 
 func TestPagesUnderAProxysPath(t *testing.T) {
 	leader, follower := startShared(t)
-	base := startNginx(t, follower.Admin)
+	origin, _ := startNginx(t, map[string]string{"/holdfast/": follower.Admin})
+	base := origin + "/holdfast/"
 	b := openBrowser(t)
 	isAt := func(page string) {
 		t.Helper()
@@ -99,4 +112,57 @@ func TestPagesUnderAProxysPath(t *testing.T) {
 
 	b.submit("header form button")
 	isAt("sign-in")
+}
+
+// startSecured starts a cluster of one node whose admin port has TLS and accepts the secret "ops". It returns that port.
+func startSecured(t *testing.T) string {
+	_, flags := accessFlags(t)
+	node := clustertest.New(t, 1, flags...).Nodes[0]
+	node.TryStart()
+	return node.Admin
+}
+
+func TestProxyOnPlainHTTPGetsNoSecret(t *testing.T) {
+	_, plain := startNginx(t, map[string]string{"/holdfast/": startSecured(t)})
+	b := openBrowser(t)
+	b.do(chromedp.Navigate(plain + "/holdfast/sign-in"))
+	if get(b, chromedp.Evaluate[bool](`!!document.querySelector('#secret')`)) {
+		t.Fatal("the page asks for the secret")
+	}
+	b.shows("main", "requires HTTPS")
+	b.checkWidths(t, "plain-proxy")
+}
+
+func TestTwoNodesUnderOneHostStaySignedIn(t *testing.T) {
+	admins := map[string]string{"/a/": startSecured(t), "/b/": startSecured(t)}
+	origin, _ := startNginx(t, admins)
+	b := openBrowser(t)
+	for path := range admins {
+		b.do(chromedp.Navigate(origin + path + "sign-in"))
+		b.signIn("ops")
+	}
+	for path := range admins {
+		b.do(chromedp.Navigate(origin + path))
+		if header := b.text("header"); !strings.Contains(header, "Sign out ops") {
+			t.Errorf("the header of %s shows %q", path, header)
+		}
+	}
+}
+
+func TestFormReturnsAfterAWrongSecret(t *testing.T) {
+	origin, _ := startNginx(t, map[string]string{"/holdfast/": startSecured(t)})
+	page := origin + "/holdfast/jobs?prefix=a"
+	b := openBrowser(t)
+	b.do(chromedp.Navigate(origin + "/holdfast/sign-in?next=%2Fjobs%3Fprefix%3Da"))
+	b.signIn("wrong")
+	b.shows(".lost", "Unknown secret")
+
+	b.do(chromedp.Navigate(get(b, chromedp.Evaluate[string](`location.href`))))
+	if text := b.text("main"); !strings.Contains(text, "Use a secret") {
+		t.Fatalf("after a reload, the page shows %q", text)
+	}
+	b.signIn("ops")
+	if at := get(b, chromedp.Evaluate[string](`location.href`)); at != page {
+		t.Errorf("the sign-in has led to %s, want %s", at, page)
+	}
 }
