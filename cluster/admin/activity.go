@@ -25,7 +25,7 @@ func (h *handler) activityEndpoints() []endpoint {
 	return []endpoint{
 		{path: "/history", params: historyParams, serve: h.historyPage},
 		{path: "/v1/history", params: historyParams, serve: h.history, needsQuery: true},
-		{path: "/jobs", params: []string{"prefix"}, serve: h.jobsPage},
+		{path: "/jobs", params: []string{"prefix", "offset"}, serve: h.jobsPage},
 		{path: "/v1/jobs", params: jobsParams, serve: h.jobs, needsQuery: true},
 		{path: "/v1/jobs/metrics", params: jobsParams, serve: h.jobMetrics, needsQuery: true},
 		{path: "/v1/waiters", params: []string{"key", "prefix", "offset", "limit"}, serve: serveList(h.listWaiters), needsQuery: true},

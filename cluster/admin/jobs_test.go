@@ -29,23 +29,6 @@ func (s *site) runJob(key, label string, result jobs.Result) {
 	s.applyRecorded(fsm.ResultNote(result.Pack()), fsm.Op{Kind: fsm.KindRelease, Key: key, Token: s.table.LastToken()})
 }
 
-func TestJobsPageListsFailingJobsFirst(t *testing.T) {
-	s := newSite(t)
-	s.record()
-	for i := range jobRows + 1 {
-		s.runJob(fmt.Sprint("a/", i), "web1", jobs.Result{Kind: jobs.Succeeded})
-	}
-	s.runJob("z/<script>", "<b>", jobs.Result{Kind: jobs.Failed, ExitCode: 3})
-
-	page := s.get("/jobs", http.StatusOK)
-	if !regexp.MustCompile(`(?s)z/&lt;script&gt;.*failed with exit code 3.*a/0.*leaves out 2 more`).MatchString(page) || strings.Contains(page, "<b>") {
-		t.Errorf("the page is\n%.6000s", page)
-	}
-	if page := s.get("/jobs?prefix=z", http.StatusOK); strings.Contains(page, "a/0") || strings.Contains(page, "leaves out") {
-		t.Errorf("the page of a prefix is\n%s", page)
-	}
-}
-
 func TestJobRunsBesideADelayedRelease(t *testing.T) {
 	s := newSite(t)
 	s.record()

@@ -1,38 +1,75 @@
 package admin
 
 import (
+	"math"
 	"net/http"
+	"slices"
 
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
-// jobRows is the most jobs that the page shows.
+// jobRows is the most jobs on one page.
 const jobRows = 200
 
 // jobsData is the input of jobs.html.
 type jobsData struct {
 	frame
 	Prefix string
-	Jobs   section[jobs.List]
-	More   int // jobs beyond jobRows
+	Jobs   section[jobsTable]
 }
 
-func (h *handler) jobsPage(w http.ResponseWriter, r *http.Request) {
-	data := jobsData{frame: h.newFrame(r, "jobs"), Prefix: r.URL.Query().Get("prefix")}
-	data.JSON = withQuery("v1/jobs", r.URL.Query())
+// jobsTable is one page of a list of jobs.
+type jobsTable struct {
+	jobs.List
+	Total, Failing, Running int // on all pages; a job can be both failing and running
+	First, Last             int // the positions of this page's jobs in the list, from 1
+}
 
-	list, err := h.listJobs(r)
-	var failing, others []jobs.Job
+// newJobsTable returns the page that follows offset jobs. The failing jobs come first, and then the running ones.
+func newJobsTable(list jobs.List, offset int) jobsTable {
+	t := jobsTable{List: list, Total: len(list.Jobs)}
+	var failing, running, others []jobs.Job
 	for _, j := range list.Jobs {
-		if j.Failing() {
+		if j.IsRunning() {
+			t.Running++
+		}
+
+		switch {
+		case j.Failing():
 			failing = append(failing, j)
-		} else {
+		case j.IsRunning():
+			running = append(running, j)
+		default:
 			others = append(others, j)
 		}
 	}
+	t.Failing = len(failing)
 
-	data.More = max(len(list.Jobs)-jobRows, 0)
-	list.Jobs = append(failing, others...)[:len(list.Jobs)-data.More]
-	data.Jobs = newSection(list, err)
+	skipped := min(offset, t.Total)
+	t.First = skipped + 1
+	t.Last = min(skipped+jobRows, t.Total)
+	t.Jobs = slices.Concat(failing, running, others)[skipped:t.Last]
+	return t
+}
+
+func (h *handler) jobsPage(w http.ResponseWriter, r *http.Request) {
+	params := r.URL.Query()
+	offset, err := parseNumber(params, "offset", 0, 0, math.MaxInt32)
+	if err != nil {
+		writeError(w, http.StatusBadRequest, "%v", err)
+		return
+	}
+
+	data := jobsData{frame: h.newFrame(r, "jobs"), Prefix: params.Get("prefix")}
+	params.Del("offset")
+	data.JSON = withQuery("v1/jobs", params)
+
+	// Until the node has replayed its log, its records are as old as the last time that it saved them.
+	var list jobs.List
+	err = checkReplayed(h.cfg.Node.Status())
+	if err == nil {
+		list, err = h.listJobs(r)
+	}
+	data.Jobs = newSection(newJobsTable(list, offset), err)
 	h.render(w, http.StatusOK, "jobs.html", data)
 }

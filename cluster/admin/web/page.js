@@ -59,6 +59,24 @@ function patchAroundFocus(page) {
   (moved ?? fallback)?.focus({preventScroll: true});
 }
 
+// patchAroundPointer is patchAroundFocus, but keeps the job under the pointer in its place. Jobs change places when they
+// start or fail, and a click must not open another job than the one that the user has pointed at.
+function patchAroundPointer(page) {
+  const pointed = document.querySelector('#jobs tbody tr:hover');
+  const rows = [...page.querySelectorAll('#jobs tbody tr')];
+  const same = rows.find(row => row.dataset.row === pointed?.dataset.row);
+  if (!same) {
+    patchAroundFocus(page);
+    return;
+  }
+
+  const others = rows.filter(row => row !== same);
+  same.parentNode.replaceChildren(...others.toSpliced(pointed.sectionRowIndex, 0, same));
+  const before = pointed.getBoundingClientRect().top;
+  patchAroundFocus(page);
+  if (pointed.isConnected) scrollBy(0, pointed.getBoundingClientRect().top - before); // what is above it can change its height
+}
+
 // showState writes what only this script knows into a page: that updates are paused, or that the node is silent.
 function showState(page) {
   const notice = paused ? 'Updates are paused' : silent ? `${polledNode} is not responding` : '';
@@ -87,7 +105,7 @@ function update(page) {
   updated = new Date();
   showState(page);
   document.title = page.title;
-  patchAroundFocus(page);
+  patchAroundPointer(page);
 }
 
 async function poll() {
