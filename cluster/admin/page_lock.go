@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // lockRow is a lock as the pages show it.
@@ -33,6 +34,21 @@ func (h *handler) newLockRow(l adminapi.Lock, f frame) lockRow {
 func (l lockRow) Sharing() string {
 	l.Released = false
 	return l.Mode()
+}
+
+// recordsSuccess reports whether a grant is a marker that makes the callers of --once skip their job.
+func recordsSuccess(key, value string) bool {
+	_, isMarker := jobs.OfMarker(key)
+	return isMarker && strings.HasPrefix(value, jobs.MarkerDone)
+}
+
+// MarkedJob returns the key of the job whose success the grant records, or "". If the value is hidden, the key decides.
+func (l lockRow) MarkedJob() string {
+	job, isMarker := jobs.OfMarker(l.Key)
+	if recordsSuccess(l.Key, l.Value) || (isMarker && l.ValueHidden) {
+		return job
+	}
+	return ""
 }
 
 // BreakCommand returns the shell command that breaks this grant and no other, or "" if no argument can hold the key.

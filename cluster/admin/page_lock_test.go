@@ -11,7 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
 // matches returns the text of the first group of each match in a page.
@@ -99,6 +102,46 @@ func TestEveryPageOfLocksHasTheSameCount(t *testing.T) {
 		got := matches(s.get("/locks?prefix=a/&after="+after, http.StatusOK), `Locks held.*number">(\d+)<`)
 		if !slices.Equal(got, []string{"3"}) {
 			t.Errorf("after %q, the count is %q", after, got)
+		}
+	}
+}
+
+func TestMarkersAreNotShownAsStuck(t *testing.T) {
+	s := newSite(t)
+	for i := range stuckRows {
+		s.share(fmt.Sprint("job", i, jobs.MarkerSuffix), 1, jobs.MarkerDone)
+	}
+	if page := s.get("/", http.StatusOK); !strings.Contains(page, "No lock is held, apart from markers") {
+		t.Errorf("with only markers, the overview is\n%s", page)
+	}
+
+	// Neither of these records a success.
+	s.share("lock", 1, jobs.MarkerDone)
+	s.share("probed"+jobs.MarkerSuffix, 1, jobs.MarkerProbe)
+	locks := []string{"lock", "probed" + jobs.MarkerSuffix}
+	if got := matches(s.get("/", http.StatusOK), `href="history\?key=([^"]*)"`); !slices.Equal(got, locks) {
+		t.Errorf("the overview lists %q, want %q", got, locks)
+	}
+
+	const warning = "the job will run again"
+	for _, key := range append(locks, "job0"+jobs.MarkerSuffix) {
+		if page := s.get("/history?key="+key, http.StatusOK); strings.Contains(page, warning) == slices.Contains(locks, key) {
+			t.Errorf("the page of %s is\n%s", key, page)
+		}
+	}
+
+	s.setRules("clients: {oncall: {secrets: ['" + secure.ProofOf([]byte("oncall")).String() + "'], break: ['*']}}")
+	if _, page := s.getAs("oncall", "/history?key=job0"+jobs.MarkerSuffix); !strings.Contains(page, warning) {
+		t.Errorf("an operator who may not see the value gets\n%s", page)
+	}
+}
+
+func TestContentionDoesNotReadAsFailedRuns(t *testing.T) {
+	s := newSite(t)
+	s.clients.queued = []activity.Waiter{{Key: "job"}}
+	for path, want := range map[string]string{"/": "Not granted, 5m", "/history?key=job": "4,711 acquires gave up waiting for this lock"} {
+		if page := s.get(path, http.StatusOK); !strings.Contains(page, want) || strings.Contains(strings.ToLower(page), "failed") {
+			t.Errorf("%s is\n%s", path, page)
 		}
 	}
 }

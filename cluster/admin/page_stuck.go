@@ -114,11 +114,12 @@ func (h *handler) stuckLocks(r *http.Request, f frame, stuck []adminapi.HotKey, 
 	return rows[:min(len(rows), stuckRows)], err
 }
 
-// longestHeld returns the oldest grant of each of the stuckRows visible keys that have been held longest.
+// longestHeld returns the oldest grant of each of the stuckRows visible keys that have been held longest. It leaves
+// out the markers of --once, which are meant to be held for their whole period.
 func longestHeld(view *fsm.Frozen, visible func(key string) bool) (oldest []fsm.Grant) {
 	for g := range view.Grants {
 		amongOldest := len(oldest) < stuckRows || g.Token < oldest[stuckRows-1].Token
-		if !amongOldest || g.Deadline <= view.Clock() || !visible(g.Key) {
+		if !amongOldest || g.Deadline <= view.Clock() || !visible(g.Key) || recordsSuccess(g.Key, g.Value) {
 			continue
 		}
 

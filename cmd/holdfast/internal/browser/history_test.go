@@ -7,6 +7,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -67,7 +68,7 @@ func TestKeyPage(t *testing.T) {
 
 	follow(`#locks a[href*="reports"]`)
 	b.shows(".subject", `reports/<img src=x onerror=alert(1)>&key=?#% "x" \u{202e}Z`)
-	b.shows(".subject", "1 failed attempt")
+	b.shows(".subject", "1 acquire gave up waiting for this lock")
 	b.shows("#locks", "web1/report/812")
 	b.shows("#queue tbody tr:nth-child(1)", "<b>Z")
 	b.shows("#queue tbody tr:nth-child(2)", "LLLL")
@@ -94,4 +95,26 @@ func TestKeyPage(t *testing.T) {
 	follow("main nav a")
 	b.shows("#history tbody tr:last-child", "expired")
 	b.checkClean()
+}
+
+func TestFilterShowsItsAnswerBelowManyHolders(t *testing.T) {
+	node := clustertest.Start(t, 1).WaitLeader()
+	cl, err := client.Open(t.Context(), []string{node.Client})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	const seats = 20
+	for range seats {
+		if _, err := cl.Acquire(t.Context(), "seats", client.WithLimit(seats)); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	b := openBrowser(t)
+	b.do(chromedp.Navigate("http://" + node.Admin + "/history?key=seats"))
+	b.submit("#history button")
+	if !get(b, chromedp.Evaluate[bool](`document.querySelector('#history tbody tr').getBoundingClientRect().bottom < innerHeight`)) {
+		t.Error("the answer is out of view")
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/drill"
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/verify"
 )
 
@@ -83,4 +84,18 @@ func TestDrillReport(t *testing.T) {
 	get(b, chromedp.Evaluate[bool](`document.querySelectorAll('details').forEach(d => d.open = true), true`))
 	b.checkWidths(t, "report")
 	b.checkClean()
+}
+
+func TestPrefixFieldIsUsableOnAPhone(t *testing.T) {
+	node := clustertest.Start(t, 1).WaitLeader()
+	b := openBrowser(t)
+	b.do(chromedp.EmulateViewport(320, 640))
+	const field = chromedp.CSS("input[name=prefix]")
+	for _, page := range []string{"locks", "jobs", "history"} {
+		b.do(chromedp.Navigate("http://"+node.Admin+"/"+page), chromedp.SendKeys(field, "billing/daily/"))
+		if !get(b, chromedp.Evaluate[bool](`document.activeElement.scrollWidth <= document.activeElement.clientWidth`)) {
+			t.Errorf("on %s, the field hides a part of the prefix", page)
+		}
+		b.screenshot(t, "prefix-"+page, "light")
+	}
 }

@@ -1,0 +1,78 @@
+package browser
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+)
+
+// runJob runs "holdfast lock" with the arguments, and expects an exit code.
+func runJob(t *testing.T, c *clustertest.Cluster, want int, args ...string) {
+	t.Helper()
+	if code := c.CLI(append([]string{"lock"}, args...)...).Wait(patience); code != want {
+		t.Fatalf("lock %q: exit code %d, want %d", args, code, want)
+	}
+}
+
+func TestJobStaysUnderThePointer(t *testing.T) {
+	c := clustertest.Start(t, 1)
+	node := c.WaitLeader()
+	for _, key := range []string{"job-a", "job-b", "job-c", "job-d"} {
+		runJob(t, c, 0, key, "--", "true")
+	}
+
+	b := openBrowser(t)
+	b.do(chromedp.Navigate("http://" + node.Admin + "/jobs"))
+	at := get(b, chromedp.Evaluate[[2]float64](`(box => [box.x + 5, box.y + 5])(document.querySelector('a[href$="job-b"]').getBoundingClientRect())`))
+	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
+
+	// First another job moves to the top, and then the one under the pointer would.
+	for i, key := range []string{"job-d", "job-b"} {
+		code := i + 1
+		runJob(t, c, code, key, "--", "sh", "-c", fmt.Sprint("exit ", code))
+		b.shows("#jobs", fmt.Sprint("exit code ", code))
+		if got := get(b, chromedp.Evaluate[string](fmt.Sprintf(`document.elementFromPoint(%f, %f).innerText`, at[0], at[1]))); got != "job-b" {
+			t.Fatalf("after a failure of %s, the pointer is on %q", key, got)
+		}
+	}
+
+	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, 0, 0))
+	b.shows("#jobs tbody tr", "job-b")
+	b.checkAccessibleNames()
+	b.checkWidths(t, "jobs")
+	b.checkClean()
+}
+
+func TestPagesOfAScheduledJob(t *testing.T) {
+	c := clustertest.Start(t, 3)
+	node := c.WaitLeader()
+	runJob(t, c, 0, "nightly", "--once", "20h", "--", "true")
+	node.Dial().Lock("stuck", longest)
+
+	b := openBrowser(t)
+	b.do(chromedp.Navigate("http://" + node.Admin + "/"))
+	b.shows("#stuck", "stuck")
+	if text := b.text("#stuck"); strings.Contains(text, "nightly") {
+		t.Errorf("the marker is shown as stuck: %s", text)
+	}
+	b.checkWidths(t, "overview")
+	b.do(chromedp.Navigate("http://" + node.Admin + "/history?key=nightly.holdfast-once"))
+	b.shows("#locks", "the job will run again")
+	b.checkWidths(t, "marker")
+
+	// A node that starts alone does not know how the job has fared since.
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	node.Start()
+	b.do(chromedp.Navigate("http://" + node.Admin + "/jobs"))
+	b.shows("#jobs", "has not replayed its log")
+	b.checkWidths(t, "alone")
+	c.Others(node)[0].Start()
+	b.shows("#jobs tbody", "succeeded")
+}
