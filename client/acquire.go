@@ -119,7 +119,9 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	k.value = config.value
 	k.atLeast = config.atLeast
 	k.atMost = config.atMost
-	k.run = config.run
+	if config.run != nil && config.run.Key == key {
+		k.run = config.run
+	}
 
 	// Both deadlines are fixed here, and hold across redirects and new attempts.
 	k.waitEnd = now + config.wait

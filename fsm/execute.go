@@ -53,7 +53,7 @@ func (t *Table) executeAll(ops []Op) []Outcome {
 		}
 		outcomes[i] = t.execute(op)
 		if i > 0 && ops[i-1].isAuditNote() {
-			t.observeRun(&ops[i-1], op, outcomes[i])
+			t.observeJob(&ops[i-1], op, outcomes[i])
 		}
 	}
 

@@ -57,10 +57,11 @@ func (op *Op) result() uint32 {
 	return uint32(result)
 }
 
-// The keys of the notes about scheduled runs. The caller's address, a space and its label follow notStartedNote.
+// The keys of the notes about jobs. The caller's address, a space and its label follow notStartedNote.
 const (
 	runNote        = auditNotePrefix + "run"
 	notStartedNote = auditNotePrefix + "not-started "
+	forgetNote     = auditNotePrefix + "forget"
 )
 
 // RunNote returns an audit note which says that the grant behind it starts a scheduled run.
@@ -72,21 +73,45 @@ func NotStartedNote(addr, label string) Op {
 	return Op{Kind: KindExpire, Key: truncatedKey(notStartedNote + addr + " " + label), Token: noToken}
 }
 
-// OnRun is like [Table.OnValue] for each scheduled run. The Grant has only the key, the token and the holder. Its Token
-// is 0 for a run that could not start. Its strings are valid only during the call.
-func (t *Table) OnRun(f func(Grant)) { t.onRun = f }
+// ForgetNote returns an audit note which says that an operator has retired a job. A release without a token must follow,
+// which names the key.
+func ForgetNote() Op { return Op{Kind: KindExpire, Key: forgetNote, Token: noToken} }
 
-// observeRun reports an operation that has been executed, if the audit note before it is about a scheduled run.
-func (t *Table) observeRun(note, op *Op, o Outcome) {
-	if t.onRun == nil || note.Token != noToken { // the author of a break may be any word
+// JobEventKind is the kind of note behind a JobEvent.
+type JobEventKind uint8
+
+// The kinds.
+const (
+	RunStarted JobEventKind = iota
+	RunNotStarted
+	JobForgotten
+)
+
+// JobEvent is what a note says about a job.
+type JobEvent struct {
+	Kind                  JobEventKind
+	Key                   string
+	Token                 uint64 // RunStarted
+	Identity, Label, Addr string // of the caller
+}
+
+// OnJob is like [Table.OnValue] for each JobEvent. Its strings are valid only during the call.
+func (t *Table) OnJob(f func(JobEvent)) { t.onJob = f }
+
+// observeJob reports an operation that has been executed, if the audit note before it is about a job.
+func (t *Table) observeJob(note, op *Op, o Outcome) {
+	if t.onJob == nil || note.Token != noToken { // the author of a break may be any word
 		return
 	}
 
-	if note.Key == runNote && o.Code == Granted {
-		t.onRun(Grant{Key: op.Key, Token: o.Token, Label: op.Label, Addr: op.Addr, Identity: op.Identity})
-	}
-	if caller, ok := strings.CutPrefix(note.Key, notStartedNote); ok {
+	caller, notStarted := strings.CutPrefix(note.Key, notStartedNote)
+	switch {
+	case note.Key == runNote && o.Code == Granted:
+		t.onJob(JobEvent{Kind: RunStarted, Key: op.Key, Token: o.Token, Identity: op.Identity, Label: op.Label, Addr: op.Addr})
+	case notStarted:
 		addr, label, _ := strings.Cut(caller, " ")
-		t.onRun(Grant{Key: op.Key, Label: label, Addr: addr, Identity: op.Identity})
+		t.onJob(JobEvent{Kind: RunNotStarted, Key: op.Key, Identity: op.Identity, Label: label, Addr: addr})
+	case note.Key == forgetNote:
+		t.onJob(JobEvent{Kind: JobForgotten, Key: op.Key})
 	}
 }

@@ -27,8 +27,8 @@ type Table struct {
 	entry Entry // decode buffer, owned by the goroutine that calls Apply
 
 	endings endings
-	onValue func(Grant) // may be nil
-	onRun   func(Grant) // may be nil
+	onValue func(Grant)    // may be nil
+	onJob   func(JobEvent) // may be nil
 
 	mu        sync.RWMutex
 	decodeErr error // first decode error; no later entry is applied

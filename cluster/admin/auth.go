@@ -146,7 +146,7 @@ func (h *handler) denyReason(cmd command) string {
 		return ""
 	case !who.Proven: // forwarded by a member that does not authenticate
 		return "the leader requires authentication, but the node that forwarded the change does not: give both the same settings"
-	case cmd.Path == breakPath, cmd.Path == gracefulPath:
+	case cmd.Path == breakPath, cmd.Path == gracefulPath, cmd.Path == forgetJobPath:
 		if h.cfg.Access.May(who.Name, secure.Break, []byte(cmd.Change.Key)) {
 			return ""
 		}

@@ -63,11 +63,13 @@ func TestChangesRequirePermission(t *testing.T) {
 		breakAllPath: {`{"prefix":"jobs/"}`, `{"prefix":"other"}`}}
 	bodies[gracefulPath] = bodies[breakPath]
 	bodies[gracefulAllPath] = bodies[breakAllPath]
+	bodies[forgetJobPath] = []string{`{"key":"jobs/1"}`, `{"key":"other"}`}
 	s.grant(0, "jobs/1", time.Minute)
+	needsBreak := func(path string) bool { return strings.HasPrefix(path, breakPath) || path == forgetJobPath }
 	may := map[string]func(path, body string) bool{
-		"boss": func(path, _ string) bool { return !strings.HasPrefix(path, breakPath) },
+		"boss": func(path, _ string) bool { return !needsBreak(path) },
 		"oncall": func(path, body string) bool {
-			return strings.HasPrefix(path, breakPath) && strings.Contains(body, "jobs/")
+			return needsBreak(path) && strings.Contains(body, "jobs/")
 		},
 		"app":   func(string, string) bool { return false },
 		"":      func(string, string) bool { return false },

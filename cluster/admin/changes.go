@@ -47,6 +47,7 @@ func (h *handler) changes() map[string]changeFunc {
 		initPath:              h.initCluster,
 		transferPath:          h.transfer,
 		pausePath:             h.pause,
+		forgetJobPath:         h.forgetJob,
 		breakPath:             h.breakLock,
 		breakAllPath:          h.breakAll,
 		gracefulPath:          h.breakLock,

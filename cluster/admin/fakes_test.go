@@ -121,6 +121,9 @@ func (c *fakeClients) Waiters(keys []string) []int {
 	return counts
 }
 
+// ForgetJob counts as a break, as Pause does.
+func (c *fakeClients) ForgetJob(ctx context.Context, _ string) error { return c.Pause(ctx, 0) }
+
 // Pause counts as a break, which is how the tests see that the front end was asked for a change.
 func (c *fakeClients) Pause(_ context.Context, d time.Duration) error {
 	c.broken = append(c.broken, "pause "+d.String())

@@ -7,18 +7,25 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
-var jobsParams = []string{"key", "prefix"}
+// maxJobsPerResponse keeps a response small enough to be relayed.
+const maxJobsPerResponse = 4000
 
 func (h *handler) jobs(w http.ResponseWriter, r *http.Request) {
-	list, err := h.listJobs(r)
+	list, err := h.selectJobs(r, r.URL.Query().Get("after"), maxJobsPerResponse)
 	writeResult(w, list, err)
 }
 
 // listJobs returns the jobs that the request selects and may query, by key.
-func (h *handler) listJobs(r *http.Request) (list jobs.List, err error) {
+func (h *handler) listJobs(r *http.Request) (jobs.List, error) {
+	return h.selectJobs(r, "", math.MaxInt)
+}
+
+// selectJobs is listJobs for at most limit jobs, whose keys sort behind after.
+func (h *handler) selectJobs(r *http.Request, after string, limit int) (list jobs.List, err error) {
 	key, prefix, err := parseKeys(r.URL.Query())
 	if err != nil {
 		return list, &statusError{http.StatusBadRequest, err.Error()}
@@ -39,8 +46,13 @@ func (h *handler) listJobs(r *http.Request) (list jobs.List, err error) {
 	list = recorder.Jobs(key, prefix)
 	list.Node = source.Node
 	list.Stale = source.Stale || !ready
-	list.Jobs = slices.DeleteFunc(list.Jobs, func(j jobs.Job) bool { return !visible(j.Key) })
+	list.Jobs = slices.DeleteFunc(list.Jobs, func(j jobs.Job) bool { return j.Key <= after || !visible(j.Key) })
 	slices.SortFunc(list.Jobs, func(a, b jobs.Job) int { return strings.Compare(a.Key, b.Key) })
+	list.Jobs = slices.CompactFunc(list.Jobs, func(a, b jobs.Job) bool { return a.Key == b.Key })
+	if len(list.Jobs) > limit {
+		list.Jobs = list.Jobs[:limit]
+		list.Next = list.Jobs[limit-1].Key
+	}
 	if ready {
 		for i := range list.Jobs {
 			h.addRunning(&list.Jobs[i])
@@ -51,13 +63,12 @@ func (h *handler) listJobs(r *http.Request) (list jobs.List, err error) {
 
 // addRunning says whether a job runs now. A job under --at-least has ended while its delayed release keeps the key.
 func (h *handler) addRunning(j *jobs.Job) {
+	isRun := func(g fsm.Grant) bool { return !g.Released && j.RunsUnder(g.Token, g.Limit) }
 	oldest, held := h.cfg.Locks.Lookup(j.Key)
-	if held && oldest.Released {
-		for _, g := range h.cfg.Locks.Holders(j.Key, oldest.Token, math.MaxInt).Grants {
-			if !g.Released {
-				oldest = g
-				break
-			}
+	if held && oldest.Limit > 1 && !isRun(oldest) {
+		others := h.cfg.Locks.Holders(j.Key, oldest.Token, math.MaxInt).Grants
+		if i := slices.IndexFunc(others, isRun); i >= 0 {
+			oldest = others[i]
 		}
 	}
 
@@ -66,9 +77,11 @@ func (h *handler) addRunning(j *jobs.Job) {
 		return
 	}
 
-	j.Running = new(held && !oldest.Released)
+	j.Running = new(held && isRun(oldest))
 	if *j.Running {
-		age, _ := h.cfg.Monitor.GrantAge(oldest.Token)
+		age, exact := h.cfg.Monitor.GrantAge(oldest.Token)
 		j.RunningMS = age.Milliseconds()
+		j.RunningExact = exact
+		j.Current = &jobs.Holder{HolderIdentity: oldest.Identity, HolderLabel: oldest.Label, HolderAddr: oldest.Addr}
 	}
 }

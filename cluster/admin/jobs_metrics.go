@@ -11,10 +11,11 @@ import (
 )
 
 var (
-	jobSuccessDesc  = jobDesc("holdfast_job_last_success_timestamp_seconds", "When the job last succeeded.")
-	jobEndDesc      = jobDesc("holdfast_job_last_run_timestamp_seconds", "When the job's last run ended.")
-	jobDurationDesc = jobDesc("holdfast_job_last_run_duration_seconds", "How long the job's last run held its key.")
-	jobResultDesc   = jobDesc("holdfast_job_last_run_result", "1, with the result of the job's last run.", "result")
+	jobSuccessDesc   = jobDesc("holdfast_job_last_success_timestamp_seconds", "When the job last succeeded.")
+	jobEndDesc       = jobDesc("holdfast_job_last_run_timestamp_seconds", "When the job's last run ended.")
+	jobDurationDesc  = jobDesc("holdfast_job_last_run_duration_seconds", "How long the job's last run held its key.")
+	jobScheduledDesc = jobDesc("holdfast_job_scheduled", "1 for each job that runs under --once or --at-least.")
+	jobResultDesc    = jobDesc("holdfast_job_last_run_result", "1, with the result of the job's last run.", "result")
 )
 
 func jobDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -46,6 +47,9 @@ func collectJob(out chan<- prometheus.Metric, j jobs.Job, ready bool) {
 	}
 	seconds := func(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
+	if j.IsScheduled() {
+		export(jobScheduledDesc, 1)
+	}
 	if j.LastSuccessAt != nil {
 		export(jobSuccessDesc, seconds(*j.LastSuccessAt))
 	}

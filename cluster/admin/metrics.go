@@ -66,6 +66,7 @@ var nodeMetrics = []metric{
 	{"holdfast_start_time_seconds", "Unix time at which the process started; unaffected by later clock corrections.", gauge, "", func(*scrapeSample) float64 { return started }},
 	{"holdfast_history_bytes", "Size of the lock history on disk.", gauge, "", func(r *scrapeSample) float64 { return float64(r.history.Bytes) }},
 	{"holdfast_history_dropped_rows_total", "Rows missing from the lock history because the disk was too slow, full or failing.", counter, "", func(r *scrapeSample) float64 { return float64(r.history.Dropped) }},
+	{"holdfast_jobs_evicted_total", "Scheduled or repeated jobs that the full index of jobs has lost.", counter, "", func(r *scrapeSample) float64 { return float64(r.history.Evictions.Count) }},
 	{"holdfast_backup_saved_timestamp_seconds", "Unix time at which a backup was last reported as saved; 0 if none was since the process started.", gauge, "", func(r *scrapeSample) float64 { return float64(r.lastBackup) }},
 	{"holdfast_backup_max_age_seconds", "The --backup-max-age setting; 0 if no backups are expected.", gauge, "", func(r *scrapeSample) float64 { return r.backupMaxAge.Seconds() }},
 	{"holdfast_ready", "1 if the node is the leader, or is caught up and has recently heard from one.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.ready) }},

@@ -68,6 +68,7 @@ type Clients interface {
 	BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant], by string) (int, error)
 	BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant], by string) (int, fsm.Grant, error)
 	Pause(ctx context.Context, d time.Duration) error
+	ForgetJob(ctx context.Context, key string) error
 }
 
 // Monitor is the server's view of what a node measures in the background and learns from the other members. Package

@@ -31,8 +31,8 @@ type output struct {
 	sent    int // bytes of buf that flush has written directly; the writer continues from there
 	marks   []grantMark
 	replies int // replies in buf that hold an in-flight slot
-	// pageBytes is the size of the pages of holders in buf. maxPageBacklog bounds it, so it does not count
-	// towards the outbox's limit.
+	// pageBytes is the size of the pages of holders in buf, which do not count towards the outbox's limit.
+	// maxPageBacklog bounds it, except for the pages of one holder, which the session's in-flight slots bound.
 	pageBytes int
 }
 

@@ -216,7 +216,9 @@ func (q *sequencer) replyRelease(r *record, released bool) {
 	switch {
 	case r.success != nil:
 		q.replySuccess(r, released)
-	case r.notStarted:
+	case r.note != nil && r.notify != nil:
+		r.notify(nil)
+	case r.note != nil:
 		q.reply(r.sess, &wire.Reply{Op: wire.OpReleased, Owner: r.owner}, grantRef{})
 	default:
 		q.replyReleaseOrKeep(r, released, wire.OpReleased)

@@ -172,8 +172,7 @@ func (q *sequencer) refuseOrdinaryKey(s *session, owner uint64, key string) {
 		quoteStart(key+jobs.MarkerSuffix, shownRunes)))
 }
 
-// addNotStarted adds the report that a run could not start. Its release has no token, and only carries the key to the note.
+// addNotStarted adds the report that a run could not start.
 func (q *sequencer) addNotStarted(s *session, owner uint64, key string) {
-	op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: voidToken, Identity: s.identity}
-	q.addEnding(op, record{sess: s, owner: owner, notStarted: true})
+	q.addJobNote(fsm.NotStartedNote(s.addr, *s.label.Load()), key, record{sess: s, owner: owner})
 }

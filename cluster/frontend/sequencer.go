@@ -129,7 +129,7 @@ type record struct {
 	leaseVersion uint64 // keep that shortens: the version that the lease must still have
 
 	success      *success // release: it is a report of success
-	notStarted   bool     // release: it has no token, and reports a run that could not start
+	note         *fsm.Op  // release: it has no token, and only follows this note
 	grantsMarker bool     // the last operation for the marker of a report
 
 	successor *fsm.Op // keep of a regrant: the grant that replaces the renewed one, without its lease

@@ -24,25 +24,7 @@ func (s *Server) Pause(ctx context.Context, d time.Duration) error {
 		return fmt.Errorf("pause for %v: want whole milliseconds up to %v", d, fsm.MaxPause)
 	}
 
-	done := make(chan error, 1)
-	started := false
-	s.do(func() {
-		started = s.q.leading
-		if started {
-			s.q.addPause(d, func(err error) { done <- err })
-		}
-	})
-	if !started {
-		return ErrNotLeading
-	}
-
-	select {
-	case err := <-done:
-		return err
-	case <-s.stop:
-	case <-ctx.Done():
-	}
-	return fmt.Errorf("%w: the node stopped or timed out", fsm.ErrUnknown)
+	return s.commit(ctx, func(notify func(error)) { s.q.addPause(d, notify) })
 }
 
 // addPause adds a pause operation to the batch. A longer pause takes effect at once, and a shorter one when it is applied.

@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"sync"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
@@ -59,6 +61,7 @@ func (a *advisor) learn(member string, report *advisory.Report) {
 func (a *advisor) Advisories() []advisory.Advisory {
 	reports := []advisory.Report{*a.local()}
 	members := a.member.Status().Members
+	evictions := a.evictions(reports[0].Node)
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -67,5 +70,22 @@ func (a *advisor) Advisories() []advisory.Advisory {
 			reports = append(reports, *report)
 		}
 	}
-	return advisory.Find(reports)
+	return append(advisory.Find(reports), evictions...)
+}
+
+// evictions looks only at this node's index of jobs, because all members derive theirs from the same log. The text names no
+// key, because the status needs no permission.
+func (a *advisor) evictions(node string) []advisory.Advisory {
+	recorder := a.member.History()
+	if recorder == nil {
+		return nil
+	}
+	at := recorder.Stats().Evictions.At
+	if at == nil {
+		return nil
+	}
+
+	text := fmt.Sprintf(`the index of jobs on %s was full at %s, so "holdfast jobs" may lack jobs: forget retired ones, or use fewer keys`,
+		node, at.Format(time.RFC3339))
+	return []advisory.Advisory{{Kind: advisory.JobsEvicted, Node: node, Text: text}}
 }

@@ -12,6 +12,7 @@ var Now func() time.Duration
 
 // Run describes the call of a scheduled run.
 type Run struct {
+	Key      string        // of the job; the other keys of an AcquireAll are acquired as usual
 	Period   time.Duration // for which a success is remembered; 0 for a minimum hold
 	CalledAt time.Duration
 	// ByMarker makes the acquire a plain one, which only a leader without wire.RevisionRuns may get. Its caller then checks

@@ -40,7 +40,7 @@
 // # Invariants
 //
 //  1. The goroutine that applies the log does no I/O here, and waits for no goroutine that does.
-//  2. Nothing is fsynced, and no error stops the node.
+//  2. Only the files that are replaced whole are fsynced, by the writer, and no error stops the node.
 //  3. A stream skips the entries that its blocks already cover, so replaying the log adds no duplicates.
 //  4. Every grant that ended is either in a row or within a reported gap.
 //  5. The files take at most Config.MaxBytes, and at most half of the space that would be free without them.

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 const (
@@ -90,7 +92,7 @@ func (r *Recorder) load() error {
 		}
 
 		if f.Name() == jobsFile {
-			errs = append(errs, r.loadJobs())
+			errs = append(errs, r.loadJobs(info.Size()))
 		}
 
 		if i, s := parseName(f.Name()); i >= 0 {
@@ -142,6 +144,9 @@ type writer struct {
 	buf         []byte
 	warnedAt    time.Time
 	jobsReserve int64 // the part of the budget that the index of jobs needs
+
+	evictionsLogged   uint64 // see warnOfEvictions
+	evictionsLoggedAt time.Time
 }
 
 func (w *writer) run() {
@@ -167,6 +172,7 @@ func (w *writer) run() {
 
 		for w.writeNext() {
 		}
+		w.warnOfEvictions()
 	}
 }
 
@@ -372,12 +378,12 @@ func (w *writer) replace(name string, data []byte, size *int64) error {
 	}
 
 	path := filepath.Join(w.cfg.Dir, name)
-	err := os.WriteFile(path+".tmp", data, 0o600)
-	if err == nil {
-		err = os.Rename(path+".tmp", path)
-	}
+	tmp, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
-		_ = os.Remove(path + ".tmp")
+		return err
+	}
+	// Without its fsync, a power cut can leave an empty file under the name, and all nodes save at about the same time.
+	if err := atomicfile.Commit(tmp, path, data); err != nil {
 		return err
 	}
 

@@ -2,8 +2,10 @@ package history
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -15,14 +17,18 @@ import (
 // jobsFile holds the index of jobs, as jobs.Records.
 const jobsFile = "jobs" + suffix
 
-// marker is a new grant with which --once has recorded a job's success.
-type marker struct{ jobKey, identity string }
+// marker is a new grant with which --once has recorded a job's success, or has probed for one.
+type marker struct {
+	jobKey, identity string
+	isProbe          bool
+}
 
 // granted is called by the table during Apply.
 func (r *Recorder) granted(g fsm.Grant) {
 	jobKey, isMarker := jobs.OfMarker(g.Key)
-	if isMarker && strings.HasPrefix(g.Value, jobs.MarkerDone) {
-		r.markers = append(r.markers, marker{strings.Clone(jobKey), strings.Clone(g.Identity)})
+	isProbe := g.Value == jobs.MarkerProbe
+	if isMarker && (isProbe || strings.HasPrefix(g.Value, jobs.MarkerDone)) {
+		r.markers = append(r.markers, marker{strings.Clone(jobKey), strings.Clone(g.Identity), isProbe})
 	}
 }
 
@@ -33,7 +39,11 @@ func (r *Recorder) indexEntry() {
 	}
 
 	for _, m := range r.markers {
-		r.jobs.Marked(m.jobKey, m.identity, r.now)
+		if m.isProbe {
+			r.indexProbe(m)
+		} else {
+			r.jobs.Marked(m.jobKey, m.identity, r.now)
+		}
 	}
 	for i := range r.endings {
 		e := &r.endings[i]
@@ -45,8 +55,8 @@ func (r *Recorder) indexEntry() {
 		}
 		r.indexEndOfMarker(e)
 	}
-	for _, g := range r.runs {
-		r.indexRun(g)
+	for _, e := range r.jobEvents {
+		r.indexJobEvent(e)
 	}
 }
 
@@ -73,7 +83,7 @@ func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobs.Ending {
 	isMarked := strings.HasPrefix(m.Value, jobs.MarkerDone)
 	_, isNew := r.starts.startOf(m.Token) // a marker from a backup may have got a later token than the grant
 	return jobs.Ending{
-		Key: key, Result: result, Run: run,
+		Key: key, Token: e.Token, Limit: e.Limit, Delayed: e.Code == fsm.Delayed && !e.Broken, Result: result, Run: run,
 		MarkedDuring: isMarked && isNew && m.Token > e.Token, MarkedBefore: isMarked && m.Token < e.Token,
 	}
 }
@@ -86,7 +96,11 @@ func (r *Recorder) Jobs(key, prefix string) jobs.List {
 	// Either clock can be behind, which would make a success seem recent: this node's if it is wrong, and the leader's
 	// if the latest entry was replayed.
 	now := max(time.Now().UnixMilli(), r.leaderTime())
-	return r.jobs.List(key, prefix, now)
+	return r.jobs.List(key, prefix, now, func() {
+		r.mu.Unlock() // a long list must not delay Apply
+		runtime.Gosched()
+		r.mu.Lock()
+	})
 }
 
 // JobsGap is jobs.Index.Gap.
@@ -116,13 +130,16 @@ func (r *Recorder) MergeJobs(other *jobs.Records) bool {
 	return merged
 }
 
-// loadJobs continues from the saved index of jobs.
-func (r *Recorder) loadJobs() error {
+// loadJobs continues from the saved index of jobs, whose file has this size.
+func (r *Recorder) loadJobs(size int64) error {
+	r.jobsSize = size
+	if size > jobs.MaxEncodedBytes {
+		return fmt.Errorf("%s has %d bytes, which is more than any index of jobs", jobsFile, size)
+	}
 	data, err := os.ReadFile(filepath.Join(r.cfg.Dir, jobsFile))
 	if err != nil {
 		return err
 	}
-	r.jobsSize = int64(len(data))
 
 	records, err := jobs.DecodeRecords(data)
 	if err != nil {
@@ -146,4 +163,17 @@ func (w *writer) saveJobs(records *jobs.Records) error {
 	w.jobsReserve = 2 * size // until the rename there are two copies
 	w.trimAll()
 	return w.replace(jobsFile, data, &w.jobsSize)
+}
+
+// warnOfEvictions logs the jobs that were evicted since it last did, at most once per warnInterval.
+func (w *writer) warnOfEvictions() {
+	evictions := w.Stats().Evictions
+	if evictions.Count == w.evictionsLogged || time.Since(w.evictionsLoggedAt) < warnInterval {
+		return
+	}
+
+	w.cfg.Logger.Warn(`the index of jobs is full, so "holdfast jobs" has lost jobs; forget retired ones, or use fewer keys`,
+		"jobs", evictions.Count-w.evictionsLogged, "latest", evictions.LastKey)
+	w.evictionsLogged = evictions.Count
+	w.evictionsLoggedAt = time.Now()
 }

@@ -128,10 +128,10 @@ func TestLastRunAndSuccess(t *testing.T) {
 		"a crash that ignores the marker": {afterSuccess(func(n *node, token uint64) {
 			time.Sleep(time.Minute)
 			n.apply(end(fsm.KindExpire, "job", token))
-		}), "job: expired at 2m0s success at 59s"},
+		}), "job: succeeded at 59s success at 59s"},
 		"a run that ignores the marker": {afterSuccess(func(n *node, token uint64) {
 			n.report("job", token, failed, 0)
-		}), "job: failed with exit code 3 at 1m0s success at 59s"},
+		}), "job: succeeded at 59s success at 59s"},
 		"a marker that is restored during a run": {func(n *node) {
 			n.run("job", failed)
 			token := n.acquire("job")
@@ -227,9 +227,21 @@ func TestJobsWithAWrongClock(t *testing.T) {
 
 		n.skew = 0
 		n.elect(0)
-		time.Sleep(90 * time.Minute)
-		if got := n.rec.Jobs("job", "").Check(2 * time.Hour); got != jobs.Unrecorded {
-			t.Errorf("verdict %d once the date of the success has come", got)
+		if got := n.rec.Jobs("job", "").Check(2 * time.Hour); got == jobs.Success || got == jobs.NoSuccess {
+			t.Errorf("verdict %d while the success is dated in the future", got)
+		}
+	})
+}
+
+func TestSlowClockErasesNoSuccess(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.run("job", succeeded)
+		for _, skew := range []time.Duration{-72 * time.Hour, 0} {
+			n.skew = skew
+			n.elect(time.Second)
+		}
+		if got := n.rec.Jobs("job", "").Check(time.Hour); got != jobs.Success {
+			t.Errorf("verdict %d", got)
 		}
 	})
 }

@@ -96,9 +96,9 @@ type Recorder struct {
 	dropped    uint64
 
 	jobs        *jobs.Index
-	markers     []marker      // of the entry being applied
-	runs        []fsm.Grant   // the scheduled runs in that entry; see fsm.Table.OnRun
-	unsavedJobs *jobs.Records // the next content of the jobs file, if any
+	markers     []marker       // of the entry being applied
+	jobEvents   []fsm.JobEvent // of that entry
+	unsavedJobs *jobs.Records  // the next content of the jobs file, if any
 	jobsSize    int64
 }
 
@@ -119,7 +119,7 @@ func Open(cfg Config, table *fsm.Table) *Recorder {
 
 	table.OnEnd(r.ended)
 	table.OnValue(r.granted)
-	table.OnRun(r.scheduled)
+	table.OnJob(r.noted)
 	go (&writer{Recorder: r}).run()
 	return r
 }
@@ -151,7 +151,7 @@ func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 	r.endings = r.endings[:0]
 	r.keys = r.keys[:0]
 	r.markers = r.markers[:0]
-	r.runs = r.runs[:0]
+	r.jobEvents = r.jobEvents[:0]
 
 	res := apply() // the table calls r.ended for each grant that ends
 	if res.Err != nil {
@@ -374,8 +374,9 @@ func (r *Recorder) leaderTime() int64 {
 
 // Stats describes a Recorder for the metrics.
 type Stats struct {
-	Bytes   int64  // on disk
-	Dropped uint64 // rows that could not be written, since Open
+	Bytes     int64  // on disk
+	Dropped   uint64 // rows that could not be written, since Open
+	Evictions jobs.Evictions
 }
 
 // Stats returns the current figures.
@@ -383,7 +384,7 @@ func (r *Recorder) Stats() Stats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	stats := Stats{Bytes: r.startsSize + r.jobsSize, Dropped: r.dropped}
+	stats := Stats{Bytes: r.startsSize + r.jobsSize, Dropped: r.dropped, Evictions: r.jobs.Evictions(r.leaderTime())}
 	for i := range r.streams {
 		stats.Bytes += sizeOf(r.streams[i].segments) + sizeOf(r.streams[i].archives)
 	}

@@ -8,31 +8,40 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
-// scheduled is called by the table during Apply.
-func (r *Recorder) scheduled(g fsm.Grant) {
-	r.runs = append(r.runs, fsm.Grant{
-		Key: strings.Clone(g.Key), Token: g.Token,
-		Identity: strings.Clone(g.Identity), Label: strings.Clone(g.Label), Addr: strings.Clone(g.Addr),
-	})
+// noted is called by the table during Apply.
+func (r *Recorder) noted(e fsm.JobEvent) {
+	for _, text := range []*string{&e.Key, &e.Identity, &e.Label, &e.Addr} {
+		*text = strings.Clone(*text)
+	}
+	r.jobEvents = append(r.jobEvents, e)
 }
 
-// indexRun passes a scheduled run that has started, or could not start, to the index of jobs.
-func (r *Recorder) indexRun(g fsm.Grant) {
-	if g.Token != 0 {
-		r.jobs.Started(g.Key, g.Identity)
-		return
+// indexJobEvent passes an event of the entry that has been applied to the index of jobs.
+func (r *Recorder) indexJobEvent(e fsm.JobEvent) {
+	switch e.Kind {
+	case fsm.RunStarted:
+		r.jobs.Started(e.Key, e.Identity, e.Token)
+	case fsm.JobForgotten:
+		r.jobs.Forget(e.Key, r.now)
+	case fsm.RunNotStarted:
+		// A broken machine must not replace the result of the healthy one that runs the job, or has completed it.
+		_, held := r.table.Lookup(e.Key)
+		_, marked := r.table.Lookup(e.Key + jobs.MarkerSuffix)
+		if held || marked {
+			return
+		}
+		r.jobs.Ended(jobs.Ending{Key: e.Key, Limit: 1, Result: jobs.Result{Kind: jobs.NotStarted, Scheduled: true}, Run: jobs.Run{
+			Result: jobs.NotStarted.String(), Token: "0", EndedAt: timeOf(r.now),
+			HolderIdentity: e.Identity, HolderLabel: e.Label, HolderAddr: e.Addr,
+		}})
 	}
+}
 
-	// A broken machine must not replace the result of the healthy one that runs the job, or has completed it.
-	_, held := r.table.Lookup(g.Key)
-	_, marked := r.table.Lookup(g.Key + jobs.MarkerSuffix)
-	if held || marked {
-		return
+// indexProbe records the start of a run by a caller that sends no run request: it probes the marker once it has the key.
+func (r *Recorder) indexProbe(m marker) {
+	if g, held := r.table.Lookup(m.jobKey); held && !g.Released && g.Limit == 1 {
+		r.jobs.Started(m.jobKey, m.identity, g.Token)
 	}
-	r.jobs.Ended(jobs.Ending{Key: g.Key, Result: jobs.Result{Kind: jobs.NotStarted, Scheduled: true}, Run: jobs.Run{
-		Result: jobs.NotStarted.String(), Token: "0", EndedAt: timeOf(r.now),
-		HolderIdentity: g.Identity, HolderLabel: g.Label, HolderAddr: g.Addr,
-	}})
 }
 
 // indexEndOfMarker passes an ending to the index of jobs if it removes the record of a success from the table.

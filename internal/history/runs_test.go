@@ -24,6 +24,11 @@ func (n *node) markFor(late time.Duration) uint64 {
 	return token
 }
 
+func scheduled(r jobs.Result) jobs.Result {
+	r.Scheduled = true
+	return r
+}
+
 func TestNotesOfScheduledRuns(t *testing.T) {
 	for name, tc := range map[string]struct {
 		do   func(*node)
@@ -37,9 +42,9 @@ func TestNotesOfScheduledRuns(t *testing.T) {
 			n.apply(end(fsm.KindExpire, "job", token))
 		}, "job: expired at 1m0s"},
 		"a break by \"run\"":         {func(n *node) { n.apply(fsm.BreakNote("run", 1), grant("job")) }, ""},
-		"a missing program":          {func(n *node) { n.run("job", succeeded); n.reportNotStarted() }, "job: not-started at 1s success at 1s"},
+		"a missing program":          {func(n *node) { n.run("job", scheduled(succeeded)); n.reportNotStarted() }, "job: not-started at 1s success at 1s"},
 		"while another machine runs": {func(n *node) { n.run("job", failed); n.startRun(); n.reportNotStarted() }, "job: failed with exit code 3 at 1s"},
-		"after another's success":    {func(n *node) { n.markFor(0); n.run("job", succeeded); n.reportNotStarted() }, "job: succeeded at 1s success at 1s"},
+		"after another's success":    {func(n *node) { n.markFor(0); n.run("job", scheduled(succeeded)); n.reportNotStarted() }, "job: succeeded at 1s success at 1s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withNode(t, func(n *node) {

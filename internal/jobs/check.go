@@ -30,3 +30,10 @@ func (l List) Check(maxAge time.Duration) Verdict {
 	}
 	return NoSuccess
 }
+
+// Only returns the list that a request for one of the list's jobs would have got.
+func (l List) Only(j Job) List {
+	l.Jobs = []Job{j}
+	l.UnrecordedAt = j.UnrecordedAt
+	return l
+}

@@ -13,8 +13,10 @@
 //     the latest time at which a success may have gone unrecorded.
 //  3. An entry that the index covers already changes nothing, so the log may be replayed.
 //  4. The index is bounded. Unscheduled keys never displace a scheduled job, and within each of the two pools, a flood
-//     displaces only the groups that exceed an equal share (eviction.go).
+//     displaces only the groups that exceed an equal share. The loss of a job that ran regularly is reported (eviction.go).
 //  5. No value of a grant is stored.
+//  6. A record has the runs of one rank, the highest that its key has had: scheduled, plain, or a reader or a further
+//     key (rank.go).
 //
 // # Format
 //

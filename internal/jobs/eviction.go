@@ -1,11 +1,15 @@
 package jobs
 
-import "container/list"
+import (
+	"container/list"
+	"strings"
+	"time"
+)
 
 // The most jobs that an index holds. A scheduled job runs under --once or --at-least.
 const (
-	MaxScheduled   = 3000
-	MaxUnscheduled = 1000
+	MaxScheduled   = 30_000
+	MaxUnscheduled = 10_000
 )
 
 // A group is a set of jobs that can displace each other. One-off keys, such as one for each commit, thus displace
@@ -54,6 +58,64 @@ func (x *Index) put(j *job) {
 	p.remove(evicted)
 	delete(x.jobs, evicted.Key)
 	x.doubt([]byte(evicted.Key), x.Latest)
+	if evicted.Scheduled || evicted.Repeated { // a key that was used once is no loss
+		x.evictions.add(evicted.Key, x.Latest)
+	}
+}
+
+// evictionNotice is for how many milliseconds an eviction is reported: long enough for a monthly job to return.
+const evictionNotice = 35 * 24 * 3_600_000
+
+// evictions describes the scheduled or repeated jobs that an index has evicted.
+type evictions struct {
+	At     int64  `json:"at"`     // of the latest; 0 if there is none
+	Prefix string `json:"prefix"` // that all of them have in common, so that a flood raises no doubt about other keys
+
+	count   uint64 // since this index was created or loaded
+	lastKey string
+}
+
+func (e *evictions) add(key string, at int64) {
+	e.merge(evictions{At: at, Prefix: key})
+	e.count++
+	e.lastKey = key
+}
+
+func (e *evictions) merge(other evictions) {
+	switch {
+	case other.At == 0:
+		return
+	case e.At == 0 || e.At < other.At-evictionNotice:
+		e.Prefix = other.Prefix
+	}
+
+	n := 0
+	for n < min(len(e.Prefix), len(other.Prefix)) && e.Prefix[n] == other.Prefix[n] {
+		n++
+	}
+	e.Prefix = strings.ToValidUTF8(e.Prefix[:n], "")
+	e.At = max(e.At, other.At)
+}
+
+// under returns when a job with a prefix may last have been evicted, or 0 if none was recently.
+func (e *evictions) under(prefix string, now int64) int64 {
+	overlaps := strings.HasPrefix(prefix, e.Prefix) || strings.HasPrefix(e.Prefix, prefix)
+	if !overlaps || e.At < now-evictionNotice {
+		return 0
+	}
+	return e.At
+}
+
+// Evictions describes the evictions of scheduled or repeated jobs.
+type Evictions struct {
+	Count   uint64     // since the process started
+	LastKey string     // of those
+	At      *time.Time // of the latest, also before that start; nil if there is no recent one
+}
+
+// Evictions returns the evictions as of now.
+func (x *Index) Evictions(now int64) Evictions {
+	return Evictions{x.evictions.count, x.evictions.lastKey, timeOf(x.evictions.under("", now))}
 }
 
 func (p *pool) add(j *job) {

@@ -3,6 +3,7 @@ package jobs
 import (
 	"container/list"
 	"hash/crc32"
+	"math"
 )
 
 // maxSkew is by how many milliseconds a success may be dated in the future, because the nodes' clocks differ a little.
@@ -20,6 +21,8 @@ type Index struct {
 	markersSince int64
 
 	scheduled, unscheduled pool
+	evictions              evictions
+	forgotten              tombstones
 }
 
 // coverage is the part of the log that an index has seen without a gap.
@@ -27,7 +30,7 @@ type coverage struct {
 	After   uint64 `json:"after"`   // a log index; 0 if the index reaches back to the beginning of the log
 	Through uint64 `json:"through"` // a log index
 	Since   int64  `json:"since"`   // the time of the first of these entries; 0 if there is none yet
-	Latest  int64  `json:"latest"`  // the highest time of an entry, since the clock was last set back
+	Latest  int64  `json:"latest"`  // the time of the last of them
 }
 
 // record is what the index stores about a job.
@@ -36,9 +39,16 @@ type record struct {
 	group
 	SeenIndex uint64 `json:"seen_index"` // the log index of the latest start, result or marker
 
+	Auxiliary bool `json:"auxiliary,omitempty"` // it has only had grants of that rank
+	// Inherited is set while the first scheduled run of a plain job goes on. The plain runs count until it has ended.
+	Inherited bool   `json:"inherited,omitempty"`
+	RunToken  uint64 `json:"run_token,omitempty"` // of the latest scheduled run that has started
+
 	Run       *Run   `json:"run,omitempty"` // immutable, so that copies of the record can share it
 	RunIndex  uint64 `json:"run_index,omitempty"`
 	SuccessAt int64  `json:"success_at,omitempty"`
+	// EarlierSuccessAt is SuccessAt before the latest marker, whose run may yet turn out to have overrun.
+	EarlierSuccessAt int64 `json:"earlier_success_at,omitempty"`
 	// UnrecordedAt is the latest time at which the job may have had a success of which the index has no record.
 	UnrecordedAt int64 `json:"unrecorded_at,omitempty"`
 
@@ -59,7 +69,10 @@ func cellOf(key []byte) uint32 { return crc32.Checksum(key, crcTable) % cellCoun
 
 // NewIndex returns the index of an empty log.
 func NewIndex() *Index {
-	return &Index{jobs: make(map[string]*job), scheduled: newPool(MaxScheduled), unscheduled: newPool(MaxUnscheduled)}
+	return &Index{
+		jobs: make(map[string]*job), scheduled: newPool(MaxScheduled), unscheduled: newPool(MaxUnscheduled),
+		forgotten: make(tombstones),
+	}
 }
 
 // Advance begins a log entry that the leader appended at now. It returns false if the index covers that entry already.
@@ -73,23 +86,11 @@ func (x *Index) Advance(index uint64, now int64) bool {
 	if x.Since == 0 {
 		x.Since = now
 	}
-	if now < x.Latest-maxSkew {
-		x.forgetTheFuture(now)
-	}
-	x.Latest = max(x.Latest, now)
+	x.Latest = now
 	return true
 }
 
-// forgetTheFuture handles a clock that has been set back to now. A success with a later date has an unknown age, and
-// would seem recent for too long.
-func (x *Index) forgetTheFuture(now int64) {
-	x.Latest = now
-	for _, j := range x.jobs {
-		j.record = j.asOf(now)
-	}
-}
-
-// asOf returns the record without a success that is dated in the future. That date may still be the right one, so it
+// asOf returns the record without its success while that is dated in the future. That date may still be the right one, so it
 // is not replaced with a failure.
 func (r record) asOf(now int64) record {
 	if r.SuccessAt > now+maxSkew {
@@ -117,7 +118,10 @@ func (x *Index) Gap() uint64 { return x.After }
 
 // Marked records that the marker of key was granted with the value of a success. The job's own release may never come.
 func (x *Index) Marked(key, identity string, now int64) {
-	j := x.takeScheduled(key, identity)
+	j := x.take(key)
+	j.raise(scheduledRank)
+	j.see(identity, x.Through)
+	j.EarlierSuccessAt = j.SuccessAt
 	j.succeed(now)
 	x.put(j)
 }
@@ -140,11 +144,17 @@ func (x *Index) doubt(key []byte, at int64) {
 	*cell = max(*cell, at)
 }
 
+// Readers is the Limit of a read lock.
+const Readers = math.MaxUint32
+
 // Ending is the end of a grant of a job's key.
 type Ending struct {
-	Key    string
-	Result Result
-	Run    Run // its Result is Unknown, Expired or Broken if none was reported
+	Key     string
+	Token   uint64 // 0 for a run that could not start
+	Limit   uint32
+	Delayed bool // its holder has released it with a delay
+	Result  Result
+	Run     Run // its Result is Unknown, Expired or Broken if none was reported
 
 	// If the job's marker records a success, one of these says whether it did so during this grant or before it.
 	MarkedDuring, MarkedBefore bool
@@ -152,17 +162,27 @@ type Ending struct {
 
 // Ended records an ending.
 func (x *Index) Ended(e Ending) {
+	known := record{Auxiliary: true} // a new job takes the rank of this ending
+	if j := x.jobs[e.Key]; j != nil {
+		known = j.record
+	}
+	rank := known.rankFor(&e)
+	if rank < known.rank() {
+		return
+	}
+
 	now := e.Run.EndedAt.UnixMilli()
 	j := x.take(e.Key)
-	j.Identity = e.Run.HolderIdentity
-	j.Scheduled = j.Scheduled || e.Result.Scheduled
-	j.SeenIndex = x.Through
+	j.raise(rank)
+	j.see(e.Run.HolderIdentity, x.Through)
 	defer x.put(j)
 
-	// The marker speaks for the callers that report nothing, such as programs that use a client library.
+	// The marker speaks for the callers that report nothing, as programs do.
 	switch {
-	case e.Result.isSuccess():
+	case e.Result.Kind == Succeeded:
 		j.succeed(now)
+	case e.Result.Kind == Overran && e.MarkedDuring: // the marker prevents a repeat, but the job's work may be incomplete
+		j.SuccessAt = j.EarlierSuccessAt
 	case e.Run.Result == Unknown && e.MarkedDuring:
 		e.Run.Result = Succeeded.String()
 	case e.Run.Result == Unknown: // even behind a success, because a caller may ignore the marker
@@ -176,4 +196,10 @@ func (x *Index) Ended(e Ending) {
 	j.Repeated = j.Repeated || j.Run != nil
 	j.Run = &e.Run
 	j.RunIndex = x.Through
+}
+
+// see records that a caller of this identity has changed the job in the entry with this index.
+func (r *record) see(identity string, index uint64) {
+	r.Identity = identity
+	r.SeenIndex = index
 }

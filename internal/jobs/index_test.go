@@ -27,7 +27,7 @@ func (e event) apply(x *Index, index uint64) {
 	if run.Result == "" {
 		run.Result = Unknown
 	}
-	x.Ended(Ending{Key: e.key, Result: e.result, Run: run})
+	x.Ended(Ending{Key: e.key, Token: index, Limit: 1, Result: e.result, Run: run})
 }
 
 func apply(x *Index, events ...event) *Index {
@@ -38,7 +38,7 @@ func apply(x *Index, events ...event) *Index {
 }
 
 func check(x *Index, key string, now int64, maxAge time.Duration) Verdict {
-	return x.List(key, "", now).Check(maxAge)
+	return x.List(key, "", now, nil).Check(maxAge)
 }
 
 func sorted(l List) List {
@@ -48,7 +48,7 @@ func sorted(l List) List {
 
 func TestPack(t *testing.T) {
 	for kind := Succeeded; kind <= NotStarted; kind++ {
-		r := Result{Kind: kind, ExitCode: 255, Completed: kind%2 == 0, Scheduled: kind%3 == 0}
+		r := Result{Kind: kind, ExitCode: 255, Completed: kind%2 == 0, Scheduled: kind%3 == 0, Further: kind > 3}
 		if got := Unpack(r.Pack()); got != r || kind.String() == "" {
 			t.Errorf("%+v became %+v", r, got)
 		}
@@ -74,7 +74,7 @@ func TestCheck(t *testing.T) {
 		"an old success":                   {[]event{run(now-2*hour-1, Succeeded)}, NoSuccess},
 		"no run":                           {[]event{start}, NoSuccess},
 		"every other result":               {[]event{start, run(now, Failed), run(now, Stopped), run(now, Overran), run(now, Lost), run(now, Skipped), run(now, NotStarted)}, NoSuccess},
-		"only leftovers overran":           {[]event{{at: now, key: "job", result: Result{Kind: Overran, Completed: true}}}, Success},
+		"only leftovers overran":           {[]event{start, {at: now, key: "job", result: Result{Kind: Overran, Completed: true}}}, NoSuccess},
 		"the flag on another result":       {[]event{start, {at: now, key: "job", result: Result{Kind: Failed, Completed: true}}}, NoSuccess},
 		"an empty log":                     {nil, NotCovered},
 		"a young log":                      {[]event{run(now-hour, Failed)}, NotCovered},
@@ -85,7 +85,7 @@ func TestCheck(t *testing.T) {
 		"no result for another key":        {[]event{start, {at: now, key: "other"}}, NoSuccess},
 		"a success within the clocks' gap": {[]event{start, run(now+maxSkew, Succeeded), {at: now, key: "other"}}, Success},
 		"a success in the future":          {[]event{start, run(now+hour, Succeeded)}, Unrecorded},
-		"a clock that was behind":          {[]event{start, run(now-hour, Succeeded), {at: now - 90*hour, key: "other"}}, Unrecorded},
+		"a clock that was behind":          {[]event{start, run(now-hour, Succeeded), {at: now - 90*hour, key: "other"}}, Success},
 		"a clock that was ahead":           {[]event{run(now-hour, Succeeded), {at: now + 50*hour, key: "other"}, {at: now, key: "other"}}, Success},
 		"an old success after a slip":      {[]event{start, run(now+50*hour, Succeeded), run(2*hour, Succeeded)}, NoSuccess},
 	} {
@@ -97,7 +97,7 @@ func TestCheck(t *testing.T) {
 
 func TestStaleListProvesOnlyASuccess(t *testing.T) {
 	x := apply(NewIndex(), event{at: hour, key: "job", result: Result{Kind: Succeeded}})
-	list := x.List("job", "", 10*hour)
+	list := x.List("job", "", 10*hour, nil)
 	list.Stale = true
 	if list.Check(10*time.Hour) != Success || list.Check(time.Hour) != NotCurrent {
 		t.Errorf("verdicts %d and %d", list.Check(10*time.Hour), list.Check(time.Hour))
@@ -143,13 +143,14 @@ func TestFloodEvictsOnlyItsLike(t *testing.T) {
 // seen it all, and each must equal it once it has closed its gap.
 func TestMembersAgree(t *testing.T) {
 	closedGaps := 0
-	for seed := range uint64(20) {
+	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 0))
+		hasRanks := seed%2 == 0
 		var log []event
 		whole := NewIndex()
 		members := []*Index{NewIndex(), NewIndex(), NewIndex()}
 		for now := int64(hour); len(log) < 150; now += hour {
-			log = append(log, event{at: now, key: fmt.Sprint("k", random.IntN(6)), result: Result{Kind: Kind(random.IntN(8))}})
+			log = append(log, event{at: now, key: fmt.Sprint("k", random.IntN(6)), result: randomResult(random, hasRanks)})
 			apply(whole, log[len(log)-1])
 
 			i := random.IntN(len(members))
@@ -179,7 +180,8 @@ func TestMembersAgree(t *testing.T) {
 				key := fmt.Sprint("k", k)
 				maxAge := time.Duration(random.IntN(40)) * time.Hour
 				got, want := check(x, key, now, maxAge), check(whole, key, now, maxAge)
-				isDefinite := got == Success || got == NoSuccess
+				knowsRank := !hasRanks || x.Gap() == 0 // the only run of a higher rank may be in the gap
+				isDefinite := knowsRank && (got == Success || got == NoSuccess)
 				if got != want && (isDefinite || x.Gap() == 0 && want == Success) {
 					t.Fatalf("seed %d, entry %d: verdict %d for %s within %v, want %d", seed, len(log), got, key, maxAge, want)
 				}
@@ -188,7 +190,7 @@ func TestMembersAgree(t *testing.T) {
 
 		x := NewIndex()
 		x.SkipTo(whole.Through)
-		if !x.Merge(whole.Records()) || !reflect.DeepEqual(sorted(x.List("", "", 200*hour)), sorted(whole.List("", "", 200*hour))) {
+		if !x.Merge(whole.Records()) || !reflect.DeepEqual(sorted(x.List("", "", 200*hour, nil)), sorted(whole.List("", "", 200*hour, nil))) {
 			t.Errorf("seed %d: a new member differs from the one that it has asked", seed)
 		}
 	}
@@ -209,5 +211,82 @@ func TestDamagedRecordsAreRefused(t *testing.T) {
 				t.Fatalf("damage at byte %d went unnoticed", i)
 			}
 		}
+	}
+}
+
+func randomResult(random *rand.Rand, hasRanks bool) Result {
+	kind := Kind(random.IntN(8))
+	if kind == Unreported || !hasRanks {
+		return Result{Kind: kind}
+	}
+	return Result{Kind: kind, Scheduled: random.IntN(20) == 0, Further: random.IntN(3) == 0}
+}
+
+func TestEvictionIsReported(t *testing.T) {
+	x := NewIndex()
+	for i := range MaxUnscheduled + 1 {
+		apply(x, event{at: hour, key: fmt.Sprint("once/", i), result: Result{Kind: Failed}})
+	}
+	if got := x.Evictions(hour); got.Count != 0 || got.At != nil {
+		t.Errorf("after the eviction of a key that was used once: %+v", got)
+	}
+
+	for i := range MaxScheduled + 20 {
+		apply(x, event{at: 2 * hour, key: fmt.Sprint("customers/", i), result: Result{Kind: Failed, Scheduled: true}})
+	}
+	if got := x.Evictions(2 * hour); got.Count != 20 || got.LastKey != "customers/19" {
+		t.Errorf("got %+v", got)
+	}
+
+	saved, err := DecodeRecords(x.Records().Encode())
+	if err != nil {
+		t.Fatal(err)
+	}
+	x = saved.Index()
+	for prefix, want := range map[string]bool{"": true, "cust": true, "customers/7": true, "billing/": false} {
+		if l := x.List("", prefix, 3*hour, func() {}); (l.EvictedAt != nil) != want || (l.UnrecordedAt != nil) != want {
+			t.Errorf("prefix %q: evicted at %v, unrecorded at %v", prefix, l.EvictedAt, l.UnrecordedAt)
+		}
+	}
+	if got := x.Evictions(3*hour + evictionNotice); got.At != nil {
+		t.Errorf("the notice has not ended: %+v", got)
+	}
+}
+
+// One member has missed the note, and one of release 0.19 ignores it.
+func TestForgottenJobStaysForgotten(t *testing.T) {
+	log := []event{{at: hour, key: "job", result: Result{Kind: Succeeded}}, {at: 2 * hour, key: "other"}}
+	behind := apply(NewIndex(), log[0])
+	ignoring := apply(NewIndex(), log...)
+	x := apply(NewIndex(), log...)
+	x.Forget("job", 2*hour)
+
+	for _, other := range []*Index{behind, ignoring} {
+		x = x.Records().Index()
+		x.Merge(other.Records())
+		if got := x.List("job", "", 2*hour, nil).Jobs; len(got) > 0 {
+			t.Errorf("the job is back: %+v", got)
+		}
+	}
+	behind.Merge(x.Records())
+	if got := behind.List("job", "", 2*hour, nil).Jobs; len(got) > 0 {
+		t.Errorf("the member that was behind keeps %+v", got)
+	}
+
+	later := event{at: 3 * hour, key: "job", result: Result{Kind: Failed}}
+	apply(x, later).Merge(apply(ignoring, later).Records())
+	if got := x.List("job", "", 3*hour, nil).Jobs; len(got) != 1 || got[0].LastRun == nil || got[0].LastSuccessAt != nil {
+		t.Errorf("after a later run: %+v", got)
+	}
+}
+
+func TestTombstonesAreBounded(t *testing.T) {
+	x := NewIndex()
+	for i := range maxTombstones + 10 {
+		x.Advance(uint64(i+1), hour)
+		x.Forget(fmt.Sprint(i), hour)
+	}
+	if _, hasOldest := x.forgotten["9"]; len(x.forgotten) != maxTombstones || hasOldest {
+		t.Errorf("%d tombstones, with the oldest: %v", len(x.forgotten), hasOldest)
 	}
 }

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"strings"
 	"time"
 )
@@ -33,12 +34,39 @@ func (r Run) ResultText() string { return Describe(r.Result, r.ExitCode) }
 type Job struct {
 	Key string `json:"key"`
 	// Running is nil if the node is not ready, or while the holder of a broken grant may still be stopping. RunningMS is
-	// the age of the oldest running grant, or a lower bound of it.
-	Running   *bool `json:"running"`
-	RunningMS int64 `json:"running_ms,omitempty"`
+	// the age of the oldest running grant, or a lower bound of it unless RunningExact is set.
+	Running      *bool   `json:"running"`
+	RunningMS    int64   `json:"running_ms,omitempty"`
+	RunningExact bool    `json:"running_exact,omitempty"`
+	Current      *Holder `json:"current,omitempty"` // of that grant
+
+	Scheduled *bool `json:"scheduled"` // nil from a node of release 0.19
 
 	LastRun       *Run       `json:"last_run"`
 	LastSuccessAt *time.Time `json:"last_success_at"`
+	// UnrecordedAt is the latest time at which the job may have had a success that is not recorded.
+	UnrecordedAt *time.Time `json:"unrecorded_at,omitempty"`
+
+	rank     rank
+	runToken uint64
+}
+
+// Holder names the holder of a grant.
+type Holder struct {
+	HolderIdentity string `json:"holder_identity"`
+	HolderLabel    string `json:"holder_label"`
+	HolderAddr     string `json:"holder_addr"`
+}
+
+// IsScheduled reports whether the job is known to run under --once or --at-least.
+func (j Job) IsScheduled() bool { return j.Scheduled != nil && *j.Scheduled }
+
+// RunsUnder reports whether a grant of the job's key is a run of the job. Only a row from [Index.List] knows that.
+func (j Job) RunsUnder(token uint64, limit uint32) bool {
+	if j.rank == scheduledRank {
+		return isScheduledRun(j.runToken, token, limit)
+	}
+	return j.rank == auxiliaryRank || limit != Readers
 }
 
 // Failing reports whether the job's last run is known not to have succeeded.
@@ -58,36 +86,60 @@ type List struct {
 
 	// CompleteSince is the time from which the node has seen every entry of the log, or nil if there is none.
 	CompleteSince *time.Time `json:"complete_since"`
-	// UnrecordedAt is the latest time at which the selected key may have had a success that is not recorded. It is nil
-	// in a list of several keys.
+	// UnrecordedAt is the latest time at which the selected key may have had a success that is not recorded. In a list
+	// of several keys, it is the latest time at which a job may have been lost from the list.
 	UnrecordedAt *time.Time `json:"unrecorded_at,omitempty"`
+	// EvictedAt is when a scheduled or repeated job that the list may select was last evicted, if that is recent.
+	EvictedAt *time.Time `json:"evicted_at,omitempty"`
 
 	Jobs []Job `json:"jobs"`
+	// Next is set if the list continues behind the job with this key.
+	Next string `json:"next,omitempty"`
 }
 
+// listChunk is the number of jobs that List visits between two pauses.
+const listChunk = 256
+
 // List returns the job with a key or, if that is empty, the jobs with a prefix, in no order. The caller adds what the
-// index does not know: the node, and which jobs are running.
-func (x *Index) List(key, prefix string, now int64) List {
-	l := List{Now: *timeOf(now), CompleteSince: timeOf(x.Since), Jobs: []Job{}}
-	if key == "" {
-		for _, j := range x.jobs {
-			if strings.HasPrefix(j.Key, prefix) {
-				l.Jobs = append(l.Jobs, j.asOf(now).row())
-			}
+// index does not know: the node, and which jobs are running. It may change the index during pause, which List calls at
+// regular intervals of its work. A job that is then removed and added again may be listed twice.
+func (x *Index) List(key, prefix string, now int64, pause func()) List {
+	l := List{Now: *timeOf(now), CompleteSince: timeOf(x.Since), EvictedAt: timeOf(x.evictions.under(key+prefix, now)), Jobs: []Job{}}
+	if key != "" {
+		l.UnrecordedAt = timeOf(x.unrecorded[cellOf([]byte(key))])
+		if j := x.jobs[key]; j != nil {
+			l.Jobs = append(l.Jobs, j.asOf(now).row())
+			l.UnrecordedAt = l.Jobs[0].UnrecordedAt
+			l.EvictedAt = nil
 		}
 		return l
 	}
 
-	l.UnrecordedAt = timeOf(x.unrecorded[cellOf([]byte(key))])
-	if j := x.jobs[key]; j != nil {
-		r := j.asOf(now)
-		l.Jobs = append(l.Jobs, r.row())
-		l.UnrecordedAt = timeOf(r.UnrecordedAt)
+	lostAt := x.evictions.under(prefix, now)
+	if x.Gap() > 0 { // the log does not begin with a new cluster, so a job may have run only before the records do
+		lostAt = max(lostAt, cmp.Or(x.Since, now))
+	}
+	l.UnrecordedAt = timeOf(lostAt)
+
+	visited := 0
+	for _, j := range x.jobs {
+		if strings.HasPrefix(j.Key, prefix) {
+			l.Jobs = append(l.Jobs, j.asOf(now).row())
+		}
+		visited++
+		if visited%listChunk == 0 {
+			pause()
+		}
 	}
 	return l
 }
 
-func (r record) row() Job { return Job{Key: r.Key, LastRun: r.Run, LastSuccessAt: timeOf(r.SuccessAt)} }
+func (r record) row() Job {
+	return Job{
+		Key: r.Key, Scheduled: new(r.Scheduled), LastRun: r.Run, LastSuccessAt: timeOf(r.SuccessAt), UnrecordedAt: timeOf(r.UnrecordedAt),
+		rank: r.rank(), runToken: r.RunToken,
+	}
+}
 
 // timeOf returns nil for 0.
 func timeOf(ms int64) *time.Time {

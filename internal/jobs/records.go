@@ -11,8 +11,12 @@ import (
 	"slices"
 )
 
-// maxRecordsBytes exceeds the JSON of a full index, even if every byte of its keys and labels is escaped.
-const maxRecordsBytes = 64 << 20
+const (
+	// MaxEncodedBytes exceeds the stored form of a full index, even if its keys and labels are the longest and random.
+	MaxEncodedBytes = 64 << 20
+	// maxRecordsBytes exceeds the JSON of a full index, even if every byte of its keys and labels is escaped.
+	maxRecordsBytes = 384 << 20
+)
 
 // Records are a copy of an index, for a file or for another member.
 type Records struct {
@@ -21,11 +25,17 @@ type Records struct {
 	Jobs         []record         `json:"jobs"`
 	Unrecorded   [cellCount]int64 `json:"unrecorded"`
 	MarkersSince *int64           `json:"markers_since"` // nil in the records of release 0.19
+	Evictions    evictions        `json:"evictions,omitzero"`
+	Forgotten    tombstones       `json:"forgotten,omitempty"`
 }
 
 // Records returns a copy of the index.
 func (x *Index) Records() *Records {
 	r := &Records{coverage: x.coverage, Jobs: make([]record, 0, len(x.jobs)), Unrecorded: x.unrecorded, MarkersSince: new(x.markersSince)}
+	r.Evictions = evictions{At: x.evictions.At, Prefix: x.evictions.Prefix}
+	if len(x.forgotten) > 0 {
+		r.Forgotten = maps.Clone(x.forgotten)
+	}
 	for _, j := range x.jobs {
 		r.Jobs = append(r.Jobs, j.record)
 	}
@@ -78,8 +88,12 @@ func (x *Index) Merge(other *Records) bool {
 		x.After = other.After
 		x.Since = other.Since
 	}
-	x.Through = max(x.Through, other.Through)
-	x.Latest = max(x.Latest, other.Latest)
+	if other.Through > x.Through {
+		x.Through = other.Through
+		x.Latest = other.Latest
+	}
+	x.evictions.merge(other.Evictions)
+	x.forgotten.merge(other.Forgotten)
 	x.markersSince = max(x.markersSince, *cmp.Or(other.MarkersSince, &other.Latest))
 
 	merged := x.mergeJobs(other)
@@ -99,31 +113,49 @@ func (x *Index) Merge(other *Records) bool {
 
 // mergeJobs returns the jobs of both sides, by key. A side that lacks a job contributes the cell of its key.
 func (x *Index) mergeJobs(other *Records) map[string]record {
-	merged := make(map[string]record, len(x.jobs))
+	ours := make(map[string]record, len(x.jobs))
 	for key, j := range x.jobs {
-		merged[key] = j.merge(record{UnrecordedAt: other.Unrecorded[cellOf([]byte(key))]})
+		if r, remains := x.forgotten.apply(j.record); remains {
+			ours[key] = r
+		}
 	}
 
-	for _, theirs := range other.Jobs {
-		ours := record{UnrecordedAt: x.unrecorded[cellOf([]byte(theirs.Key))]}
-		if j := x.jobs[theirs.Key]; j != nil {
-			ours = j.record
+	merged := make(map[string]record, len(ours))
+	for key, r := range ours {
+		r.UnrecordedAt = max(r.UnrecordedAt, other.Unrecorded[cellOf([]byte(key))])
+		merged[key] = r
+	}
+	for _, r := range other.Jobs {
+		theirs, remains := x.forgotten.apply(r)
+		own, isShared := ours[r.Key]
+		switch {
+		case remains && isShared:
+			merged[r.Key] = theirs.merge(own)
+		case remains:
+			theirs.UnrecordedAt = max(theirs.UnrecordedAt, x.unrecorded[cellOf([]byte(r.Key))])
+			merged[r.Key] = theirs
 		}
-		merged[theirs.Key] = theirs.merge(ours)
 	}
 	return merged
 }
 
-// merge combines two members' records of one job. It keeps the key of r.
+// merge combines two members' records of one job.
 func (r record) merge(other record) record {
-	if other.SeenIndex > r.SeenIndex {
-		r.SeenIndex = other.SeenIndex
-		r.Identity = other.Identity
+	if other.outranks(&r) {
+		r, other = other, r
 	}
+	if r.outranks(&other) && !r.Inherited { // other has runs that r's member would have ignored
+		other = record{group: r.group, RunToken: other.RunToken, Marker: other.Marker}
+	}
+
+	if other.SeenIndex > r.SeenIndex {
+		r.see(other.Identity, other.SeenIndex)
+		r.EarlierSuccessAt = other.EarlierSuccessAt
+	}
+	r.RunToken = max(r.RunToken, other.RunToken)
 
 	twoRuns := r.Run != nil && other.Run != nil && r.RunIndex != other.RunIndex
 	r.Repeated = r.Repeated || other.Repeated || twoRuns
-	r.Scheduled = r.Scheduled || other.Scheduled
 	if other.RunIndex > r.RunIndex {
 		r.Run = other.Run
 		r.RunIndex = other.RunIndex

@@ -31,6 +31,7 @@ type Result struct {
 	ExitCode  uint8 // of a job that has failed
 	Completed bool  // of a job that overran: its command had exited with 0
 	Scheduled bool  // it runs under --once or --at-least
+	Further   bool  // the key is not the first of its command, and so does not name the job
 }
 
 // The layout of a packed Result, as in section 21 of wire/PROTOCOL.md. The kind is the lowest byte.
@@ -38,6 +39,7 @@ const (
 	exitCodeShift = 8
 	scheduledBit  = 1 << 16
 	completedBit  = 1 << 17
+	furtherBit    = 1 << 18
 )
 
 // Pack returns the form that a result has on the wire, in the log and in the history.
@@ -48,6 +50,9 @@ func (r Result) Pack() uint32 {
 	}
 	if r.Completed {
 		packed |= completedBit
+	}
+	if r.Further {
+		packed |= furtherBit
 	}
 	return packed
 }
@@ -60,11 +65,9 @@ func Unpack(packed uint32) Result {
 	}
 	return Result{
 		Kind: kind, ExitCode: uint8(packed >> exitCodeShift),
-		Completed: packed&completedBit != 0, Scheduled: packed&scheduledBit != 0,
+		Completed: packed&completedBit != 0, Scheduled: packed&scheduledBit != 0, Further: packed&furtherBit != 0,
 	}
 }
-
-func (r Result) isSuccess() bool { return r.Kind == Succeeded || (r.Kind == Overran && r.Completed) }
 
 // Describe returns the name of a result for display, with the exit code of a failure.
 func Describe(result string, exitCode int) string {

@@ -1,17 +1,17 @@
 package jobs
 
 // Started records that a scheduled run has been granted its key.
-func (x *Index) Started(key, identity string) {
-	x.put(x.takeScheduled(key, identity))
-}
-
-// takeScheduled is take for a job whose scheduled run is in the current entry.
-func (x *Index) takeScheduled(key, identity string) *job {
+func (x *Index) Started(key, identity string, token uint64) {
 	j := x.take(key)
-	j.Identity = identity
-	j.Scheduled = true
-	j.SeenIndex = x.Through
-	return j
+	if j.rank() == plainRank && j.SeenIndex != 0 { // a healthy job that moves to --once must not look overdue meanwhile
+		j.Scheduled = true
+		j.Inherited = true
+	} else if !j.Scheduled {
+		j.raise(scheduledRank)
+	}
+	j.see(identity, x.Through)
+	j.RunToken = token
+	x.put(j)
 }
 
 // endedMarker describes the latest marker of a job that has expired, or was broken or replaced.

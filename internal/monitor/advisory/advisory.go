@@ -22,6 +22,8 @@ const (
 	DiskFull Kind = "disk_full"
 	// NoSessions means that a follower has no clients, while another has many. They may just not list it.
 	NoSessions Kind = "no_sessions"
+	// JobsEvicted means that the full index of jobs has recently lost a scheduled or repeated job.
+	JobsEvicted Kind = "jobs_evicted"
 )
 
 // manySessions is more than a few commands and health checks account for.

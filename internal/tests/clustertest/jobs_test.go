@@ -72,7 +72,7 @@ func TestJobResults(t *testing.T) {
 		"failure":          {script: "exit 3", flags: "--once 1m", want: "failed with exit code 3"},
 		"killed by itself": {script: "kill -9 $$", want: "failed with exit code 137"},
 		"hang":             {script: traps, flags: "--at-most 1s", want: "overran"},
-		"leftovers hang":   {script: "sleep 600 &", flags: "--at-most 2s", want: "overran", hasSuccess: true},
+		"leftovers hang":   {script: "sleep 600 &", flags: "--at-most 2s", want: "overran"},
 		"stop":             {script: runs, disturb: terminate, want: "stopped"},
 		"stop with 0":      {script: traps, disturb: terminate, want: "stopped"},
 		"stop under once":  {script: traps, flags: "--once 1m", disturb: terminate, want: "stopped"},

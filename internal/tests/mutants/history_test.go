@@ -28,12 +28,28 @@ var historyMutants = []mutant{
 		"./internal/history", "TestJobsAfterLosingTheirFile"},
 	// Each run of a job under --once counts as a success, even if it fails.
 	{"a probe of the marker is a success", "internal/history/jobs.go",
-		"isMarker && strings.HasPrefix(g.Value, jobs.MarkerDone)", "isMarker",
+		"if m.isProbe {", "if false {",
 		"./internal/history", "TestLastRunAndSuccess"},
 	// After the leader's clock was ahead, a job that has stopped running passes its check.
-	{"a success in the future is kept", "internal/jobs/index.go",
-		"j.record = j.asOf(now)", "_ = j",
+	{"a success in the future counts", "internal/jobs/index.go",
+		"if r.SuccessAt > now+maxSkew {", "if false {",
 		"./internal/history", "TestJobsWithAWrongClock"},
+	// A job that has only failed passes its check after a plain lock on its key.
+	{"a lower rank changes a record", "internal/jobs/index.go",
+		"if rank < known.rank() {", "if false {",
+		"./internal/history", "TestRanksOfRuns"},
+	// A replaced node takes a reader's success for the job's.
+	{"a merge ignores the ranks", "internal/jobs/records.go",
+		"if r.outranks(&other) && !r.Inherited {", "if false {",
+		"./internal/jobs", "TestMembersAgree"},
+	// A backup whose upload was killed passes its check.
+	{"a run that overran is the last success", "internal/jobs/index.go",
+		"j.SuccessAt = j.EarlierSuccessAt", "",
+		"./internal/history", "TestRanksOfRuns"},
+	// A retired job returns, and fails the check of its prefix for ever.
+	{"a forgotten job leaves no tombstone", "internal/jobs/forget.go",
+		"x.forgotten.merge(tombstones{key: {x.Through, now}})", "",
+		"./internal/jobs", "TestForgottenJobStaysForgotten"},
 	// Once every node has been replaced, all jobs are unknown.
 	{"members do not exchange their jobs", "cluster/node/drift.go",
 		"go syncJobs(ctx, m.Node)", "",

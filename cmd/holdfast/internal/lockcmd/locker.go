@@ -76,8 +76,7 @@ func (l *clientLocker) Cluster() string { return l.Client.Cluster().Name }
 
 func (l *clientLocker) Acquire(ctx context.Context) (heldLock, error) {
 	opts := []client.AcquireOption{client.WithAtLeast(l.cfg.atLeast)}
-	oneExclusiveKey := len(l.cfg.keys) == 1 && l.cfg.limit == 1 && !l.cfg.shared
-	if l.cfg.isScheduled() && oneExclusiveKey {
+	if l.cfg.isScheduled() && l.cfg.limit == 1 {
 		opts = append(opts, withRun(l.cfg.run()))
 	}
 

@@ -26,6 +26,7 @@ func (c *lockConfig) reportResults() client.Option {
 		}
 		result := c.results.of(key, token)
 		result.Scheduled = c.isScheduled()
+		result.Further = key != c.keys[0]
 		return result.Pack()
 	}).(client.Option)
 }

@@ -12,11 +12,11 @@ import (
 const notStartedTimeout = 2 * time.Second
 
 // isScheduled reports whether the command is a run of a scheduled job.
-func (c *lockConfig) isScheduled() bool { return c.once > 0 || c.atLeast > 0 }
+func (c *lockConfig) isScheduled() bool { return (c.once > 0 || c.atLeast > 0) && !c.shared }
 
 // run describes this call to the leader.
 func (c *lockConfig) run() clienthook.Run {
-	return clienthook.Run{Period: c.once, CalledAt: c.calledAt}
+	return clienthook.Run{Key: c.keys[0], Period: c.once, CalledAt: c.calledAt}
 }
 
 func withRun(run clienthook.Run) client.AcquireOption {

@@ -1,0 +1,63 @@
+package jobs
+
+// A rank says how closely a grant belongs to the job that its key names. A grant of a lower rank never changes a record of
+// a higher one, so a look at a job's key under a plain or a shared lock does not count as that job's success.
+type rank uint8
+
+const (
+	auxiliaryRank rank = iota // a reader, or a further key of a command
+	plainRank
+	scheduledRank // a run under --once or --at-least
+)
+
+func (r *record) rank() rank {
+	switch {
+	case r.Scheduled:
+		return scheduledRank
+	case r.Auxiliary:
+		return auxiliaryRank
+	}
+	return plainRank
+}
+
+// isScheduledRun reports whether a grant of a scheduled job's key is a run, given the token of the latest run that has
+// started. A semaphore under --at-least has no such start, so each of its holders counts.
+func isScheduledRun(runToken, token uint64, limit uint32) bool {
+	isSemaphore := limit > 1 && limit != Readers
+	return token == runToken || (runToken == 0 && isSemaphore)
+}
+
+// rankFor returns the rank of an ending of r's key. An ending without a result raises no rank by itself, because nothing shows
+// what its holder has done.
+func (r *record) rankFor(e *Ending) rank {
+	isReported := e.Result.Kind != Unreported
+	switch {
+	case e.Limit == Readers || e.Result.Further:
+		return auxiliaryRank
+	case e.Result.Scheduled || e.MarkedDuring || (r.Scheduled && isScheduledRun(r.RunToken, e.Token, e.Limit)):
+		return scheduledRank
+	case isReported:
+		return plainRank
+	case e.Delayed: // the minimum hold of a client library
+		return r.rank()
+	}
+	return min(r.rank(), plainRank)
+}
+
+// raise gives the record a higher rank. What it had from lower ones is dropped, so that it does not matter in which order
+// a member has seen the ranks.
+func (r *record) raise(to rank) {
+	if r.Inherited || r.rank() < to {
+		r.Run = nil
+		r.RunIndex = 0
+		r.SuccessAt = 0
+	}
+	r.Inherited = false
+	r.Auxiliary = to == auxiliaryRank
+	r.Scheduled = to == scheduledRank
+}
+
+// outranks reports whether the last run and the last success of r replace those of other, whichever is later.
+func (r *record) outranks(other *record) bool {
+	return r.rank() > other.rank() || (r.rank() == other.rank() && other.Inherited && !r.Inherited)
+}
