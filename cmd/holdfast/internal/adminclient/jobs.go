@@ -3,8 +3,10 @@ package adminclient
 import (
 	"context"
 	"errors"
+	"net/url"
 	"slices"
 
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
@@ -12,6 +14,24 @@ import (
 // the leader, unless that cannot answer. The error matches ErrNotServed if the members that respond keep no records.
 func (c *Client) Jobs(ctx context.Context, q Query) (jobs.List, error) {
 	path := "/v1/jobs?" + q.encode(0)
+	list, err := c.pageOfJobs(ctx, path)
+	for err == nil && list.Next != "" {
+		var page jobs.List
+		page, err = c.pageOfJobs(ctx, path+"&after="+url.QueryEscape(list.Next))
+		list.Jobs = append(list.Jobs, page.Jobs...)
+		list.Stale = list.Stale || page.Stale
+		list.Now = page.Now
+		list.Next = page.Next
+	}
+	return list, err
+}
+
+// ForgetJob removes a job from the list.
+func (c *Client) ForgetJob(ctx context.Context, key string) (adminapi.Changed, error) {
+	return c.change(ctx, "/v1/jobs/forget", adminapi.Change{Key: key})
+}
+
+func (c *Client) pageOfJobs(ctx context.Context, path string) (jobs.List, error) {
 	list, err := get[jobs.List](ctx, c.read, path)
 	if !errors.Is(err, ErrUnavailable) {
 		return list, err

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -65,4 +66,17 @@ func ignoredVariable(v settings.UnknownVariable) string {
 		text += "; did you mean " + v.Meant + "?"
 	}
 	return text
+}
+
+// RefuseVariables returns the error for environment variables that are named after flags, but cannot replace them. It
+// returns nil if there are none.
+func RefuseVariables(names, flags []string) error {
+	switch len(names) {
+	case 0:
+		return nil
+	case 1:
+		return exit.Configf("environment variable %s has no effect; give %s on the command line, or unset the variable", names[0], flags[0])
+	}
+	return exit.Configf("environment variables %s have no effect; give %s on the command line, or unset the variables",
+		strings.Join(names, " and "), strings.Join(flags, " and "))
 }

@@ -42,10 +42,13 @@ func AdminFlags(env *cli.Env, cmd *cobra.Command) (*adminclient.Client, *setting
 	return o, t
 }
 
+// ChangeTimeout is how long a change waits for a leader by default.
+const ChangeTimeout = 10 * time.Second
+
 // LeaderFlags is AdminFlags plus --timeout, for a command that needs the leader.
 func LeaderFlags(env *cli.Env, cmd *cobra.Command) *adminclient.Client {
 	o, _ := AdminFlags(env, cmd)
-	o.Timeout = 10 * time.Second
+	o.Timeout = ChangeTimeout
 	env.Flags(cmd).Duration(&o.Timeout, "timeout", "Maximum time to retry while no leader is reachable")
 	return o
 }

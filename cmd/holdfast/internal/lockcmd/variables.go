@@ -3,12 +3,10 @@ package lockcmd
 import (
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 )
 
 // essentialFlags are those without which a job runs twice, never ends, or loses its key.
@@ -36,14 +34,7 @@ func checkFlagVariables(env *cli.Env, cmd *cobra.Command) error {
 		}
 	}
 
-	switch len(refused) {
-	case 0:
-		return nil
-	case 1:
-		return exit.Configf("environment variable %s has no effect; give %s on the command line, or unset the variable", refused[0], flags[0])
-	}
-	return exit.Configf("environment variables %s have no effect; give %s on the command line, or unset the variables",
-		strings.Join(refused, " and "), strings.Join(flags, " and "))
+	return cli.RefuseVariables(refused, flags)
 }
 
 // inheritsLease reports whether HOLDFAST_LEASE is the one that an enclosing "holdfast lock" has set.

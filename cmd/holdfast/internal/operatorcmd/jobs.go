@@ -1,6 +1,7 @@
 package operatorcmd
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -10,42 +11,62 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
+const maxAgeVariable = settings.Prefix + "MAX_AGE"
+
 func newJobs(env *cli.Env) *cobra.Command {
 	var q adminclient.Query
 	cmd := &cobra.Command{
 		Use:   "jobs [KEY]",
-		Short: "Show each job's last run and last success, or check one",
+		Short: "Show each job's last run and last success, or check them",
 		Long: `Show each key under which "holdfast lock" has run a job: whether it runs now, how
 its last run ended, and when it last succeeded. A skip is no run. Times are local.
 
-With --max-age, print one line about KEY, and exit with:
+With --max-age, print one line about KEY, or about all jobs with the --prefix
+that run under --once or --at-least. Exit with:
 
-   0  the job has succeeded within that time
-   1  no run has reported a success in that time
+   0  each job has succeeded within that time
+   1  a job has reported no success in that time, or no job matches
   76  unknown: the records do not reach back so far, or a release in that time
       had no result
-  69  no node answered`,
+  69  no node answered
+
+--forget removes a retired job, which would otherwise fail that check for ever.
+It needs the break permission for KEY. A later run lists the job again.`,
 		Example: `  holdfast jobs --prefix billing/
-  holdfast jobs billing/report --max-age 26h`,
+  holdfast jobs --prefix billing/ --max-age 26h
+  holdfast jobs billing/report --max-age 2h
+  holdfast jobs billing/old-report --forget`,
 		Args: cobra.MatchAll(cli.RangeArgs(0, "KEY"), func(_ *cobra.Command, args []string) error { return selectKeys(&q, args) }),
 	}
 	var maxAge time.Duration
+	var forget bool
 	t := env.Flags(cmd)
 	t.String(&q.Prefix, "prefix", "text", "Show only keys with this prefix")
-	t.Duration(&maxAge, "max-age", "Check that the job KEY has succeeded within this time")
+	t.Duration(&maxAge, "max-age", "Check that the job KEY, or each scheduled job with the --prefix, has succeeded within this time")
+	t.Bool(&forget, "forget", "Remove the job KEY from the list")
 	o := connect.RetryFlags(env, cmd, 0)
 	out := cli.OutputFlag(env, cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		checks := cmd.Flags().Changed("max-age")
 		switch {
-		case checks && q.Key == "":
-			return exit.Usagef("--max-age checks one job: name its KEY")
+		case forget && (checks || q.Key == ""):
+			return exit.Usagef("--forget removes one job: name its KEY, and give no --max-age")
+		case forget:
+			o.Timeout = cmp.Or(o.Timeout, connect.ChangeTimeout)
+			done, err := o.ForgetJob(cmd.Context(), q.Key)
+			if err != nil {
+				return err
+			}
+			return out.Print(done, changeLine(done))
+		case !checks && env.Getenv(maxAgeVariable) != "": // a failing job would exit with 0
+			return cli.RefuseVariables([]string{maxAgeVariable}, []string{"--max-age"})
 		case checks && maxAge <= 0:
 			return exit.Usagef("--max-age is 0: use the job's interval plus its longest run, such as 26h")
 		}
@@ -57,7 +78,7 @@ With --max-age, print one line about KEY, and exit with:
 			return err
 		})
 		if checks {
-			return printCheck(out, q.Key, maxAge, list, err)
+			return printCheck(out, q, maxAge, list, err)
 		}
 		if err != nil {
 			return err
@@ -81,6 +102,9 @@ func jobLines(list jobs.List) []string {
 				duration = activity.FormatMillis(*run.DurationMS)
 			}
 		}
+		if now := j.Current; now != nil {
+			holder = clientName(now.HolderLabel, now.HolderIdentity, now.HolderAddr)
+		}
 		if j.LastSuccessAt != nil {
 			success = localTime(*j.LastSuccessAt)
 		}
@@ -93,6 +117,8 @@ func activityOf(j jobs.Job) string {
 	switch {
 	case j.Running == nil:
 		return "unknown"
+	case *j.Running && j.Current != nil && !j.RunningExact:
+		return "running for at least " + activity.FormatMillis(j.RunningMS)
 	case *j.Running:
 		return "running for " + activity.FormatMillis(j.RunningMS)
 	}
@@ -111,6 +137,10 @@ func jobNotes(list jobs.List, q adminclient.Query) (notes []string) {
 	}
 	if lacksSuccess && list.CompleteSince != nil {
 		notes = append(notes, "the records are complete since "+localTime(*list.CompleteSince))
+	}
+	if list.EvictedAt != nil {
+		notes = append(notes, "jobs may be missing, because the index was full at "+localTime(*list.EvictedAt)+
+			"; forget retired jobs with --forget, or use fewer keys")
 	}
 	if list.Stale {
 		notes = append(notes, fmt.Sprintf("reported by %s, which is not the leader; the latest runs may be missing", list.Node))

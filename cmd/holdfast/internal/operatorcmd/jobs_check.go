@@ -16,36 +16,60 @@ import (
 // exitNoSuccess is the exit code of a check that finds no success.
 const exitNoSuccess = 1
 
-// jobCheck is the result of "jobs --max-age".
+// jobCheck is the result of "jobs KEY --max-age".
 type jobCheck struct {
 	Key    string    `json:"key"`
-	Status string    `json:"status"` // one of checkStatuses
+	Status string    `json:"status"` // see checkStatus
 	Detail string    `json:"detail"`
 	Job    *jobs.Job `json:"job"` // nil if none is recorded
 }
 
-// checkStatuses names the exit codes of a check.
-var checkStatuses = map[int]string{exit.OK: "ok", exitNoSuccess: "overdue", exit.Indeterminate: "unknown"}
+// checkStatus names the exit code of a check.
+func checkStatus(code int) string {
+	switch code {
+	case exit.OK:
+		return "ok"
+	case exitNoSuccess:
+		return "overdue"
+	}
+	return "unknown"
+}
 
-// printCheck prints one line about a job, and returns the check's exit code. fetchErr is the error of the request for list.
-func printCheck(out *cli.Output, key string, maxAge time.Duration, list jobs.List, fetchErr error) error {
-	check := jobCheck{Key: key}
+// printCheck prints one line about the jobs that q selects, and returns the check's exit code. fetchErr is the error of the
+// request for list. Even that goes to stdout, which is all that a monitoring system shows.
+func printCheck(out *cli.Output, q adminclient.Query, maxAge time.Duration, list jobs.List, fetchErr error) error {
+	// Under a leader whose clock is behind, an old success would seem recent.
+	if now := time.Now(); now.After(list.Now) {
+		list.Now = now
+	}
+
 	var code int
+	var detail string
+	var all prefixCheck
 	switch {
 	case errors.Is(fetchErr, adminclient.ErrNotServed):
-		code = exit.Indeterminate
-		check.Detail = fetchErr.Error()
+		code, detail = exit.Indeterminate, exit.OneLine(fetchErr)
 	case fetchErr != nil:
-		return fetchErr
+		code, detail = exit.Of(fetchErr).Code, exit.OneLine(fetchErr)
+	case q.Key != "":
+		code, detail = judgeJob(list, maxAge)
 	default:
-		code, check.Detail = judgeJob(list, maxAge)
+		code, detail = all.judge(list, maxAge)
 	}
 
-	check.Status = checkStatuses[code]
-	if len(list.Jobs) > 0 {
-		check.Job = &list.Jobs[0]
+	status := checkStatus(code)
+	var err error
+	if q.Key != "" {
+		check := jobCheck{Key: q.Key, Status: status, Detail: detail}
+		if len(list.Jobs) > 0 {
+			check.Job = &list.Jobs[0]
+		}
+		err = out.Printf(check, "%s: %q: %s", status, q.Key, detail)
+	} else {
+		all.Prefix, all.Status, all.Detail = q.Prefix, status, detail
+		err = out.Printf(all, "%s: prefix %q: %s", status, q.Prefix, detail)
 	}
-	if err := out.Printf(check, "%s: %q: %s", check.Status, key, check.Detail); err != nil {
+	if err != nil {
 		return err
 	}
 	return &exit.Error{Code: code}

@@ -2,10 +2,16 @@ package operatorcmd
 
 import (
 	"fmt"
+	"io"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -60,9 +66,120 @@ func TestJobsCommand(t *testing.T) {
 		conn.Release("library", conn.Lock("library", 10))
 		all.exits(exit.Indeterminate, "jobs library --max-age 1m", "a result may be missing up to "+date)
 
-		all.exits(exit.Usage, "jobs --max-age 1h", "name its KEY")
+		all.exits(exit.Usage, "jobs --forget", "name its KEY")
+		all.exits(exit.Usage, "jobs report --forget --max-age 1h", "give no --max-age")
 		all.exits(exit.Usage, "jobs report --max-age 0s", "--max-age is 0")
 		all.exits(exit.Usage, "jobs report --prefix r", "not both")
+	})
+}
+
+func TestCheckOfAllJobs(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		scheduled := func(r jobs.Result) jobs.Result {
+			r.Scheduled = true
+			return r
+		}
+		const check = "jobs --prefix billing/ --max-age 1m"
+		all.exits(1, check, `\Aoverdue: prefix "billing/": no job under --once or --at-least is recorded\n\z`)
+
+		// The cluster is younger than a minute, and yet lacks no job.
+		all.runJob("billing/report", scheduled(succeeded), 0)
+		all.runJob("billing/by-hand", failed, 0)
+		all.runJob("mail/digest", scheduled(failed), 0)
+		all.exits(0, check, `\Aok: prefix "billing/": 1 of 1 job succeeded within 1m\n\z`)
+		all.exits(exit.Indeterminate, "jobs --max-age 1m", `\Aunknown: prefix "": the records cannot tell for "mail/digest"; 1 of 2 jobs`)
+
+		time.Sleep(2 * time.Minute)
+		all.runJob("billing/report", succeeded, 0) // a plain lock
+		all.runJob("billing/backup", scheduled(succeeded), 0)
+		all.exits(1, check, `\Aoverdue: prefix "billing/": no success within 1m for "billing/report"; 1 of 2 jobs succeeded within 1m\n\z`)
+		all.exits(1, check+" -o json", `"overdue": \[\s+"billing/report"\s+\]`, `"jobs": 2`)
+
+		follower := all.at(c.Others(c.Leader())[0])
+		follower.exits(0, "jobs billing/report --forget", `forgot job billing/report`)
+		follower.exits(0, "jobs billing/report --forget", `lists no job billing/report`)
+		c.Transfer(c.Others(c.Leader())[1])
+		all.exits(0, check, `1 of 1 job succeeded`)
+		all.runJob("billing/report", scheduled(failed), 0)
+		all.exits(1, "jobs billing/report --max-age 1m -o json", `"last_success_at": null`)
+	})
+}
+
+// Under a leader whose clock is days behind, an old success is recent by that clock.
+func TestCheckUsesTheLaterClock(t *testing.T) {
+	then := time.Now().Add(-72 * time.Hour)
+	list := jobs.List{Now: then, CompleteSince: new(then.Add(-time.Hour)), Jobs: []jobs.Job{{Key: "job", Scheduled: new(true), LastSuccessAt: &then}}}
+	for _, q := range []adminclient.Query{{Key: "job"}, {Prefix: "j"}} {
+		if _, code := printedCheck(q, list, nil); code != exitNoSuccess {
+			t.Errorf("%+v: exit code %d", q, code)
+		}
+	}
+}
+
+func TestCheckPrintsALineAtEveryExitCode(t *testing.T) {
+	for fetchErr, want := range map[error]int{
+		adminclient.Errorf(adminclient.ErrUnavailable, "no node answered"): exit.Unavailable,
+		adminclient.Errorf(adminclient.ErrRefused, "no permission"):        exit.Refused,
+	} {
+		for _, q := range []adminclient.Query{{Key: "job"}, {Prefix: "j"}} {
+			if line, code := printedCheck(q, jobs.List{}, fetchErr); code != want || !strings.HasPrefix(line, "unknown: ") || !strings.Contains(line, fetchErr.Error()) {
+				t.Errorf("%+v: exit code %d, %q", q, code, line)
+			}
+		}
+	}
+}
+
+func TestMissingJobsAreNoSuccess(t *testing.T) {
+	now := time.Now()
+	healthy := jobs.Job{Key: "job", Scheduled: new(true), LastSuccessAt: &now}
+	for name, tc := range map[string]struct {
+		list jobs.List
+		want int
+	}{
+		"a recent loss":    {jobs.List{UnrecordedAt: &now, Jobs: []jobs.Job{healthy}}, exit.Indeterminate},
+		"a loss long ago":  {jobs.List{UnrecordedAt: new(now.Add(-2 * time.Hour)), Jobs: []jobs.Job{healthy}}, exit.OK},
+		"a leader of 0.19": {jobs.List{Jobs: []jobs.Job{{Key: "job", LastSuccessAt: &now}}}, exit.Indeterminate},
+	} {
+		if line, code := printedCheck(adminclient.Query{}, tc.list, nil); code != tc.want {
+			t.Errorf("%s: exit code %d, %q", name, code, line)
+		}
+	}
+}
+
+// printedCheck returns the stdout and the exit code of a check with --max-age 1h.
+func printedCheck(q adminclient.Query, list jobs.List, fetchErr error) (line string, code int) {
+	var stdout strings.Builder
+	out := cli.OutputFlag(cli.New(nil, nil, &stdout, io.Discard), new(cobra.Command))
+	err := printCheck(out, q, time.Hour, list, fetchErr)
+	return stdout.String(), exit.Of(err).Code
+}
+
+// More jobs than the index holds, and than fit in one response.
+func TestEvictedJobsAreReported(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		conn, _ := c.WaitReady().Dial2()
+		const total, batch = jobs.MaxScheduled + 1000, 1000
+		for first := 0; first < total; first += batch {
+			var reports []wire.Request
+			for i := range batch {
+				reports = append(reports, wire.Request{Op: wire.OpNotStarted, Owner: uint64(i + 1), Text: fmt.Append(nil, "customers/", first+i)})
+			}
+			conn.Send(reports...)
+			for range batch {
+				conn.Next()
+			}
+		}
+		time.Sleep(2 * time.Minute)
+
+		all.at(c.Others(c.Leader())[0]).exits(1, "jobs --max-age 1m", "and 29990 more; 0 of 30000 jobs")
+		all.exits(0, "jobs --prefix customers/999", "jobs may be missing, because the index was full at")
+		all.exits(0, "status", "the index of jobs on n1 was full at")
+		if _, metrics := c.Leader().Get("/metrics"); !strings.Contains(metrics, "holdfast_jobs_evicted_total 1000\n") {
+			t.Error("the metric does not count the evictions")
+		}
+		if log := c.Leader().Log(); !strings.Contains(log, "the index of jobs is full") || !strings.Contains(log, "customers/") {
+			t.Error("the log does not name an evicted job")
+		}
 	})
 }
 
