@@ -2,7 +2,6 @@ package tests
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -16,7 +15,6 @@ import (
 	"time"
 
 	certsv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
-	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -34,7 +32,7 @@ func newHelmCluster(t *testing.T, r helmRelease) *helmCluster {
 	t.Helper()
 	c := &helmCluster{t: t, out: r.render(t), image: needImage(t), secrets: map[string]map[string][]byte{}}
 	c.fleet = fleet{t: t, ips: map[string]string{}}
-	c.prefix = fmt.Sprintf("holdfast-test-%d-%s-", os.Getpid(), t.Name())
+	c.prefix = fmt.Sprintf("holdfast-test-%d-%s-", os.Getpid(), strings.ReplaceAll(t.Name(), "/", "-"))
 	for _, s := range allOf[*corev1.Secret](slices.Concat(c.out.objects, c.out.hooks)) {
 		c.secrets[s.Name] = s.Data
 	}
@@ -244,7 +242,7 @@ func TestChartDefaultCluster(t *testing.T) {
 	c.exec("ping")
 }
 
-// With TLS and an access file, probes, "helm test", the check, backups, scrapes and commands in a pod all work. The
+// With TLS and an access file, probes, "helm test", the check, backups and commands in a pod all work. The
 // nodes' certificate has exactly the names that the chart requests from cert-manager.
 func TestChartSecureCluster(t *testing.T) {
 	t.Parallel()
@@ -262,19 +260,6 @@ func TestChartSecureCluster(t *testing.T) {
 	c.exec("leader", "transfer")
 	if out, err := exec.Command("docker", "exec", c.prefix+c.pod(0), "/holdfast", "acquire", "billing/1", "--lease", "15s").CombinedOutput(); err == nil || !strings.Contains(string(out), "billing/1") {
 		t.Errorf("the access file does not deny the operator another client's key: %v: %s", err, out)
-	}
-
-	endpoint := oneOf[*monitoringv1.ServiceMonitor](t, c.out.objects).Spec.Endpoints[0]
-	scrape := endpoint.TLSConfig
-	value := func(s *corev1.SecretKeySelector) []byte { return c.secrets[s.Name][s.Key] }
-	pair, err := tls.X509KeyPair(value(scrape.Cert.Secret), value(scrape.KeySecret))
-	if err != nil {
-		t.Fatal(err)
-	}
-	config := &tls.Config{ServerName: *scrape.ServerName, RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{pair}}
-	config.RootCAs.AppendCertsFromPEM(value(scrape.CA.Secret))
-	if err := c.get(1, string(*endpoint.Scheme), "/metrics", config); err != nil {
-		t.Error(err)
 	}
 }
 

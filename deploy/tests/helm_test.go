@@ -44,7 +44,7 @@ var chartVariants = map[string]string{
 	"own secret":   "{tls: {secretName: nodes}, backup: {enabled: true, storage: {existingClaim: mine}}, serviceMonitor: {enabled: true}}",
 	"own issuer":   "{tls: {certManager: {enabled: true, issuerRef: {name: vault, kind: ClusterIssuer}}}, external: {enabled: true, type: NodePort, host: 192.0.2.1}}",
 	"own files":    "{tls: {secretName: nodes}, access: {secretName: acl}, operator: {tlsSecretName: ops}, backup: {enabled: true}}",
-	"plain access": "{access: {secretName: acl}, operator: {secretName: ops}, settings: {plain-secrets: true}, backup: {enabled: true}}",
+	"plain access": "{access: {secretName: acl}, operator: {secretName: ops}, settings: {plain-secrets: true}, backup: {enabled: true}, serviceMonitor: {enabled: true}}",
 	"quotas": `
 tls: {certManager: {enabled: true, createCA: true}}
 access:

@@ -67,13 +67,7 @@ func TestJobAlert(t *testing.T) {
 	_, addr := runPrometheus(t, fmt.Sprintf("global: {scrape_interval: 500ms, evaluation_interval: 200ms}\nrule_files: [%s]\nscrape_configs:\n%s", rules, scrape))
 	await := func(query, want string) {
 		t.Helper()
-		eventually(t, func() error {
-			out, err := exec.Command("promtool", "query", "instant", "http://"+addr, query).CombinedOutput()
-			if err != nil || !strings.Contains(string(out), "=> "+want+" @") {
-				return fmt.Errorf("%s is %q with error %v, want %s", query, out, err, want)
-			}
-			return nil
-		})
+		awaitValue(t, addr, query, want)
 	}
 	const firing = `count(ALERTS{alertname="%s", alertstate="firing", key="billing/report"}) or vector(0)`
 

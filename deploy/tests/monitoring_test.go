@@ -151,6 +151,18 @@ func runPrometheus(t *testing.T, config string) (process *clustertest.Process, a
 		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", addr), addr
 }
 
+// awaitValue waits until a query to the Prometheus at addr returns a sample with the wanted value.
+func awaitValue(t *testing.T, addr, query, want string) {
+	t.Helper()
+	eventually(t, func() error {
+		out, err := exec.Command("promtool", "query", "instant", "http://"+addr, query).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), "=> "+want+" @") {
+			return fmt.Errorf("%s is %q with error %v, want %s", query, out, err, want)
+		}
+		return nil
+	})
+}
+
 // The manual's check passes only while Prometheus has the rules and scrapes every node.
 func TestMonitoringCheck(t *testing.T) {
 	t.Parallel()

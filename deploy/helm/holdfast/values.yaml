@@ -149,10 +149,10 @@ backup:
       memory: 512Mi
 
 # These two need the Prometheus Operator. Set the labels that your Prometheus selects.
-serviceMonitor:
+serviceMonitor: # gives Prometheus credentials: see "Scheduled jobs" in README.md
   enabled: false
   labels: {}
-  interval: 5s
+  interval: 5s # for /metrics; the jobs are scraped at Prometheus' own interval
 prometheusRule:
   enabled: false
   labels: {}
