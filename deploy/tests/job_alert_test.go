@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
-// TestJobAlert gives the manual's scrape configuration and rule to a real Prometheus, with the credentials from
-// "holdfast setup". It leaves out the rule's "for", so that even a short false alarm shows.
+// TestJobAlert gives the manual's scrape configuration and rules to a real Prometheus, with the credentials from
+// "holdfast setup". It leaves out the rules' "for", so that even a short false alarm shows.
 func TestJobAlert(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "prod")
@@ -57,10 +57,11 @@ func TestJobAlert(t *testing.T) {
 	must("ops", ready)
 
 	blocks := documented(t, "scheduled-jobs.md", heading, "```yaml\n([^`]*)")
-	rule := strings.Replace(blocks[1], "for: 5m", "for: 0s", 1)
-	impatient := strings.NewReplacer("groups:\n", "", "name: scheduled-jobs", "name: impatient", "JobOverdue", "Impatient", "26 * 3600", "5").Replace(rule)
+	rule := strings.Replace(blocks[2], "for: 5m", "for: 0s", 1)
+	impatient := strings.NewReplacer("groups:\n", "", "name: single-jobs", "name: impatient", "JobOverdue", "Impatient", "26 * 3600", "5").Replace(rule)
+	forPrefix := strings.NewReplacer("groups:\n", "", "for: 5m", "for: 0s", "JobOverdue", "PrefixOverdue").Replace(blocks[1])
 	rules := filepath.Join(t.TempDir(), "rules.yaml")
-	if err := os.WriteFile(rules, []byte(rule+impatient), 0o600); err != nil {
+	if err := os.WriteFile(rules, []byte(rule+impatient+forPrefix), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	scrape := strings.NewReplacer("/etc/holdfast", dir, "10.0.0.1:7422, 10.0.0.2:7422, 10.0.0.3:7422", strings.Join(admins, ", ")).Replace(blocks[0])
@@ -71,11 +72,14 @@ func TestJobAlert(t *testing.T) {
 	}
 	const firing = `count(ALERTS{alertname="%s", alertstate="firing", key="billing/report"}) or vector(0)`
 
-	must("billing", "! holdfast lock billing/report -- false")
+	await(`count(ALERTS{alertname="PrefixOverdue", key=""})`, "1")
+	must("billing", "! holdfast lock billing/report --once 10m -- false")
+	await(fmt.Sprintf(firing, "PrefixOverdue"), "1")
 	await(`count(holdfast_job_last_run_result{result="failed"})`, "3")
 	await(fmt.Sprintf(firing, "JobOverdue"), "1")
 
-	must("billing", "holdfast lock billing/report -- true")
+	must("billing", "holdfast lock billing/report --once 10m -- true && ! holdfast lock billing/by-hand -- false")
+	await(`count(ALERTS{alertname="PrefixOverdue"}) or vector(0)`, "0")
 	await(fmt.Sprintf(firing, "JobOverdue"), "0")
 	quietSince := time.Now()
 	await(fmt.Sprintf(firing, "Impatient"), "1")
@@ -88,7 +92,7 @@ func TestJobAlert(t *testing.T) {
 		must("ops", ready)
 		await(fmt.Sprintf(`count(timestamp(holdfast_job_last_success_timestamp_seconds) > %d)`, time.Now().Unix()+1), "3")
 	}
-	await(fmt.Sprintf(`count_over_time(ALERTS{alertname="JobOverdue"}[%dms]) or vector(0)`, time.Since(quietSince).Milliseconds()-2000), "0")
+	await(fmt.Sprintf(`count_over_time(ALERTS{alertname=~".*Overdue"}[%dms]) or vector(0)`, time.Since(quietSince).Milliseconds()-2000), "0")
 	if !slices.ContainsFunc(c.Nodes, func(n *clustertest.Node) bool { return strings.Contains(n.Log(), "installed the leader's snapshot") }) {
 		t.Error("no node has caught up from a snapshot")
 	}
@@ -101,4 +105,48 @@ func TestJobAlert(t *testing.T) {
 	}
 	must("billing", `test -n "$(exec 2>&1; `+check+`)"`)
 	await(fmt.Sprintf(firing, "JobOverdue"), "1")
+	await(`count(ALERTS{alertname="PrefixOverdue", key=""})`, "1")
+}
+
+// TestJobAlertForAPrefix gives promtool the cases of the manual's first rule that depend on time. Each is judged at 30 h, which
+// is 108,000 s.
+func TestJobAlertForAPrefix(t *testing.T) {
+	t.Parallel()
+	rule := documented(t, "scheduled-jobs.md", "### With Prometheus", "```yaml\n(groups:[^`]*)")[0]
+	const tests = `
+rule_files: [%s]
+evaluation_interval: 1h
+tests:
+  - interval: 1h
+    input_series:
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/recent"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n2", key="billing/recent"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/old"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n2", key="billing/old"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/never"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/future"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/forgotten"}', values: 1x28 stale}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="mail/billing/never"}', values: 1x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n1", key="billing/recent"}', values: 18000x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n2", key="billing/recent"}', values: 1x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n1", key="billing/old"}', values: 10800x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n1", key="billing/future"}', values: 200000x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n1", key="billing/plain"}', values: 1x30}
+    alert_rule_test:
+      - eval_time: 30h
+        alertname: JobOverdue
+        exp_alerts:
+          - exp_labels: {key: billing/old, severity: warning}
+          - exp_labels: {key: billing/never, severity: warning}
+          - exp_labels: {key: billing/future, severity: warning}
+  - interval: 1h
+    input_series:
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="mail/digest"}', values: 1x30}
+    alert_rule_test:
+      - eval_time: 30h
+        alertname: JobOverdue
+        exp_alerts:
+          - exp_labels: {job: scheduled-jobs, severity: warning}
+`
+	promtool(t, "test", "rules", tempFile(t, fmt.Appendf(nil, tests, tempFile(t, []byte(rule)))))
 }

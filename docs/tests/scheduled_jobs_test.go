@@ -151,7 +151,8 @@ func startSecured(t *testing.T) string {
 	dir := filepath.Join(t.TempDir(), "prod")
 	own := dir + "/nodes/n1/"
 	c := clustertest.New(t, 1, "--access-file", own+"access.yaml",
-		"--client-tls-cert", own+"cert.pem", "--client-tls-key", own+"key.pem", "--client-tls-ca", own+"ca.pem")
+		"--client-tls-cert", own+"cert.pem", "--client-tls-key", own+"key.pem", "--client-tls-ca", own+"ca.pem",
+		"--peer-tls-cert", own+"cert.pem", "--peer-tls-key", own+"key.pem", "--peer-tls-ca", own+"ca.pem")
 	setup := exec.Command(clustertest.Binary(t), "setup", dir,
 		"--cluster-name", c.Name, "--peers", "n1="+c.Nodes[0].Peer, "--clients", "billing", "--admins", "ops")
 	if out, err := setup.CombinedOutput(); err != nil {
