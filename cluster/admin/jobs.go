@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
@@ -43,16 +42,17 @@ func (h *handler) selectJobs(r *http.Request, after string, limit int) (list job
 		return list, err
 	}
 
-	list = recorder.Jobs(key, prefix)
+	if key != "" {
+		list = recorder.Job(key)
+	} else {
+		keys := recorder.JobKeys(prefix, func(key string) bool { return key > after && visible(key) })
+		list = recorder.Jobs(prefix, keys[:min(limit, len(keys))])
+		if len(keys) > limit {
+			list.Next = keys[limit-1]
+		}
+	}
 	list.Node = source.Node
 	list.Stale = source.Stale || !ready
-	list.Jobs = slices.DeleteFunc(list.Jobs, func(j jobs.Job) bool { return j.Key <= after || !visible(j.Key) })
-	slices.SortFunc(list.Jobs, func(a, b jobs.Job) int { return strings.Compare(a.Key, b.Key) })
-	list.Jobs = slices.CompactFunc(list.Jobs, func(a, b jobs.Job) bool { return a.Key == b.Key })
-	if len(list.Jobs) > limit {
-		list.Jobs = list.Jobs[:limit]
-		list.Next = list.Jobs[limit-1].Key
-	}
 	if ready {
 		for i := range list.Jobs {
 			h.addRunning(&list.Jobs[i])

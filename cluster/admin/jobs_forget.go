@@ -21,7 +21,7 @@ func (h *handler) forgetJob(ctx context.Context, cmd command) (adminapi.Changed,
 	}
 
 	done := "forgot job " + escape.Text(key)
-	if recorder, err := h.recorder(); err == nil && len(recorder.Jobs(key, "").Jobs) == 0 {
+	if recorder, err := h.recorder(); err == nil && len(recorder.Job(key).Jobs) == 0 {
 		done = "the leader lists no job " + escape.Text(key)
 	}
 	return adminapi.Changed{Done: done}, h.cfg.Clients.ForgetJob(ctx, key)

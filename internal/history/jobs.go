@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -88,19 +89,40 @@ func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobs.Ending {
 	}
 }
 
-// Jobs is jobs.Index.List as of now.
-func (r *Recorder) Jobs(key, prefix string) jobs.List {
+// Job is jobs.Index.Lookup as of now.
+func (r *Recorder) Job(key string) jobs.List {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	return r.jobs.Lookup(key, r.jobsNow())
+}
 
-	// Either clock can be behind, which would make a success seem recent: this node's if it is wrong, and the leader's
-	// if the latest entry was replayed.
-	now := max(time.Now().UnixMilli(), r.leaderTime())
-	return r.jobs.List(key, prefix, now, func() {
-		r.mu.Unlock() // a long list must not delay Apply
-		runtime.Gosched()
-		r.mu.Lock()
-	})
+// JobKeys returns the sorted keys of the jobs with a prefix that keep accepts.
+func (r *Recorder) JobKeys(prefix string, keep func(key string) bool) []string {
+	r.mu.Lock()
+	keys := r.jobs.Keys(prefix, r.yieldToApply)
+	r.mu.Unlock()
+
+	keys = slices.DeleteFunc(keys, func(key string) bool { return !keep(key) })
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// Jobs is jobs.Index.List as of now.
+func (r *Recorder) Jobs(prefix string, keys []string) jobs.List {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.jobs.List(prefix, keys, r.jobsNow(), r.yieldToApply)
+}
+
+// jobsNow returns the later of two clocks. Either can be behind, which would make a success seem recent: this node's if
+// it is wrong, and the leader's if the latest entry was replayed.
+func (r *Recorder) jobsNow() int64 { return max(time.Now().UnixMilli(), r.leaderTime()) }
+
+// yieldToApply releases r.mu for a moment, because a long list must not delay Apply.
+func (r *Recorder) yieldToApply() {
+	r.mu.Unlock()
+	runtime.Gosched()
+	r.mu.Lock()
 }
 
 // JobsGap is jobs.Index.Gap.

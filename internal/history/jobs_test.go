@@ -39,7 +39,7 @@ func (n *node) mark(value string) uint64 {
 // describeJobs returns the last run and the last success of each job.
 func (n *node) describeJobs() string {
 	var lines []string
-	for _, j := range n.rec.Jobs("", "").Jobs {
+	for _, j := range n.rec.Jobs("", n.rec.JobKeys("", func(string) bool { return true })).Jobs {
 		line := j.Key + ":"
 		if j.LastRun != nil {
 			line += fmt.Sprintf(" %s at %v", j.LastRun.ResultText(), j.LastRun.EndedAt.Sub(n.began))
@@ -178,7 +178,7 @@ func TestJobsAfterLosingTheirFile(t *testing.T) {
 				n.setFiles(files)
 				n.start()
 				n.elect(time.Second)
-				if got := n.rec.Jobs("job", "").Check(time.Minute); got != jobs.NotCovered {
+				if got := n.rec.Job("job").Check(time.Minute); got != jobs.NotCovered {
 					t.Errorf("verdict %d without the success", got)
 				}
 
@@ -186,7 +186,7 @@ func TestJobsAfterLosingTheirFile(t *testing.T) {
 				n.crash()
 				n.start()
 				defer n.stop()
-				if got := n.rec.Jobs("job", "").Check(time.Minute); got != jobs.Success || n.rec.JobsGap() != 0 {
+				if got := n.rec.Job("job").Check(time.Minute); got != jobs.Success || n.rec.JobsGap() != 0 {
 					t.Errorf("verdict %d after a merge and a crash", got)
 				}
 			})
@@ -221,13 +221,13 @@ func TestJobsWithAWrongClock(t *testing.T) {
 		n.skew = 3 * time.Hour
 		n.run("job", succeeded)
 		time.Sleep(2 * time.Hour)
-		if got := n.rec.Jobs("job", "").Check(time.Hour); got != jobs.NoSuccess {
+		if got := n.rec.Job("job").Check(time.Hour); got != jobs.NoSuccess {
 			t.Errorf("verdict %d under the same leader", got)
 		}
 
 		n.skew = 0
 		n.elect(0)
-		if got := n.rec.Jobs("job", "").Check(2 * time.Hour); got == jobs.Success || got == jobs.NoSuccess {
+		if got := n.rec.Job("job").Check(2 * time.Hour); got == jobs.Success || got == jobs.NoSuccess {
 			t.Errorf("verdict %d while the success is dated in the future", got)
 		}
 	})
@@ -240,7 +240,7 @@ func TestSlowClockErasesNoSuccess(t *testing.T) {
 			n.skew = skew
 			n.elect(time.Second)
 		}
-		if got := n.rec.Jobs("job", "").Check(time.Hour); got != jobs.Success {
+		if got := n.rec.Job("job").Check(time.Hour); got != jobs.Success {
 			t.Errorf("verdict %d", got)
 		}
 	})
@@ -293,7 +293,7 @@ func TestResultsFixture(t *testing.T) {
 		describe := func() []byte {
 			all := []any{n.query(Query{})}
 			for _, key := range []string{"succeeded", "failed", "stopped", "overran", "lost", "skipped", "not-started", "read", "library", "job"} {
-				all = append(all, n.rec.Jobs(key, ""))
+				all = append(all, n.rec.Job(key))
 			}
 			note := fsm.ResultNote(failed.Pack())
 			text, err := json.MarshalIndent(append(all, fmt.Sprintf("%d %q %d", note.Kind, note.Key, note.Token)), "", " ")

@@ -60,7 +60,7 @@ func TestNotesOfScheduledRuns(t *testing.T) {
 func TestRunThatCouldNotStartNamesItsCaller(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.reportNotStarted()
-		if run := n.rec.Jobs("job", "").Jobs[0].LastRun; run.HolderAddr != "10.0.0.8:5" || run.HolderLabel != "web2/my job/7" {
+		if run := n.rec.Job("job").Jobs[0].LastRun; run.HolderAddr != "10.0.0.8:5" || run.HolderLabel != "web2/my job/7" {
 			t.Errorf("got %+v", run)
 		}
 	})

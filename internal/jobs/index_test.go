@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 )
@@ -38,12 +37,13 @@ func apply(x *Index, events ...event) *Index {
 }
 
 func check(x *Index, key string, now int64, maxAge time.Duration) Verdict {
-	return x.List(key, "", now, nil).Check(maxAge)
+	return x.Lookup(key, now).Check(maxAge)
 }
 
-func sorted(l List) List {
-	slices.SortFunc(l.Jobs, func(a, b Job) int { return strings.Compare(a.Key, b.Key) })
-	return l
+func listAll(x *Index, prefix string, now int64) List {
+	keys := x.Keys(prefix, func() {})
+	slices.Sort(keys)
+	return x.List(prefix, keys, now, func() {})
 }
 
 func TestPack(t *testing.T) {
@@ -97,7 +97,7 @@ func TestCheck(t *testing.T) {
 
 func TestStaleListProvesOnlyASuccess(t *testing.T) {
 	x := apply(NewIndex(), event{at: hour, key: "job", result: Result{Kind: Succeeded}})
-	list := x.List("job", "", 10*hour, nil)
+	list := x.Lookup("job", 10*hour)
 	list.Stale = true
 	if list.Check(10*time.Hour) != Success || list.Check(time.Hour) != NotCurrent {
 		t.Errorf("verdicts %d and %d", list.Check(10*time.Hour), list.Check(time.Hour))
@@ -190,7 +190,7 @@ func TestMembersAgree(t *testing.T) {
 
 		x := NewIndex()
 		x.SkipTo(whole.Through)
-		if !x.Merge(whole.Records()) || !reflect.DeepEqual(sorted(x.List("", "", 200*hour, nil)), sorted(whole.List("", "", 200*hour, nil))) {
+		if !x.Merge(whole.Records()) || !reflect.DeepEqual(listAll(x, "", 200*hour), listAll(whole, "", 200*hour)) {
 			t.Errorf("seed %d: a new member differs from the one that it has asked", seed)
 		}
 	}
@@ -244,7 +244,7 @@ func TestEvictionIsReported(t *testing.T) {
 	}
 	x = saved.Index()
 	for prefix, want := range map[string]bool{"": true, "cust": true, "customers/7": true, "billing/": false} {
-		if l := x.List("", prefix, 3*hour, func() {}); (l.EvictedAt != nil) != want || (l.UnrecordedAt != nil) != want {
+		if l := listAll(x, prefix, 3*hour); (l.EvictedAt != nil) != want || (l.UnrecordedAt != nil) != want {
 			t.Errorf("prefix %q: evicted at %v, unrecorded at %v", prefix, l.EvictedAt, l.UnrecordedAt)
 		}
 	}
@@ -264,18 +264,18 @@ func TestForgottenJobStaysForgotten(t *testing.T) {
 	for _, other := range []*Index{behind, ignoring} {
 		x = x.Records().Index()
 		x.Merge(other.Records())
-		if got := x.List("job", "", 2*hour, nil).Jobs; len(got) > 0 {
+		if got := x.Lookup("job", 2*hour).Jobs; len(got) > 0 {
 			t.Errorf("the job is back: %+v", got)
 		}
 	}
 	behind.Merge(x.Records())
-	if got := behind.List("job", "", 2*hour, nil).Jobs; len(got) > 0 {
+	if got := behind.Lookup("job", 2*hour).Jobs; len(got) > 0 {
 		t.Errorf("the member that was behind keeps %+v", got)
 	}
 
 	later := event{at: 3 * hour, key: "job", result: Result{Kind: Failed}}
 	apply(x, later).Merge(apply(ignoring, later).Records())
-	if got := x.List("job", "", 3*hour, nil).Jobs; len(got) != 1 || got[0].LastRun == nil || got[0].LastSuccessAt != nil {
+	if got := x.Lookup("job", 3*hour).Jobs; len(got) != 1 || got[0].LastRun == nil || got[0].LastSuccessAt != nil {
 		t.Errorf("after a later run: %+v", got)
 	}
 }

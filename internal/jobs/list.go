@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -61,7 +62,7 @@ type Holder struct {
 // IsScheduled reports whether the job is known to run under --once or --at-least.
 func (j Job) IsScheduled() bool { return j.Scheduled != nil && *j.Scheduled }
 
-// RunsUnder reports whether a grant of the job's key is a run of the job. Only a row from [Index.List] knows that.
+// RunsUnder reports whether a grant of the job's key is a run of the job. Only a row from an [Index] knows that.
 func (j Job) RunsUnder(token uint64, limit uint32) bool {
 	if j.rank == scheduledRank {
 		return isScheduledRun(j.runToken, token, limit)
@@ -97,41 +98,62 @@ type List struct {
 	Next string `json:"next,omitempty"`
 }
 
-// listChunk is the number of jobs that List visits between two pauses.
+// listChunk is the number of jobs that Keys and List visit between two pauses.
 const listChunk = 256
 
-// List returns the job with a key or, if that is empty, the jobs with a prefix, in no order. The caller adds what the
-// index does not know: the node, and which jobs are running. It may change the index during pause, which List calls at
-// regular intervals of its work. A job that is then removed and added again may be listed twice.
-func (x *Index) List(key, prefix string, now int64, pause func()) List {
-	l := List{Now: *timeOf(now), CompleteSince: timeOf(x.Since), EvictedAt: timeOf(x.evictions.under(key+prefix, now)), Jobs: []Job{}}
-	if key != "" {
-		l.UnrecordedAt = timeOf(x.unrecorded[cellOf([]byte(key))])
-		if j := x.jobs[key]; j != nil {
-			l.Jobs = append(l.Jobs, j.asOf(now).row())
-			l.UnrecordedAt = l.Jobs[0].UnrecordedAt
-			l.EvictedAt = nil
-		}
-		return l
+// Lookup returns a list with the job of a key, if there is one. The caller adds what the index does not know: the node,
+// and whether the job is running.
+func (x *Index) Lookup(key string, now int64) List {
+	l := x.emptyList(key, now)
+	l.UnrecordedAt = timeOf(x.unrecorded[cellOf([]byte(key))])
+	if j := x.jobs[key]; j != nil {
+		l.Jobs = append(l.Jobs, j.asOf(now).row())
+		l.UnrecordedAt = l.Jobs[0].UnrecordedAt
+		l.EvictedAt = nil
 	}
+	return l
+}
 
-	lostAt := x.evictions.under(prefix, now)
-	if x.Gap() > 0 { // the log does not begin with a new cluster, so a job may have run only before the records do
-		lostAt = max(lostAt, cmp.Or(x.Since, now))
-	}
-	l.UnrecordedAt = timeOf(lostAt)
-
+// Keys returns the keys of the jobs with a prefix, in no order. The caller may change the index during pause, which Keys
+// calls at regular intervals of its work. A job that is then removed and added again may appear twice.
+func (x *Index) Keys(prefix string, pause func()) (keys []string) {
 	visited := 0
-	for _, j := range x.jobs {
-		if strings.HasPrefix(j.Key, prefix) {
-			l.Jobs = append(l.Jobs, j.asOf(now).row())
+	for key := range x.jobs {
+		if strings.HasPrefix(key, prefix) {
+			keys = append(keys, key)
 		}
 		visited++
 		if visited%listChunk == 0 {
 			pause()
 		}
 	}
+	return keys
+}
+
+// List is Lookup for some of the keys with a prefix, in their order. It calls pause as Keys does.
+func (x *Index) List(prefix string, keys []string, now int64, pause func()) List {
+	rows := make([]Job, 0, len(keys))
+	for chunk := range slices.Chunk(keys, listChunk) {
+		pause()
+		for _, key := range chunk {
+			if j := x.jobs[key]; j != nil {
+				rows = append(rows, j.asOf(now).row())
+			}
+		}
+	}
+
+	l := x.emptyList(prefix, now)
+	l.Jobs = rows
+	lostAt := x.evictions.under(prefix, now)
+	if x.Gap() > 0 { // the log does not begin with a new cluster, so a job may have run only before the records do
+		lostAt = max(lostAt, cmp.Or(x.Since, now))
+	}
+	l.UnrecordedAt = timeOf(lostAt)
 	return l
+}
+
+func (x *Index) emptyList(prefix string, now int64) List {
+	return List{Now: *timeOf(now), CompleteSince: timeOf(x.Since), EvictedAt: timeOf(x.evictions.under(prefix, now)), Jobs: []Job{}}
 }
 
 func (r record) row() Job {
