@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -25,24 +24,6 @@ func BenchmarkAdmin(b *testing.B) {
 				benchmarkCommands(b, node, locks)
 			})
 		}
-	}
-}
-
-// BenchmarkJobs measures the list of a full index of jobs, beside 100,000 locks.
-func BenchmarkJobs(b *testing.B) {
-	node := startBusy(b, Binary(b), 100_000)
-	conn, _ := node.dial2(b)
-	for i := range jobs.MaxScheduled + jobs.MaxUnscheduled {
-		key := fmt.Sprintf("team%d/nightly-report-%d", i%20, i)
-		result := jobs.Result{Kind: jobs.Succeeded, Scheduled: i < jobs.MaxScheduled}
-		conn.answer(wire.Request{Op: wire.OpReport, Text: []byte(key), Token: conn.Lock(key, 60), Result: result.Pack()}, wire.OpReleased)
-	}
-
-	for _, path := range []string{"/jobs", "/v1/jobs", "/v1/jobs/metrics"} {
-		benchmarkRoute(b, node, path)
-	}
-	for _, line := range []string{"jobs", "jobs -o json", "jobs team7/nightly-report-7 --max-age 1h"} {
-		benchmarkCommand(b, node, line, strings.Fields(line))
 	}
 }
 

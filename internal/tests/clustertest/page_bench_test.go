@@ -15,24 +15,30 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// BenchmarkAcquireBesidePages measures the latency of acquires on a node with 100,000 locks, while ten operators watch
-// it. The watchers take turns, so that a change of the machine's speed affects them alike. It reports the median
-// of the turns' percentiles, because the disk stalls now and then with or without watchers.
+// BenchmarkAcquireBesidePages measures the latency of acquires on a node with 100,000 locks, while ten operators watch it.
 func BenchmarkAcquireBesidePages(b *testing.B) {
-	node := startBusy(b, Binary(b), 100_000)
-	watchers := []struct {
-		name     string
-		interval time.Duration // as in page.js and "holdfast top"
-		paths    []string
-	}{
+	// The intervals are those of page.js and "holdfast top".
+	measureAcquiresBeside(b, startBusy(b, Binary(b), 100_000), []watcher{
 		{"alone", time.Second, nil},
 		{"overview", 2 * time.Second, []string{"/"}},
 		{"locks", 2 * time.Second, []string{"/locks"}},
 		{"top", time.Second, []string{
 			"/v1/overview", "/v1/locks?limit=60", "/v1/contention?limit=5", "/v1/clients?limit=5", "/v1/waiters?limit=5", "/v1/history?limit=5",
 		}},
-	}
+	})
+}
 
+// watcher is a kind of operator, who requests paths at an interval.
+type watcher struct {
+	name     string
+	interval time.Duration
+	paths    []string
+}
+
+// measureAcquiresBeside reports the latency of acquires beside ten watchers of each kind. The kinds take turns, so that a change
+// of the machine's speed affects them alike. It reports the median of the turns' percentiles, because the disk stalls now
+// and then with or without watchers.
+func measureAcquiresBeside(b *testing.B, node *Node, watchers []watcher) {
 	conn := node.Dial()
 	percentiles := make(map[string][]time.Duration)
 	for b.Loop() {
