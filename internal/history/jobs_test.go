@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -192,6 +194,44 @@ func TestJobsAfterLosingTheirFile(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The null device accepts a write but no fsync, so a save that goes on to the rename has skipped the fsync.
+func TestJobsAreSyncedBeforeTheRename(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux is known to refuse the fsync")
+	}
+	withNode(t, func(n *node) {
+		n.run("job", succeeded)
+		n.takeSnapshot()
+		saved := n.files()[jobsFile]
+
+		check(t, os.Symlink(os.DevNull, filepath.Join(n.cfg.Dir, jobsFile+".tmp")))
+		n.run("job", failed)
+		n.takeSnapshot()
+		if got := n.files()[jobsFile]; len(saved) == 0 || !bytes.Equal(got, saved) {
+			t.Errorf("%d bytes that are not durable have replaced %d", len(got), len(saved))
+		}
+	})
+}
+
+func TestOversizedJobsAreNotRead(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.run("job", succeeded)
+		n.stop()
+		check(t, os.Truncate(filepath.Join(n.cfg.Dir, jobsFile), 1<<30))
+
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		n.start()
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated >= 1<<30 {
+			t.Errorf("the start has allocated %d bytes", allocated)
+		}
+		if got := n.rec.Job("job").Check(time.Hour); got != jobs.Success {
+			t.Errorf("verdict %d after the replay of the log", got)
+		}
+	})
 }
 
 func TestJobsOfAnotherCluster(t *testing.T) {

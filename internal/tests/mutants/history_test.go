@@ -31,6 +31,12 @@ var historyMutants = []mutant{
 		"if m.isProbe {", "if false {",
 		"./internal/history", "TestLastRunAndSuccess"},
 	// After the leader's clock was ahead, a job that has stopped running passes its check.
+	{"the jobs are renamed without an fsync", "internal/atomicfile/atomicfile.go",
+		"cmp.Or(err, tmp.Sync(), tmp.Close())", "cmp.Or(err, tmp.Close())",
+		"./internal/history", "TestJobsAreSyncedBeforeTheRename"},
+	{"the file of jobs has no size limit", "internal/history/jobs.go",
+		"if size > jobs.MaxEncodedBytes {", "if false {",
+		"./internal/history", "TestOversizedJobsAreNotRead"},
 	{"a success in the future counts", "internal/jobs/index.go",
 		"if r.SuccessAt > now+maxSkew {", "if false {",
 		"./internal/history", "TestJobsWithAWrongClock"},
