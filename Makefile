@@ -137,8 +137,8 @@ test-redis-libraries: build ## Redis libraries for Java and Node.js, against the
 	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
 test-generated-clients: build ## HTTP clients from openapi-generator, against a cluster
 	cd deploy && $(INTEGRATION) -tags $(TAGS),integration,nightly -run TestGeneratedClients ./tests
-SLOW_PROCESS_TESTS = ^Test(SecuredSetup|RecoveryPage|RecoverySlips|RebuildFromBackup|RebuildByHand|ReplicasPage|BootWithoutVolumes|FirstStartByHand|DrillOnHosts|FencingADatabase|TestingExamples|MemoryStaysBounded)$$
-test-runbooks: build ## the manual's longer procedures on hosts and databases, and the bounds on memory
+SLOW_PROCESS_TESTS = ^Test(SecuredSetup|RecoveryPage|RecoverySlips|RebuildFromBackup|RebuildByHand|ReplicasPage|BootWithoutVolumes|FirstStartByHand|DrillOnHosts|FencingADatabase|TestingExamples|MemoryStaysBounded|JobsAfterCompaction)$$
+test-runbooks: build ## the manual's longer procedures on hosts and databases, the bounds on memory, and a full compaction
 	$(INTEGRATION) -short -run '$(SLOW_PROCESS_TESTS)' ./internal/tests/clustertest ./docs/tests
 test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
 	$(INTEGRATION) -run 'TestRecoverySlips|TestScriptAfterMishaps' ./internal/tests/clustertest -all-slips
