@@ -43,7 +43,12 @@ func TestRanksOfRuns(t *testing.T) {
 		"reader-crash":   func(n *node) { crash(n, take(n, fsm.Unlimited)) },
 		"further-ok":     func(n *node) { n.run("job", further(scheduled(succeeded))) },
 		"semaphore-ok":   func(n *node) { finish(n, take(n, 2), scheduled(succeeded)) },
+		"semaphore-fail": func(n *node) { finish(n, take(n, 2), scheduled(failed)) },
 		"semaphore-dies": func(n *node) { crash(n, take(n, 2)) },
+		"plain-slot-ok":  func(n *node) { finish(n, take(n, 2), succeeded) },
+		"library-slot": func(n *node) {
+			n.apply(end(fsm.KindRelease, "job", take(n, 2)))
+		},
 		"library-hold": func(n *node) {
 			n.apply(fsm.Op{Kind: fsm.KindRelease, Key: "job", Token: n.acquire("job"), Delay: time.Millisecond})
 			time.Sleep(time.Second)
@@ -84,6 +89,10 @@ func TestRanksOfRuns(t *testing.T) {
 		"probe-crash":                  "job: expired at 1m0s",
 		"semaphore-ok semaphore-dies":  "job: expired at 1m1s success at 1s",
 		"ok semaphore-dies":            "job: succeeded at 1s success at 1s",
+		"semaphore-fail plain-slot-ok": failure,
+		"semaphore-fail library-slot":  failure,
+		"semaphore-fail plain-ok":      failure,
+		"semaphore-fail semaphore-ok":  "job: succeeded at 2s success at 2s",
 		"overran":                      "job: overran at 1s",
 		"ok overran":                   "job: overran at 2s success at 1s",
 	} {

@@ -31,10 +31,15 @@ func isScheduledRun(runToken, token uint64, limit uint32) bool {
 // what its holder has done.
 func (r *record) rankFor(e *Ending) rank {
 	isReported := e.Result.Kind != Unreported
+	isRun := r.Scheduled && isScheduledRun(r.RunToken, e.Token, e.Limit)
+	if r.RunToken == 0 { // a holder of a semaphore shows by its release whether it was a run
+		isRun = isRun && (e.Run.Result == Expired || e.Run.Result == Broken)
+	}
+
 	switch {
 	case e.Limit == Readers || e.Result.Further:
 		return auxiliaryRank
-	case e.Result.Scheduled || e.MarkedDuring || (r.Scheduled && isScheduledRun(r.RunToken, e.Token, e.Limit)):
+	case e.Result.Scheduled || e.MarkedDuring || isRun:
 		return scheduledRank
 	case isReported:
 		return plainRank
