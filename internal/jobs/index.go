@@ -40,6 +40,8 @@ type record struct {
 	SeenIndex uint64 `json:"seen_index"` // the log index of the latest start, result or marker
 
 	Auxiliary bool `json:"auxiliary,omitempty"` // it has only had grants of that rank
+	// Unranked is set in an unscheduled record of release 0.19, which had no ranks. The next ending of the key sets its rank.
+	Unranked bool `json:"unranked,omitempty"`
 	// Inherited is set while the first scheduled run of a plain job goes on. The plain runs count until it has ended.
 	Inherited bool   `json:"inherited,omitempty"`
 	RunToken  uint64 `json:"run_token,omitempty"` // of the latest scheduled run that has started
@@ -167,7 +169,7 @@ func (x *Index) Ended(e Ending) {
 		known = j.record
 	}
 	rank := known.rankFor(&e)
-	if rank < known.rank() {
+	if rank < known.rank() && !known.Unranked {
 		return
 	}
 

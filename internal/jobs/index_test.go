@@ -199,6 +199,38 @@ func TestMembersAgree(t *testing.T) {
 	}
 }
 
+// Release 0.19 did not record whether a key had only readers, or was only a further key.
+func TestRecordsWithoutRanks(t *testing.T) {
+	plainFailure := Result{Kind: Failed}
+	furtherSuccess := Result{Kind: Succeeded, Further: true}
+	for name, tc := range map[string]struct {
+		old   Result
+		later []Result
+		want  Verdict
+	}{
+		"an auxiliary key keeps its check": {plainFailure, []Result{{Kind: Failed, Further: true}, furtherSuccess}, Success},
+		"a plain run sets the rank":        {plainFailure, []Result{plainFailure, furtherSuccess}, NoSuccess},
+		"a plain job keeps its success":    {Result{Kind: Succeeded}, []Result{plainFailure}, Success},
+		"a scheduled job has its rank":     {Result{Kind: Failed, Scheduled: true}, []Result{furtherSuccess}, NoSuccess},
+	} {
+		old := apply(NewIndex(), event{at: hour, key: "job", result: tc.old}).Records()
+		old.MarkersSince = nil
+		decoded, err := DecodeRecords(old.Encode())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		x := decoded.Index()
+		for _, result := range tc.later {
+			x.Merge(decoded)
+			apply(x, event{at: 2 * hour, key: "job", result: result})
+		}
+		if got := check(x, "job", 2*hour, time.Hour); got != tc.want {
+			t.Errorf("%s: got verdict %d, want %d", name, got, tc.want)
+		}
+	}
+}
+
 func TestDamagedRecordsAreRefused(t *testing.T) {
 	x := apply(NewIndex(), event{at: hour, key: "job", result: Result{Kind: Succeeded}})
 	data := x.Records().Encode()

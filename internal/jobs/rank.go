@@ -58,6 +58,7 @@ func (r *record) raise(to rank) {
 		r.SuccessAt = 0
 	}
 	r.Inherited = false
+	r.Unranked = false
 	r.Auxiliary = to == auxiliaryRank
 	r.Scheduled = to == scheduledRank
 }

@@ -66,6 +66,12 @@ func DecodeRecords(data []byte) (*Records, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decode the records of jobs: %w", err)
 	}
+
+	if r.MarkersSince == nil {
+		for i := range r.Jobs {
+			r.Jobs[i].Unranked = !r.Jobs[i].Scheduled
+		}
+	}
 	return r, nil
 }
 
@@ -145,7 +151,7 @@ func (r record) merge(other record) record {
 		r, other = other, r
 	}
 	if r.outranks(&other) && !r.Inherited { // other has runs that r's member would have ignored
-		other = record{group: r.group, RunToken: other.RunToken, Marker: other.Marker}
+		other = record{group: r.group, Unranked: r.Unranked, RunToken: other.RunToken, Marker: other.Marker}
 	}
 
 	if other.SeenIndex > r.SeenIndex {
@@ -153,6 +159,7 @@ func (r record) merge(other record) record {
 		r.EarlierSuccessAt = other.EarlierSuccessAt
 	}
 	r.RunToken = max(r.RunToken, other.RunToken)
+	r.Unranked = r.Unranked && other.Unranked
 
 	twoRuns := r.Run != nil && other.Run != nil && r.RunIndex != other.RunIndex
 	r.Repeated = r.Repeated || other.Repeated || twoRuns

@@ -6,6 +6,7 @@ func (x *Index) Started(key, identity string, token uint64) {
 	if j.rank() == plainRank && j.SeenIndex != 0 { // a healthy job that moves to --once must not look overdue meanwhile
 		j.Scheduled = true
 		j.Inherited = true
+		j.Unranked = false
 	} else if !j.Scheduled {
 		j.raise(scheduledRank)
 	}

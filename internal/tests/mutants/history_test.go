@@ -42,7 +42,7 @@ var historyMutants = []mutant{
 		"./internal/history", "TestJobsWithAWrongClock"},
 	// A job that has only failed passes its check after a plain lock on its key.
 	{"a lower rank changes a record", "internal/jobs/index.go",
-		"if rank < known.rank() {", "if false {",
+		"if rank < known.rank() && !known.Unranked {", "if false {",
 		"./internal/history", "TestRanksOfRuns"},
 	// A replaced node takes a reader's success for the job's.
 	{"a merge ignores the ranks", "internal/jobs/records.go",
