@@ -53,6 +53,16 @@ It needs the break permission for KEY. A later run lists the job again.`,
 	o := connect.RetryFlags(env, cmd, 0)
 	out := cli.OutputFlag(env, cmd)
 
+	// A monitoring agent shows only stdout, and its user is often the one who cannot read the credentials.
+	loadSettings := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		err := loadSettings(cmd, args)
+		if err != nil && cmd.Flags().Changed("max-age") {
+			return printCheck(out, q, maxAge, jobs.List{}, err)
+		}
+		return err
+	}
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		checks := cmd.Flags().Changed("max-age")
 		switch {

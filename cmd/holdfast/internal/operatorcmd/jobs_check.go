@@ -35,8 +35,8 @@ func checkStatus(code int) string {
 	return "unknown"
 }
 
-// printCheck prints one line about the jobs that q selects, and returns the check's exit code. fetchErr is the error of the
-// request for list. Even that goes to stdout, which is all that a monitoring system shows.
+// printCheck prints one line about the jobs that q selects, and returns the check's exit code. fetchErr says why there is
+// no list. Even that goes to stdout, which is all that a monitoring system shows.
 func printCheck(out *cli.Output, q adminclient.Query, maxAge time.Duration, list jobs.List, fetchErr error) error {
 	// Under a leader whose clock is behind, an old success would seem recent.
 	if now := time.Now(); now.After(list.Now) {
@@ -45,7 +45,7 @@ func printCheck(out *cli.Output, q adminclient.Query, maxAge time.Duration, list
 
 	var code int
 	var detail string
-	var all prefixCheck
+	all := prefixCheck{Overdue: []string{}, Unknown: []string{}} // a script can iterate over [], but not over null
 	switch {
 	case errors.Is(fetchErr, adminclient.ErrNotServed):
 		code, detail = exit.Indeterminate, exit.OneLine(fetchErr)

@@ -93,7 +93,7 @@ func TestCheckOfAllJobs(t *testing.T) {
 		all.runJob("billing/report", succeeded, 0) // a plain lock
 		all.runJob("billing/backup", scheduled(succeeded), 0)
 		all.exits(1, check, `\Aoverdue: prefix "billing/": no success within 1m for "billing/report"; 1 of 2 jobs succeeded within 1m\n\z`)
-		all.exits(1, check+" -o json", `"overdue": \[\s+"billing/report"\s+\]`, `"jobs": 2`)
+		all.exits(1, check+" -o json", `"overdue": \[\s+"billing/report"\s+\]`, `"jobs": 2`, `"unknown": \[\]`)
 
 		follower := all.at(c.Others(c.Leader())[0])
 		follower.exits(0, "jobs billing/report --forget", `forgot job billing/report`)
