@@ -92,7 +92,7 @@ func TestPrefixFieldIsUsableOnAPhone(t *testing.T) {
 	b.do(chromedp.EmulateViewport(320, 640))
 	const field = chromedp.CSS("input[name=prefix]")
 	for _, page := range []string{"locks", "jobs", "history"} {
-		b.do(chromedp.Navigate("http://"+node.Admin+"/"+page), chromedp.SendKeys(field, "billing/daily/"))
+		b.do(chromedp.Navigate("http://"+node.Admin+"/"+page), chromedp.SendKeys(field, "billing/eur/"))
 		if !get(b, chromedp.Evaluate[bool](`document.activeElement.scrollWidth <= document.activeElement.clientWidth`)) {
 			t.Errorf("on %s, the field hides a part of the prefix", page)
 		}

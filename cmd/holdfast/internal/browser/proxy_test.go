@@ -23,7 +23,7 @@ const proxyName = "proxy"
 
 // startNginx serves each admin port under its path, as docs/security.md shows. Nothing else is served. It returns the
 // proxy's origins with and without TLS.
-func startNginx(t *testing.T, admins map[string]string) (secured, plain string) {
+func startNginx(t *testing.T, admins map[string]string, directives ...string) (secured, plain string) {
 	nginx, err := exec.LookPath("nginx")
 	if err != nil {
 		t.Skip("SKIPPED: nginx is not installed (Debian: apt-get install nginx-light)")
@@ -47,11 +47,11 @@ http {
 		ssl_certificate proxy.pem;
 		ssl_certificate_key proxy-key.pem;
 		proxy_ssl_protocols TLSv1.3;
-		proxy_set_header Host $http_host;
+		%s
 		%s
 		location / { return 404; }
 	}
-}`, testport.Addr(tlsPort), testport.Addr(plainPort), &locations)
+}`, testport.Addr(tlsPort), testport.Addr(plainPort), strings.Join(directives, "\n"), &locations)
 	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +135,7 @@ func TestProxyOnPlainHTTPGetsNoSecret(t *testing.T) {
 
 func TestTwoNodesUnderOneHostStaySignedIn(t *testing.T) {
 	admins := map[string]string{"/a/": startSecured(t), "/b/": startSecured(t)}
-	origin, _ := startNginx(t, admins)
+	origin, _ := startNginx(t, admins, "proxy_set_header Host $http_host;") // otherwise each node sees its own address
 	b := openBrowser(t)
 	for path := range admins {
 		b.do(chromedp.Navigate(origin + path + "sign-in"))
