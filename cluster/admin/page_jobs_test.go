@@ -79,3 +79,51 @@ func TestJobsPageCallsOnlyCurrentRecordsComplete(t *testing.T) {
 		}
 	}
 }
+
+// agedMonitor gives every grant the same age.
+type agedMonitor struct {
+	Monitor
+	age   time.Duration
+	exact bool
+}
+
+func (m agedMonitor) GrantAge(uint64) (time.Duration, bool) { return m.age, m.exact }
+
+func TestRunningJobShowsItsHolderAndNoFalseAge(t *testing.T) {
+	s := newSite(t)
+	s.record()
+	s.startJob("nightly", "web2")
+	for want, m := range map[string]agedMonitor{
+		" for 15s": {age: 15 * time.Second, exact: true}, " for at least 15s": {age: 15 * time.Second}, "": {},
+	} {
+		m.Monitor = fakeMonitor{}
+		s.srv.h.cfg.Monitor = m
+		page := s.get("/jobs", http.StatusOK)
+		if got := matches(page, `>running</span>([^<]*)`); !slices.Equal(got, []string{want}) {
+			t.Errorf("the job is running %q, want %q", got, want)
+		}
+		if got := matches(page, `data-label="Holder"[^>]*><bdi>([^<]*)`); !slices.Equal(got, []string{"web2"}) {
+			t.Errorf("the holder is %q", got)
+		}
+	}
+}
+
+func TestJobsPageReportsAnEviction(t *testing.T) {
+	s := newSite(t)
+	s.record()
+	const notice = "Jobs may be missing"
+	run := func(i int) {
+		s.runJob(fmt.Sprint("flood/", i), "web1", jobs.Result{Kind: jobs.Succeeded, Scheduled: true})
+	}
+	for i := range jobs.MaxScheduled {
+		run(i)
+	}
+	if strings.Contains(s.get("/jobs", http.StatusOK), notice) {
+		t.Error("the page has the notice before an eviction")
+	}
+
+	run(jobs.MaxScheduled)
+	if above, _, _ := strings.Cut(s.get("/jobs", http.StatusOK), "<table"); !strings.Contains(above, notice) {
+		t.Errorf("above the table, the page has\n%s", above)
+	}
+}

@@ -1,7 +1,10 @@
 package browser
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -75,4 +78,58 @@ func TestPagesOfAScheduledJob(t *testing.T) {
 	b.checkWidths(t, "alone")
 	c.Others(node)[0].Start()
 	b.shows("#jobs tbody", "succeeded")
+}
+
+// writeUntilSnapshot fills the log until the leader has a snapshot that is 100 entries ahead of its present state.
+func writeUntilSnapshot(t *testing.T, leader *clustertest.Node) {
+	t.Helper()
+	status, err := leader.Status()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	conn := leader.Dial()
+	clustertest.Within(t, patience, func() error {
+		for range 10 {
+			conn.Release("filler", conn.Lock("filler", longest))
+		}
+		entries, _ := os.ReadDir(filepath.Join(leader.Dir, "snapshots")) // it is empty or missing at first
+		for _, e := range entries {
+			var term, index uint64
+			_, err := fmt.Sscanf(e.Name(), "%d-%d-", &term, &index)
+			if err == nil && index > status.AppliedIndex+100 {
+				return nil
+			}
+		}
+		return errors.New("the leader has no new snapshot")
+	})
+}
+
+// A node that has joined from a snapshot does not know when the job began.
+func TestAgeOfARunningJobOnAReplacedNode(t *testing.T) {
+	c := clustertest.Start(t, 3, "--snapshot-interval", "100ms", "--snapshot-threshold", "20", "--trailing-logs", "64")
+	leader := c.WaitLeader()
+	runJob(t, c, 0, "nightly", "--label", "yesterday", "--", "true")
+	c.CLI("lock", "nightly", "--label", "tonight", "--", "sleep", "600")
+
+	b := openBrowser(t)
+	b.do(chromedp.Navigate("http://" + leader.Admin + "/jobs"))
+	b.shows("#jobs tbody", "running for")
+	b.shows("#jobs tbody", "tonight")
+	if text := b.text("#jobs tbody"); strings.Contains(text, "at least") {
+		t.Errorf("the leader knows the age, but shows %q", text)
+	}
+
+	// A node compacts its log after a snapshot, so the second one shows that the job's grant has left the log.
+	writeUntilSnapshot(t, leader)
+	writeUntilSnapshot(t, leader)
+
+	replaced := c.Others(leader)[0]
+	replaced.Kill()
+	replaced.WipeDisk()
+	replaced.Start()
+	c.WaitReady()
+	b.do(chromedp.Navigate("http://" + replaced.Admin + "/jobs"))
+	b.shows("#jobs tbody", "running for at least")
+	b.checkWidths(t, "replaced")
 }
