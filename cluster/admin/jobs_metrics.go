@@ -15,6 +15,7 @@ var (
 	jobEndDesc       = jobDesc("holdfast_job_last_run_timestamp_seconds", "When the job's last run ended.")
 	jobDurationDesc  = jobDesc("holdfast_job_last_run_duration_seconds", "How long the job's last run held its key.")
 	jobScheduledDesc = jobDesc("holdfast_job_scheduled", "1 for each job that runs under --once or --at-least.")
+	jobFirstRunDesc  = jobDesc("holdfast_job_first_run_age_seconds", "How long the job's first run has been going on.")
 	jobResultDesc    = jobDesc("holdfast_job_last_run_result", "1, with the result of the job's last run.", "result")
 )
 
@@ -52,6 +53,9 @@ func collectJob(out chan<- prometheus.Metric, j jobs.Job, ready bool) {
 	}
 	if j.LastSuccessAt != nil {
 		export(jobSuccessDesc, seconds(*j.LastSuccessAt))
+	}
+	if age, ok := j.FirstRunAge(); ok {
+		export(jobFirstRunDesc, age.Seconds())
 	}
 	if j.LastRun == nil || !ready {
 		return

@@ -124,6 +124,10 @@ tests:
       - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/old"}', values: 1x30}
       - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n2", key="billing/old"}', values: 1x30}
       - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/never"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/new"}', values: 1x30}
+      - {series: 'holdfast_job_first_run_age_seconds{job="scheduled-jobs", instance="n1", key="billing/new"}', values: 0+60x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/hung"}', values: 1x30}
+      - {series: 'holdfast_job_first_run_age_seconds{job="scheduled-jobs", instance="n1", key="billing/hung"}', values: 0+3600x30}
       - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/future"}', values: 1x30}
       - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/forgotten"}', values: 1x28 stale}
       - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="mail/billing/never"}', values: 1x30}
@@ -138,6 +142,7 @@ tests:
         exp_alerts:
           - exp_labels: {key: billing/old, severity: warning}
           - exp_labels: {key: billing/never, severity: warning}
+          - exp_labels: {key: billing/hung, severity: warning}
           - exp_labels: {key: billing/future, severity: warning}
   - interval: 1h
     input_series:

@@ -78,6 +78,11 @@ func (j Job) Failing() bool {
 // IsRunning reports whether the job is known to run now.
 func (j Job) IsRunning() bool { return j.Running != nil && *j.Running }
 
+// FirstRunAge returns how long the job has been running, if that is known and no earlier run or success is.
+func (j Job) FirstRunAge() (age time.Duration, ok bool) {
+	return time.Duration(j.RunningMS) * time.Millisecond, j.RunningExact && j.LastRun == nil && j.LastSuccessAt == nil
+}
+
 // List is the body of /v1/jobs.
 type List struct {
 	Node string `json:"node"`

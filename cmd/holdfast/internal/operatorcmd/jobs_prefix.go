@@ -26,13 +26,18 @@ type prefixCheck struct {
 }
 
 // judge sorts the list's scheduled jobs into c, and returns the exit code and the reason. A job that is known to be overdue
-// is worse than one that may be.
+// is worse than one that may be. A new job is neither a success nor overdue until its first run ends or has taken maxAge.
 func (c *prefixCheck) judge(list jobs.List, maxAge time.Duration) (code int, detail string) {
+	var starting []string
 	for _, j := range list.Jobs {
 		if j.Scheduled == nil {
 			return exit.Indeterminate, list.Node + " does not say which jobs are scheduled: upgrade it, or check each job by its key"
 		}
 		if !j.IsScheduled() {
+			continue
+		}
+		if age, isFirst := j.FirstRunAge(); isFirst && age <= maxAge && !list.Stale {
+			starting = append(starting, j.Key)
 			continue
 		}
 
@@ -55,10 +60,14 @@ func (c *prefixCheck) judge(list jobs.List, maxAge time.Duration) (code int, det
 	if len(c.Unknown) > 0 {
 		parts = append(parts, "the records cannot tell for "+nameJobs(c.Unknown))
 	}
-	if c.Jobs == 0 {
-		parts = append(parts, "no job under --once or --at-least is recorded")
-	} else {
+	if c.Jobs > 0 {
 		parts = append(parts, fmt.Sprintf("%d of %s succeeded within %s", succeeded, plural.Count(c.Jobs, "job"), within))
+	}
+	if len(starting) > 0 {
+		parts = append(parts, "the first run has not ended for "+nameJobs(starting))
+	}
+	if len(parts) == 0 {
+		parts = append(parts, "no job under --once or --at-least is recorded")
 	}
 
 	mayLackJobs := list.UnrecordedAt != nil && list.Now.Sub(*list.UnrecordedAt) <= maxAge

@@ -105,6 +105,38 @@ func TestCheckOfAllJobs(t *testing.T) {
 	})
 }
 
+func TestCheckOfAllJobsAwaitsAFirstRun(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		start := func(key string, lease time.Duration) {
+			conn, _ := c.WaitReady().Dial2()
+			request := wire.Request{Op: wire.OpRun, Text: []byte(key), PeriodMS: 1000, LeaseMS: uint32(lease.Milliseconds())}
+			if reply := conn.Ask(request); reply.Op != wire.OpGranted {
+				t.Fatalf("the run was answered %q", reply.Op)
+			}
+		}
+		healthy := func() { all.runJob("billing/report", jobs.Result{Kind: jobs.Succeeded, Scheduled: true}, 0) }
+		const check = "jobs --prefix billing/ --max-age 1m"
+		time.Sleep(2 * time.Minute)
+
+		start("billing/hangs", time.Hour)
+		all.exits(1, check, `\Aoverdue: prefix "billing/": the first run has not ended for "billing/hangs"\n\z`)
+		healthy()
+		start("billing/crashes", 10*time.Second)
+		all.exits(0, check, `1 of 1 job succeeded within 1m; the first run has not ended for "billing/crashes", "billing/hangs"`)
+		if _, metrics := c.Leader().Get("/v1/jobs/metrics"); strings.Count(metrics, "holdfast_job_first_run_age_seconds{") != 2 {
+			t.Errorf("the metrics do not have the two first runs:\n%s", metrics)
+		}
+
+		time.Sleep(20 * time.Second)
+		start("billing/crashes", time.Hour) // its second run
+		all.exits(1, check, `no success within 1m for "billing/crashes"; 1 of 2 jobs`)
+
+		time.Sleep(time.Minute)
+		healthy()
+		all.exits(1, check, `no success within 1m for "billing/crashes", "billing/hangs"; 1 of 3 jobs succeeded within 1m\n`)
+	})
+}
+
 // Under a leader whose clock is days behind, an old success is recent by that clock.
 func TestCheckUsesTheLaterClock(t *testing.T) {
 	then := time.Now().Add(-72 * time.Hour)
