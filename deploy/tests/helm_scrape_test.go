@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// With each way to secure a release, a real Prometheus can scrape both endpoints of the ServiceMonitor, and the manual's
+// With each kind of credentials, a real Prometheus can scrape both endpoints of the ServiceMonitor, and the manual's
 // JobOverdue follows a job. The nodes run in containers, because they would trust a Prometheus on their own machine.
 func TestChartScrapes(t *testing.T) {
 	t.Parallel()
@@ -27,7 +27,6 @@ func TestChartScrapes(t *testing.T) {
 	secret, hash := newSecret(t)
 	access := fmt.Sprintf(withAccess, hash)
 	for name, values := range map[string]string{
-		"tls":          withTLS + fastValues,
 		"tls-access":   withTLS + access + fastValues,
 		"plain":        fastValues,
 		"plain-access": access + "operator: {secretName: ops}" + strings.Replace(fastValues, "{", "{plain-secrets: true, ", 1),
@@ -70,6 +69,17 @@ func TestChartScrapesJobsOnlyWithAHistory(t *testing.T) {
 		out := helmRelease{values: "serviceMonitor: {enabled: true}\nsettings: {" + settings + "}"}.render(t)
 		if got := len(oneOf[*monitoringv1.ServiceMonitor](t, out.objects).Spec.Endpoints); got != want {
 			t.Errorf("settings {%s}: %d endpoints, want %d", settings, got, want)
+		}
+	}
+}
+
+// With TLS alone, only the nodes' key would open the route of the jobs.
+func TestChartKeepsTheNodesKeyFromPrometheus(t *testing.T) {
+	t.Parallel()
+	for _, values := range []string{"tls: {certManager: {enabled: true, createCA: true}}", "tls: {secretName: nodes}"} {
+		out := helmRelease{values: "serviceMonitor: {enabled: true}\n" + values}.render(t)
+		if got := oneOf[*monitoringv1.ServiceMonitor](t, out.objects).Spec.Endpoints; len(got) != 1 || got[0].TLSConfig != nil {
+			t.Errorf("%s: the endpoints are %+v", values, got)
 		}
 	}
 }

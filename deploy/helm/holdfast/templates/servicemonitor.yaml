@@ -10,10 +10,9 @@ relabelings:
     sourceLabels: [__meta_kubernetes_pod_name]
 {{- end }}
 
-{{/* An endpoint's TLS settings. Takes (list $ SECRET), where SECRET has the certificate to present. */}}
+{{/* An endpoint's TLS settings, with the operator's certificate. */}}
 {{- define "holdfast.scrapeTLS" -}}
-{{- $ := first . -}}
-{{- $secret := last . | quote -}}
+{{- $secret := include "holdfast.operatorTLSSecret" . | quote -}}
 scheme: https
 tlsConfig:
   serverName: {{ include "holdfast.name" $ }}-peers.{{ $.Release.Namespace }}.svc
@@ -40,20 +39,20 @@ spec:
       interval: {{ .Values.serviceMonitor.interval }}
       {{- include "holdfast.scrapeLabels" (include "holdfast.job" .) | nindent 6 }}
       {{- if include "holdfast.adminTLS" . }}
-      {{- include "holdfast.scrapeTLS" (list . (include "holdfast.operatorTLSSecret" .)) | nindent 6 }}
+      {{- include "holdfast.scrapeTLS" . | nindent 6 }}
       {{- end }}
     {{- /* Nodes without a history know no jobs, so this target would always be down. */}}
-    {{- if ne (get (.Values.settings | default dict) "history-bytes" | toString) "0" }}
+    {{- $hasHistory := ne (get (.Values.settings | default dict) "history-bytes" | toString) "0" }}
+    {{- /* With TLS alone, only the nodes' certificate opens the route, and its key would let Prometheus act as a node. */}}
+    {{- $needsNodesKey := and (include "holdfast.tlsSecret" .) (not (include "holdfast.accessSecret" .)) }}
+    {{- if and $hasHistory (not $needsNodesKey) }}
     # The jobs have several series each and change rarely, so Prometheus' own interval applies.
     - port: admin
       path: /v1/jobs/metrics
       {{- /* The manual's rules select this job label. The cluster's alerts must not. */}}
       {{- include "holdfast.scrapeLabels" "scheduled-jobs" | nindent 6 }}
       {{- if include "holdfast.adminTLS" . }}
-      {{- include "holdfast.scrapeTLS" (list . (include "holdfast.operatorTLSSecret" .)) | nindent 6 }}
-      {{- else if include "holdfast.tlsSecret" . }}
-      {{- /* Without an access file, only a member's certificate may read the jobs from another machine. */}}
-      {{- include "holdfast.scrapeTLS" (list . (include "holdfast.tlsSecret" .)) | nindent 6 }}
+      {{- include "holdfast.scrapeTLS" . | nindent 6 }}
       {{- else if include "holdfast.accessSecret" . }}
       authorization:
         credentials: {name: {{ quote .Values.operator.secretName }}, key: secret}
