@@ -66,7 +66,7 @@ func parseHistoryQuery(params url.Values, all bool) (q history.Query, err error)
 	if q.Since, err = history.ParseSince(params.Get("since"), now); err != nil {
 		return q, fmt.Errorf("parameter since: %w", err)
 	}
-	if q.Until, err = parseUntil(params.Get("until"), q.Since, now); err != nil {
+	if q.Until, err = history.ParseUntil(params.Get("until"), q.Since, now); err != nil {
 		return q, fmt.Errorf("parameter until: %w", err)
 	}
 	if !q.Until.IsZero() && q.Since.After(q.Until) {
@@ -92,23 +92,6 @@ func parseHistoryQuery(params url.Values, all bool) (q history.Query, err error)
 	}
 	q.Limit, err = parseNumber(params, "limit", defaultLimit, 1, maxRows)
 	return q, err
-}
-
-// parseUntil is history.ParseUntil, except that a time of day which has not come yet is today's. It stays yesterday's if
-// the period begins earlier on that day, as "from 22:00 until 23:00" does after midnight.
-func parseUntil(text string, since, now time.Time) (time.Time, error) {
-	latest, err := history.ParseUntil(text, now)
-	if err != nil || latest.IsZero() {
-		return latest, err
-	}
-
-	today, err := history.ParseUntil("today "+text, now)
-	isTimeOfDay := err == nil
-	beginsThatDay := since.UTC().Format(time.DateOnly) == latest.UTC().Format(time.DateOnly) && !since.After(latest)
-	if isTimeOfDay && !beginsThatDay {
-		return today, nil
-	}
-	return latest, nil
 }
 
 func (h *handler) history(w http.ResponseWriter, r *http.Request) {

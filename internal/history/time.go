@@ -21,10 +21,22 @@ func ParseSince(text string, now time.Time) (time.Time, error) {
 	return r.earlier, err
 }
 
-// ParseUntil is [ParseSince] for the end of a period. It returns the later reading, so that the period covers both.
-func ParseUntil(text string, now time.Time) (time.Time, error) {
-	r, err := parseTime(text, now)
-	return r.later, err
+// ParseUntil is [ParseSince] for the end of a period that begins at since. It returns the later reading, so that the
+// period covers both. A time of day that has not come yet is today's, unless the period begins earlier yesterday, as
+// "from 22:00 until 23:00" does after midnight.
+func ParseUntil(text string, since, now time.Time) (time.Time, error) {
+	latest, err := parseTime(text, now)
+	if err != nil || latest.later.IsZero() {
+		return latest.later, err
+	}
+
+	today, err := parseTime("today "+text, now)
+	isTimeOfDay := err == nil
+	beginsThatDay := since.In(now.Location()).Format(time.DateOnly) == latest.later.In(now.Location()).Format(time.DateOnly) && !since.After(latest.later)
+	if isTimeOfDay && !beginsThatDay {
+		return today.later, nil
+	}
+	return latest.later, nil
 }
 
 // readings are the instants that a text can mean. They differ only for a local time that occurs twice.

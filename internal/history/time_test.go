@@ -69,7 +69,7 @@ func TestLocalTimesThatOccurTwice(t *testing.T) {
 		}
 
 		since, sinceErr := ParseSince(c.text, now.In(zone))
-		until, untilErr := ParseUntil(c.text, now.In(zone))
+		until, untilErr := ParseUntil(c.text, since, now.In(zone))
 		err := errors.Join(sinceErr, untilErr)
 		if err != nil || since.UTC().Format(layout) != c.since || until.Sub(since) != c.untilIsLater {
 			t.Errorf("%v: got from %v until %v, %v", c, since.UTC(), until.UTC(), err)

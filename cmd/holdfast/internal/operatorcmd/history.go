@@ -31,7 +31,8 @@ Each takes a duration before now (90m, 2d), a time of day (03:15), today or
 yesterday with an optional time of day, or a date such as "2026-01-31 03:15" or
 2026-01-31T03:15:00Z. A day without a time means its beginning. If a local time
 occurs twice, as when summer time ends, --since takes the earlier one and --until
-the later.
+the later. A time of day that has not come yet is yesterday's for --since. For
+--until it is today's, unless --since is an earlier time of yesterday.
 
 Every node keeps its own history, within --history-bytes, and the leader's is
 shown. A line that starts with "gap:" marks a period for which that node has no
@@ -73,7 +74,7 @@ func setPeriod(q *adminclient.Query, since, until string, now time.Time) (err er
 	if q.Since, err = history.ParseSince(since, now); err != nil {
 		return exit.Usagef("--since: %v", err)
 	}
-	if q.Until, err = history.ParseUntil(until, now); err != nil {
+	if q.Until, err = history.ParseUntil(until, q.Since, now); err != nil {
 		return exit.Usagef("--until: %v", err)
 	}
 	if !q.Until.IsZero() && q.Since.After(q.Until) {

@@ -21,3 +21,14 @@ func TestHistoryPeriodCoversARepeatedHour(t *testing.T) {
 		t.Errorf("the period is from %v until %v, %v; want 90 minutes", q.Since, q.Until, err)
 	}
 }
+
+// The days are those of the user's time zone, in which it is already the 27th.
+func TestHistoryPeriodEndsLaterToday(t *testing.T) {
+	now := time.Date(2025, 10, 27, 8, 0, 0, 0, time.FixedZone("", 10*3600))
+	for since, wantDay := range map[string]int{"": 27, "07:00": 27, "09:00": 26} {
+		var q adminclient.Query
+		if err := setPeriod(&q, since, "23:00", now); err != nil || q.Until.Day() != wantDay {
+			t.Errorf("since %q: the period ends at %v, %v", since, q.Until, err)
+		}
+	}
+}
