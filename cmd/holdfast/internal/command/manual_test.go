@@ -16,6 +16,8 @@ var (
 	markdownSpan  = regexp.MustCompile("`([^`]+)`")
 	// shellToken matches a comment, an operator, or a word that may have quoted parts.
 	shellToken = regexp.MustCompile(`#.*|\$\(|&&|\|\||[\n;|&()<>]|(?:'[^']*'|"[^"]*"|\$\w|[^\s;|&()<>'"$])+`)
+	// A script's own parameters stand for any valid value. "1" is a text, a number and a duration.
+	scriptParameter = regexp.MustCompile(`\$\d`)
 )
 
 // ignoredVariables lists, by page, the variables that the page names only to say that they have no effect.
@@ -41,6 +43,7 @@ func TestDocumentedCommands(t *testing.T) {
 		}
 		text, name := string(raw), strings.TrimPrefix(page, root)
 		check := func(script string, complete bool) {
+			script = strings.ReplaceAll(scriptParameter.ReplaceAllString(script, "1"), " 2>", " >") // that 2 is no argument
 			for _, args := range holdfastCalls(script) {
 				parsed++
 				if err := parseOnly(args, complete); err != nil {
