@@ -13,8 +13,10 @@ from holdfast._core import options, wire
 GOLDEN = {path.stem: bytes.fromhex(re.sub("#.*", "", path.read_text()))
           for path in sorted((ROOT / "wire/testdata/golden").glob("*.hex"))}
 # The requests that this client sends.
-REQUESTS = [name for name in GOLDEN if re.match("request_(?!query|shorten|abandon|regrant|report)", name)]
-REPLIES = [name for name in GOLDEN if name.startswith("reply") and name != "reply_hello"]  # that is for version 1
+NOT_SENT = "query|shorten|abandon|regrant|report|run|success|not_started"
+REQUESTS = [name for name in GOLDEN if re.match(f"request_(?!{NOT_SENT})", name)]
+# reply_hello is for version 1, and reply_done answers only request_run.
+REPLIES = [name for name in GOLDEN if re.match("reply_(?!hello$|done$)", name)]
 
 
 def decode(data: bytes) -> list[wire.Reply]:

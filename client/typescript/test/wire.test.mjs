@@ -67,7 +67,8 @@ function decode(...chunks) {
 test("every golden file has a case", () => {
   const names = [...Object.keys(replies).map((n) => `reply_${n}.hex`), ...Object.keys(requests).map((n) => `request_${n}.hex`)];
   names.push("request_shorten.hex", "request_abandon.hex", "request_regrant.hex"); // only gateways send them
-  names.push("request_report.hex"); // only holdfast lock sends it
+  // Only holdfast lock uses these.
+  names.push("request_report.hex", "request_run.hex", "request_success.hex", "request_not_started.hex", "reply_done.hex");
   names.push("request_hello.hex", "request_hello_unnamed.hex", "request_query.hex", "reply_hello.hex"); // for version 1
   assert.deepEqual(names.sort(), readdirSync(goldenDir).sort());
 });

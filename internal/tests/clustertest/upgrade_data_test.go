@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -95,17 +96,21 @@ func (f *fixture) recover() {
 	f.c.WaitReady()
 	f.as("app", 0, "pause", "end")
 	f.checkLocks()
+	f.checkCompletedJobs()
 }
 
 func (f *fixture) serve() {
 	node := f.c.Nodes[0]
 	node.Dir = f.path("n1")
 	f.requireSecrets()
-	for range 2 { // the second start reads what this version has added
+	for start := range 2 { // the second start reads what this version has added
 		node.Start()
 		f.c.WaitReady()
 		f.checkHistory()
 		f.checkLocks()
+		if start == 1 { // a job that is due replaces its marker
+			f.checkCompletedJobs()
+		}
 		node.Stop()
 	}
 }
@@ -134,6 +139,7 @@ func (f *fixture) restore() {
 	f.as("app", 0, "snapshot", "restore", "--no-pause", f.path("backup.tar"))
 	f.c.WaitReady()
 	f.checkLocks()
+	f.checkCompletedJobs()
 }
 
 // checkLocks requires exactly the locks that the release listed, with most of their leases left. Each is
@@ -185,21 +191,30 @@ func (f *fixture) checkLocks() {
 	if next := f.number(f.as("app", 0, "lock", "next", "--", "sh", "-c", "echo $HOLDFAST_TOKEN")); next <= highest {
 		f.t.Errorf("token %d after %d", next, highest)
 	}
-	f.checkCompletedJobs()
 }
 
-// checkCompletedJobs requires that "lock --once" skips the jobs that the release has completed, if it had that flag.
+// checkCompletedJobs requires that "lock --once" understands the markers of the release, if it had that flag. The time
+// since the fixture was written counts as an outage, so a job is due again unless its marker has no known age.
 func (f *fixture) checkCompletedJobs() {
 	f.t.Helper()
 	if _, err := os.Stat(f.path("completed.json")); err != nil {
 		return
 	}
-	var jobs []string
-	f.decode("completed.json", &jobs)
-	for _, job := range jobs {
+	var completed []string
+	f.decode("completed.json", &completed)
+	for _, job := range completed {
+		var list adminapi.LockList
+		err := json.Unmarshal([]byte(f.as("app", 0, "locks", "--prefix", job+jobs.MarkerSuffix, "-o", "json")), &list)
+		if err != nil || len(list.Locks) != 1 {
+			f.t.Fatalf("the markers of %s are %+v, %v", job, list.Locks, err)
+		}
+		marker := list.Locks[0]
+		success, done := jobs.ParseMarker(marker.Value)
+		age := success.Age(time.Duration(marker.AgeMS)*time.Millisecond, marker.AgeExact, time.Now())
+
 		out := f.as("other", 0, "lock", job, "--once", "3h", "--", "echo", "ran")
-		if out != "" {
-			f.t.Errorf("the completed job %s was not skipped: %q", job, out)
+		if isDue := age >= 3*time.Hour; !done || (out != "") != isDue {
+			f.t.Errorf("%s, whose marker %q is %v old, has printed %q", job, marker.Value, age, out)
 		}
 	}
 }

@@ -56,9 +56,9 @@ class InputTest {
     @Test
     void goldenRepliesDecodeOnlyWhenComplete() throws IOException {
         try (var files = Files.list(Node.PROJECT.resolve("../../wire/testdata/golden"))) {
-            // Only a hello of version 1 is answered with reply_hello.
+            // Only a hello of version 1 is answered with reply_hello, and only a scheduled run with reply_done.
             List<Path> replies = files.filter(file -> file.getFileName().toString().startsWith("reply_"))
-                    .filter(file -> !file.endsWith("reply_hello.hex")).toList();
+                    .filter(file -> !file.endsWith("reply_hello.hex") && !file.endsWith("reply_done.hex")).toList();
             assertFalse(replies.isEmpty());
             for (Path file : replies) {
                 byte[] frame = HexFormat.of().parseHex(Files.readString(file).replaceAll("#.*|\\s", ""));
