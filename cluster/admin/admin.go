@@ -133,6 +133,7 @@ func New(cfg Config) (*Server, error) {
 		breaking: make(chan struct{}, 1),
 		reading:  make(chan struct{}, 1),
 	}
+	h.cookieName = sync.OnceValue(func() string { return cookieNameOf(h.cfg.Node.Status()) })
 	if err := register(h); err != nil {
 		return nil, fmt.Errorf("admin: %w", err)
 	}
@@ -158,6 +159,7 @@ type handler struct {
 	cfg        Config
 	root       http.Handler
 	signIns    signInTable
+	cookieName func() string
 	pager      lockPager
 	relays     chan struct{} // semaphore of maxRelays: reads that other members serve
 	scan       chan struct{} // semaphore of 1: scans of the lock table or the queues, so that they leave a core to the grants

@@ -10,6 +10,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
@@ -20,10 +21,9 @@ import (
 // cookieIdentity is the context key of the identity that a request's cookie proves.
 type cookieIdentity struct{}
 
-// cookieName depends on the node, because browsers share a host's cookies among its ports and paths, which may lead to
+// cookieNameOf depends on the node, because browsers share a host's cookies among its ports and paths, which may lead to
 // different nodes. The incarnation tells apart the nodes that have the same ID in different clusters.
-func (h *handler) cookieName() string {
-	s := h.cfg.Node.Status()
+func cookieNameOf(s cluster.Status) string {
 	return fmt.Sprintf("__Host-holdfast-%.4x", sha256.Sum256([]byte(s.NodeID+" "+s.Incarnation)))
 }
 
