@@ -10,12 +10,11 @@ import (
 var diskLowDesc = prometheus.NewDesc("holdfast_disk_low",
 	"1 if the file system of the data directory is nearly out of this resource.", []string{"resource"}, nil)
 
-// withAdvisories adds advisories to a summary. A follower without sessions and an evicted job may be harmless, so they leave
-// the level as it is.
+// withAdvisories adds advisories to a summary. Those that may be harmless leave the level as it is.
 func withAdvisories(health adminapi.Health, advisories []advisory.Advisory) adminapi.Health {
 	disks := warning{title: "A disk is nearly full"}
 	for _, a := range advisories {
-		if a.Kind == advisory.NoSessions || a.Kind == advisory.JobsEvicted {
+		if a.Kind.MayBeHarmless() {
 			health.Text += " " + sentence(a.Text)
 		} else {
 			disks.sentences = append(disks.sentences, a.Text)

@@ -3,7 +3,6 @@ package jobs
 import (
 	"container/list"
 	"hash/crc32"
-	"math"
 )
 
 // maxSkew is by how many milliseconds a success may be dated in the future, because the nodes' clocks differ a little.
@@ -145,9 +144,6 @@ func (x *Index) doubt(key []byte, at int64) {
 	cell := &x.unrecorded[cellOf(key)]
 	*cell = max(*cell, at)
 }
-
-// Readers is the Limit of a read lock.
-const Readers = math.MaxUint32
 
 // Ending is the end of a grant of a job's key.
 type Ending struct {

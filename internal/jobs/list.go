@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // The results of a run that has reported none.
@@ -67,7 +69,7 @@ func (j Job) RunsUnder(token uint64, limit uint32) bool {
 	if j.rank == scheduledRank {
 		return isScheduledRun(j.runToken, token, limit)
 	}
-	return j.rank == auxiliaryRank || limit != Readers
+	return j.rank == auxiliaryRank || limit != wire.Unlimited
 }
 
 // Failing reports whether the job's last run is known not to have succeeded.

@@ -1,5 +1,7 @@
 package jobs
 
+import "github.com/holdfast-lock/holdfast/wire"
+
 // A rank says how closely a grant belongs to the job that its key names. A grant of a lower rank never changes a record of
 // a higher one, so a look at a job's key under a plain or a shared lock does not count as that job's success.
 type rank uint8
@@ -23,7 +25,7 @@ func (r *record) rank() rank {
 // isScheduledRun reports whether a grant of a scheduled job's key is a run, given the token of the latest run that has
 // started. A semaphore under --at-least has no such start, so each of its holders counts.
 func isScheduledRun(runToken, token uint64, limit uint32) bool {
-	isSemaphore := limit > 1 && limit != Readers
+	isSemaphore := limit > 1 && limit != wire.Unlimited
 	return token == runToken || (runToken == 0 && isSemaphore)
 }
 
@@ -37,7 +39,7 @@ func (r *record) rankFor(e *Ending) rank {
 	}
 
 	switch {
-	case e.Limit == Readers || e.Result.Further:
+	case e.Limit == wire.Unlimited || e.Result.Further:
 		return auxiliaryRank
 	case e.Result.Scheduled || e.MarkedDuring || isRun:
 		return scheduledRank

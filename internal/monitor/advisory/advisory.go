@@ -26,6 +26,9 @@ const (
 	JobsEvicted Kind = "jobs_evicted"
 )
 
+// MayBeHarmless reports whether an advisory of this kind can also occur in a healthy cluster.
+func (k Kind) MayBeHarmless() bool { return k == NoSessions || k == JobsEvicted }
+
 // manySessions is more than a few commands and health checks account for.
 const manySessions = 8
 

@@ -134,7 +134,7 @@ func advisories(statuses []adminclient.NodeStatus) (found []Warning) {
 			source[a.Node] = i
 
 			level := blockingIf(a.Kind == advisory.DiskFull)
-			if a.Kind == advisory.NoSessions || a.Kind == advisory.JobsEvicted {
+			if a.Kind.MayBeHarmless() {
 				level = Note
 			}
 			found = append(found, Warning{level, escape.Text(a.Text)})
