@@ -61,8 +61,8 @@ final class Diagnosis {
                 .allMatch(dialer -> rejected.contains(dialer.name) && (dialer.rejected() || dialer.unreachable));
     }
 
-    /** Reports whether a node seems to have more handshakes than it can serve. */
+    /** Reports whether a node seems to have more handshakes than it can serve, or this JVM too little CPU for its own. */
     boolean suggestsOverload() {
-        return withoutMembers().anyMatch(dialer -> dialer.overloaded);
+        return withoutMembers().anyMatch(dialer -> dialer.overloaded || dialer.inFirstHandshake());
     }
 }

@@ -77,6 +77,14 @@ final class Dialer extends Task {
         return session != null;
     }
 
+    /**
+     * Reports whether the first attempt of this search has its address, and has yet to end. Each round trip has a
+     * time limit, so such an attempt takes long only if this JVM does: its first TLS handshake needs a second of CPU.
+     */
+    boolean inFirstHandshake() {
+        return !tried && dialing() && !route.awaitsLookup();
+    }
+
     /** Starts an attempt. */
     void start(boolean maySkipLookup) {
         skipsLookup = maySkipLookup && route.lookupMayHideMove();

@@ -85,7 +85,7 @@ public final class HoldfastClient implements AutoCloseable {
 
             @Override
             void advance() {
-                // Give an overloaded node more time, because a whole fleet may be starting.
+                // Allow more time under overload, because a whole fleet may be starting, or this JVM under a CPU limit.
                 if (Clock.now() >= until && engine.connector.diagnosis.suggestsOverload()) {
                     extension = 3 * Engine.TRANSPORT_TIMEOUT;
                 }

@@ -68,6 +68,10 @@ final class Route {
         }
     }
 
+    boolean awaitsLookup() {
+        return awaited != null;
+    }
+
     /** Reports whether a lookup may yet contradict the dialed IP. If so, the dialer is woken when that changes. */
     boolean awaitsVerdict() {
         if (overtaken == null || overtaken.done || dialer.timedOut(overtaken.verdictBy)) {
