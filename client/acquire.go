@@ -13,6 +13,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -119,8 +121,13 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	k.value = config.value
 	k.atLeast = config.atLeast
 	k.atMost = config.atMost
+	k.results = config.results
 	if config.run != nil && config.run.Key == key {
 		k.run = config.run
+	}
+	if config.listed {
+		k.run = &scheduledRun{Run: clienthook.Run{Key: key, CalledAt: now}}
+		k.results = &jobs.Reporter{Key: key, Scheduled: true}
 	}
 
 	// Both deadlines are fixed here, and hold across redirects and new attempts.

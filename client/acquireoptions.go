@@ -2,10 +2,12 @@ package client
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -22,7 +24,10 @@ type acquireConfig struct {
 	renew     bool
 	retry     bool
 	guardsJob bool
-	run       *scheduledRun // see withRun
+	listed    bool
+	underDo   bool           // see forDo
+	run       *scheduledRun  // see withRun
+	results   *jobs.Reporter // see withResults
 
 	partOfSet  bool // see asPartOfSet
 	earlierKey bool // of a set, and not its last
@@ -99,6 +104,13 @@ func WithAtLeast(d time.Duration) AcquireOption {
 	}}
 }
 
+// WithListing makes a call of [Client.Do] with [WithAtLeast] a run of a scheduled job: "holdfast jobs" lists the key with
+// the function's result, and its checks cover it. Use it for a job that must never repeat, and otherwise [Client.Once].
+// The list has a limit, so leave it off for keys that are many, such as one for each customer.
+func WithListing() AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.listed = true; return a }}
+}
+
 // WithAtMost limits how long the lock is held after the grant, so that a job that hangs cannot keep its key. The
 // default, 0, sets no limit. Any other d must be at least a millisecond, and the time given to [WithAtLeast].
 //
@@ -144,6 +156,15 @@ func WithRenewalUntilRelease() AcquireOption {
 // tries to release it. If that fails, as when the client is closed first, the key stays taken for a lease.
 func WithRetry() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.retry = true; return a }}
+}
+
+// forDo is WithRetry for a call of one key whose function has a result to report.
+func forDo() AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
+		a.retry = true
+		a.underDo = true
+		return a
+	}}
 }
 
 // asPartOfSet acquires one key of AcquireAll: the lock is renewed while the call waits for the other keys, and
@@ -194,6 +215,10 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 		err = fmt.Errorf("maximum hold time %s is below a millisecond, give it a unit, as in %d*time.Second", a.atMost, a.atMost)
 	case a.atMost > 0 && a.atMost < a.atLeast:
 		err = fmt.Errorf("maximum hold time %s is below the minimum hold, use %s or more", a.atMost, a.atLeast)
+	case a.listed && !a.underDo:
+		err = errors.New("WithListing reports the result of a function under one key, use it with Do")
+	case a.listed && (a.atLeast == 0 || a.shared || a.limit > 1):
+		err = errors.New("WithListing is for an exclusive lock with a minimum hold, add WithAtLeast or call Once")
 	case a.value != "":
 		err = wire.ValidValue(a.value)
 	}

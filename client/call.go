@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -35,14 +36,15 @@ type call struct {
 	holdUntil  time.Duration // a release keeps the key taken until then
 	selector   selector
 	start      time.Duration
-	waitEnd    time.Duration // until when the server may keep the request waiting
-	deadline   time.Duration // of the whole operation
-	done       chan struct{} // signaled when there is a result to collect; nil for background calls
-	onSettle   func(*call)   // optional callback for the outcome; runs with c.mu held
-	relay      *relayed      // set if a gateway makes the call; see relay.go
-	run        *scheduledRun // set if the call is about a scheduled run; see run.go
-	lock       *Lock         // the lock to renew or release, if the caller has one
-	acquire    *acquisition  // contains this call, if op is OpAcquire
+	waitEnd    time.Duration  // until when the server may keep the request waiting
+	deadline   time.Duration  // of the whole operation
+	done       chan struct{}  // signaled when there is a result to collect; nil for background calls
+	onSettle   func(*call)    // optional callback for the outcome; runs with c.mu held
+	relay      *relayed       // set if a gateway makes the call; see relay.go
+	run        *scheduledRun  // set if the call is about a scheduled run; see run.go
+	results    *jobs.Reporter // set if the releases of an acquire's grants, or this release, report a job's result
+	lock       *Lock          // the lock to renew or release, if the caller has one
+	acquire    *acquisition   // contains this call, if op is OpAcquire
 
 	timer
 	state          callState

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client/internal/clock"
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -17,13 +18,14 @@ func init() {
 			c.dialer = dialer
 		})
 	}
-	clienthook.WithResults = func(result func(key string, token uint64) uint32) any {
-		return Option(func(c *config) { c.results = result })
-	}
+	clienthook.WithResults = func(results *jobs.Reporter) any { return withResults(results) }
 	clienthook.Now = clock.Now
 	clienthook.WithRun = func(run clienthook.Run) any { return withRun(run) }
-	clienthook.ReportSuccess = func(ctx context.Context, lock any, run clienthook.Run, succeededAt, delay time.Duration) (bool, error) {
-		return lock.(*Lock).reportSuccess(ctx, run, succeededAt, delay)
+	clienthook.RecordSuccess = func(ctx context.Context, lock any, success clienthook.Success) (bool, error) {
+		return lock.(*Lock).recordSuccess(ctx, success)
+	}
+	clienthook.ReleaseLost = func(ctx context.Context, lock any, delay time.Duration) error {
+		return lock.(*Lock).c.releaseByToken(ctx, lock.(*Lock).grantRef(), delay)
 	}
 	clienthook.ReportNotStarted = func(ctx context.Context, client any, key string) error {
 		return client.(*Client).reportNotStarted(ctx, key)

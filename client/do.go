@@ -24,7 +24,7 @@ import (
 // the background, because f did its work under the lock. If the cluster refuses the delay that
 // [WithAtLeast] needs, that error is joined too.
 func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context) error, opts ...AcquireOption) error {
-	l, err := c.Acquire(ctx, key, append(opts[:len(opts):len(opts)], WithRetry())...)
+	l, err := c.Acquire(ctx, key, append(opts[:len(opts):len(opts)], forDo())...)
 	if err != nil {
 		return err
 	}
@@ -132,55 +132,6 @@ func (c *Client) logOutages(key string, done <-chan struct{}) {
 		c.unlock()
 	}
 }
-
-// run calls f under the lock and then releases it. interrupted reports whether f was told to stop because of the
-// lock, or the lock was lost before its release.
-func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (interrupted bool, err error) {
-	inner, cancel := context.WithCancelCause(l.withGrant(ctx))
-	// Cancel whatever f left running before another client can acquire the key. cancel runs on its own
-	// goroutine because it calls into ctx, a caller-supplied implementation that may block.
-	release := func(how func(*Lock, context.Context) error) error {
-		go cancel(nil)
-		<-inner.Done()
-		return how(l, context.WithoutCancel(ctx))
-	}
-
-	l.notifyNearExpiry(func() { go cancel(l.stopCause()) })
-	if l.Err() != nil {
-		return true, release(releaseUnused)
-	}
-
-	panicked := true
-	defer func() {
-		if panicked {
-			_ = release((*Lock).Release)
-		}
-	}()
-	err = f(inner)
-	panicked = false
-
-	interrupted = errors.Is(context.Cause(inner), ErrLost)
-	releaseErr := release((*Lock).Release)
-	switch {
-	case revealsLoss(releaseErr):
-		interrupted = true
-		err = errors.Join(err, releaseErr)
-	case l.delayRefused(releaseErr):
-		err = errors.Join(err, releaseErr)
-	case releaseErr != nil:
-		l.c.logUnlocked(slog.LevelWarn, releaseUnconfirmedMessage, "key", l.key, "token", l.token, "err", releaseErr)
-	}
-	return interrupted, err
-}
-
-const releaseUnconfirmedMessage = "release not confirmed, the key stays taken until a retry succeeds or its lease expires"
-
-// revealsLoss reports whether err, from Release, means that the lock was lost before. With ErrRepeated, the release
-// itself may have ended the grant.
-func revealsLoss(err error) bool { return errors.Is(err, ErrNotHeld) && !errors.Is(err, ErrRepeated) }
-
-// delayRefused reports whether err, from Release, means that the key will not stay taken as WithAtLeast asked.
-func (l *Lock) delayRefused(err error) bool { return l.holdUntil != 0 && errors.Is(err, ErrRefused) }
 
 // lockKey is the context key of the Lock that Token and Slot describe.
 type lockKey struct{}

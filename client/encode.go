@@ -32,11 +32,10 @@ func (k *call) needsExtendedFrame(now time.Duration) bool {
 
 // jobResult returns the result that this attempt of a release carries, or 0.
 func (k *call) jobResult() uint32 {
-	results := k.c.cfg.results
-	if results == nil || k.op != wire.OpRelease {
+	if k.results == nil || k.op != wire.OpRelease {
 		return 0
 	}
-	return results(k.key, k.token)
+	return k.results.Of(k.key, k.token).Pack()
 }
 
 // remainingWait returns how long the server may still keep the request waiting.

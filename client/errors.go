@@ -37,6 +37,12 @@ var (
 	ErrUnavailable = errors.New("no leader could be reached")
 	// ErrClosed means that the client was closed. An acquire was definitely not granted.
 	ErrClosed = errors.New("client is closed")
+	// ErrUnknownRun means that [Client.Once] has not called its function, because the leader cannot tell whether the job is
+	// complete. That happens if the caller was suspended or cut off for a whole period.
+	ErrUnknownRun = errors.New("the job was not started, and may be complete or due")
+	// ErrNotRecorded means that the function of [Client.Once] has succeeded, but no leader has confirmed a record of that.
+	// Another caller may repeat the job.
+	ErrNotRecorded = errors.New("the job succeeded, but may run again because that is not recorded")
 	// ErrMoving is returned by [Sharded] for a key that is moving to another cluster. The lock was
 	// definitely not granted. The key can be acquired again once the change of [Shards] is complete.
 	ErrMoving = errors.New("the key is moving to another cluster")
@@ -52,7 +58,7 @@ var (
 
 // Error describes a failed operation. [errors.Is] matches both its Kind and its Cause.
 type Error struct {
-	Op  string // "acquire", "release", "keep", "query", "ping", "holders", "watch" or "campaign"
+	Op  string // "acquire", "release", "keep", "query", "ping", "holders", "watch", "once" or "campaign"
 	Key string
 	// Kind is one of this package's Err values, or a context's error.
 	Kind error

@@ -98,7 +98,7 @@ func (k *acquisition) discardGrant(why error) {
 // releaseGrant releases a grant that the caller never had. The release is not delayed, because no work was done
 // under the grant. Requires c.mu.
 func (k *acquisition) releaseGrant() {
-	k.c.releaseUndelivered(grantRef{k.key, k.reply.Token, k.generation}, k.relay != nil, k.takenUntil)
+	k.c.releaseUndelivered(grantRef{k.key, k.reply.Token, k.generation, k.results}, k.relay != nil, k.takenUntil)
 }
 
 // refusalCause returns the cause of a call that the leader has refused.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/internal/clock"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -38,6 +39,7 @@ type Lock struct {
 	holdUntil      time.Duration // see WithAtLeast; 0 without it
 	slot           uint16
 	generation     generation
+	results        *jobs.Reporter // see call.results
 
 	// Guarded by Client.mu. The small fields are packed together because locks are the only allocation of a
 	// busy client.
@@ -50,6 +52,7 @@ type Lock struct {
 	guardsJob       bool          // a job runs under it and may outlast it; see Do and WithRenewalUntilRelease
 	underFunction   bool          // Do, DoAll or Campaign releases it when the function returns
 	told            bool          // see markTold
+	recording       bool          // its job has succeeded; see recordSuccess
 	warningsStarted bool          // see warnWhileRenewed
 	timer                         // for renewal and expiry
 	lostReason      error         // nil if it was lost because the client was closed
@@ -91,7 +94,7 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 func (k *acquisition) newLock() *Lock {
 	l := &Lock{
 		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, slot: uint16(k.reply.Slot), generation: k.generation,
-		lease: k.keepLease, renews: k.renew, guardsJob: k.guardsJob,
+		lease: k.keepLease, renews: k.renew, guardsJob: k.guardsJob, results: k.results,
 		validUntil: k.validUntil, nextRenewal: k.leaseStart + renewalInterval(seconds(k.keepLease)),
 		grantedInEvent: k.c.cfg.hookRunner.running.Load(),
 	}
@@ -119,7 +122,7 @@ func (l *Lock) Token() uint64 { return l.token }
 // below the limit of [WithLimit], and 0 for an exclusive lock. The holders of a semaphore are fenced per slot.
 func (l *Lock) Slot() int { return int(l.slot) }
 
-func (l *Lock) grantRef() grantRef { return grantRef{l.key, l.token, l.generation} }
+func (l *Lock) grantRef() grantRef { return grantRef{l.key, l.token, l.generation, l.results} }
 
 // Owner returns the correlation ID of the acquire that obtained this lock, as shown to operators. It
 // confers no authority over the lock.

@@ -49,7 +49,6 @@ type config struct {
 	now            func() time.Duration // the clock of all deadlines
 	releaseOnClose bool
 	lazyConnect    bool
-	results        func(key string, token uint64) uint32 // see clienthook.WithResults; usually nil
 	hooks          Hooks
 	hookRunner     *hookRunner // shared by the clients of a Sharded
 }

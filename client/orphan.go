@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -37,14 +38,15 @@ type orphan struct {
 	key       string
 	owner     uint64
 	sentTo    term
-	adoptable bool          // see releaseUndelivered
-	waiter    *acquisition  // the acquire, while it goes on with later attempts
-	waitEnd   time.Duration // the leader has removed it from its queue by this time
-	until     time.Duration // end of the search: any grant has expired, and waiter has ended
-	pollUntil time.Duration // end of the queries that follow orphanQueryDelays
-	absentAt  time.Duration // when the latest query was sent that found no grant
-	delays    int           // how many of orphanQueryDelays are used up
-	timer                   // for the next query; not scheduled while one is in flight
+	adoptable bool           // see releaseUndelivered
+	results   *jobs.Reporter // see call.results
+	waiter    *acquisition   // the acquire, while it goes on with later attempts
+	waitEnd   time.Duration  // the leader has removed it from its queue by this time
+	until     time.Duration  // end of the search: any grant has expired, and waiter has ended
+	pollUntil time.Duration  // end of the queries that follow orphanQueryDelays
+	absentAt  time.Duration  // when the latest query was sent that found no grant
+	delays    int            // how many of orphanQueryDelays are used up
+	timer                    // for the next query; not scheduled while one is in flight
 }
 
 // searchForOrphan starts the search for a grant to the current attempt of k. If retrying is set, k goes on with a new
@@ -57,7 +59,7 @@ func (k *acquisition) searchForOrphan(retrying bool, now time.Duration) {
 	}
 
 	o := &orphan{
-		c: c, key: k.key, owner: k.owner, sentTo: k.sentTo,
+		c: c, key: k.key, owner: k.owner, sentTo: k.sentTo, results: k.results,
 		waitEnd: k.sentAt + k.waitSent + confirmDelay, until: k.takenUntil,
 	}
 	o.handler = o
@@ -103,7 +105,7 @@ func (o *orphan) handleReply(query *call) {
 	found := describesGrant && query.reply.Holder == o.owner
 	if found {
 		c.logLocked(slog.LevelDebug, "releasing orphaned grant", "key", o.key, "token", query.reply.Token)
-		c.releaseUndelivered(grantRef{o.key, query.reply.Token, query.generation}, o.adoptable, o.until)
+		c.releaseUndelivered(grantRef{o.key, query.reply.Token, query.generation, o.results}, o.adoptable, o.until)
 	} else if answered {
 		o.absentAt = query.sentAt
 	}

@@ -24,7 +24,7 @@ func TestDependencies(t *testing.T) {
 		t.Fatalf("go list: %v\n%s", err, out)
 	}
 	const module = "github.com/holdfast-lock/holdfast/"
-	internal := []string{"clienthook", "relay", "clientconf", "duration", "textfile", "redact"}
+	internal := []string{"clienthook", "relay", "clientconf", "duration", "textfile", "redact", "jobs"}
 	for _, dep := range strings.Fields(string(out)) {
 		if dep != module+"client" && !strings.HasPrefix(dep, module+"client/") && dep != module+"wire" && dep != module+"wire/tcp" &&
 			!slices.Contains(internal, strings.TrimPrefix(dep, module+"internal/")) && !strings.HasPrefix(dep, "golang.org/x/sys/") {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -16,6 +17,7 @@ type grantRef struct {
 	key        string
 	token      uint64
 	generation generation
+	results    *jobs.Reporter // nil unless the grant is a job's
 }
 
 // asRelease initializes an empty call as a release of g that keeps the key taken until holdUntil.
@@ -24,6 +26,7 @@ func (k *call) asRelease(g grantRef, holdUntil, now, deadline time.Duration) *ca
 	k.key = g.key
 	k.token = g.token
 	k.generation = g.generation
+	k.results = g.results
 	k.holdUntil = holdUntil
 	k.start = now
 	k.deadline = deadline

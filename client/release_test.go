@@ -389,7 +389,7 @@ func TestBackgroundReleasesAreBounded(t *testing.T) {
 		synctest.Wait()
 		cl.lock()
 		for token := range uint64(maxBackgroundReleases + 10) {
-			cl.releaseInBackground(grantRef{"k", token + 1, cl.generation}, 0)
+			cl.releaseInBackground(grantRef{"k", token + 1, cl.generation, nil}, 0)
 		}
 		cl.unlock()
 		time.Sleep(transportTimeout + time.Second)

@@ -169,6 +169,8 @@ func (l *Lock) applyRenewal(k *call, now time.Duration) {
 			l.nextRenewal += ((k.sentAt-l.nextRenewal)/every + 1) * every
 		}
 		l.leaveJeopardy()
+	case errors.Is(k.kind, ErrNotHeld) && l.recording:
+		l.endRecording()
 	case errors.Is(k.kind, ErrNotHeld):
 		l.markEnded(errNotHolder)
 	case errors.Is(k.kind, ErrRefused) && askedForMinimum:

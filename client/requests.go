@@ -50,13 +50,18 @@ func (c *Client) ReleaseToken(ctx context.Context, key string, token uint64) err
 
 // ReleaseTokenAfter is like [Client.ReleaseToken], but the key stays taken for d; see [Lock.ReleaseAfter].
 func (c *Client) ReleaseTokenAfter(ctx context.Context, key string, token uint64, d time.Duration) error {
-	argErr := cmp.Or(checkDelay(d), wire.ValidKey(key))
+	return c.releaseByToken(ctx, grantRef{key: key, token: token}, d)
+}
+
+// releaseByToken is ReleaseTokenAfter. A grant without a generation belongs to the current cluster.
+func (c *Client) releaseByToken(ctx context.Context, g grantRef, d time.Duration) error {
+	argErr := cmp.Or(checkDelay(d), wire.ValidKey(g.key))
 	if argErr == nil {
-		c.markEnded(key, token, errReleasedByToken) // otherwise its holder would keep working
+		c.markEnded(g.key, g.token, errReleasedByToken) // otherwise its holder would keep working
 	}
 
-	k := &call{op: wire.OpRelease, key: key, token: token, holdUntil: c.now() + max(d, 0), attemptTimeout: maxAttemptTimeout}
-	return c.request(ctx, k, argErr)
+	now := c.now()
+	return c.request(ctx, new(call).asRelease(g, now+max(d, 0), now, now+transportTimeout), argErr)
 }
 
 // KeepToken renews the grant identified by key and token once, for callers that have no [Lock]. The lease

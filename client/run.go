@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -21,6 +22,13 @@ type scheduledRun struct {
 func withRun(run clienthook.Run) AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
 		a.run = &scheduledRun{Run: run}
+		return a
+	}}
+}
+
+func withResults(results *jobs.Reporter) AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
+		a.results = results
 		return a
 	}}
 }
@@ -75,22 +83,6 @@ func endsRun(cause error) bool {
 	refusal, isRefusal := errors.AsType[*wire.Refusal](cause)
 	isUnknown := isRefusal && refusal.Code == wire.CodeUnknownRun
 	return isDone || isUnknown || errors.Is(cause, clienthook.ErrOtherRevision)
-}
-
-// reportSuccess implements clienthook.ReportSuccess. Unlike Lock.Release, it renews the lock until a leader has answered,
-// because the key must keep the waiters out until the success is recorded.
-func (l *Lock) reportSuccess(ctx context.Context, run clienthook.Run, succeededAt, delay time.Duration) (lost bool, err error) {
-	c := l.c
-	k := &call{
-		op: wire.OpRelease, key: l.key, token: l.token, generation: l.generation, holdUntil: c.now() + delay,
-		attemptTimeout: maxAttemptTimeout, run: &scheduledRun{run, succeededAt},
-	}
-	if err := c.request(ctx, k, checkDelay(delay)); err != nil {
-		return false, err
-	}
-
-	c.markEnded(l.key, l.token, ErrReleased)
-	return k.reply.Op == wire.OpDone && !k.retried, nil // an earlier attempt may have released the lock
 }
 
 // reportNotStarted implements clienthook.ReportNotStarted.

@@ -173,6 +173,15 @@ func (s *Sharded) Do(ctx context.Context, key string, f func(ctx context.Context
 	return c.Do(ctx, key, f, opts...)
 }
 
+// Once calls [Client.Once] on the key's home cluster, or returns [ErrMoving].
+func (s *Sharded) Once(ctx context.Context, key string, period time.Duration, f func(ctx context.Context) error, opts ...AcquireOption) (ran bool, err error) {
+	c, err := s.For(key)
+	if err != nil {
+		return false, err
+	}
+	return c.Once(ctx, key, period, f, opts...)
+}
+
 // AcquireAll is like [Client.AcquireAll] and acquires each key in its home cluster. If any key is moving, it
 // acquires none and returns [ErrMoving].
 func (s *Sharded) AcquireAll(ctx context.Context, keys []string, opts ...AcquireOption) (*Locks, error) {

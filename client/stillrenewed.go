@@ -56,7 +56,7 @@ func (l *Lock) renewedForJob() bool { return l.mayHaveJob() && l.renews && l.ren
 // onTimer logs a warning and schedules the next, for as long as the lock is renewed.
 func (w *stillRenewedWarning) onTimer(now time.Duration) {
 	l := w.lock
-	if !l.renewedForJob() {
+	if !l.renewedForJob() || l.recording {
 		return
 	}
 

@@ -98,7 +98,7 @@ func (tc testCase) rule() string {
 // allCases returns the cases, with those that take longest first.
 func allCases() []testCase {
 	return slices.Concat(dnsCases, clusterCases, fleetCases, failoverCases, overdueCases, leaseCases, minimumCases, lifecycleCases,
-		outageCases, toldCases, jobCases, maximumCases, deadlineCases, outcomeCases, attemptCases, memberCases, connectCases, identityCases,
+		outageCases, onceCases, toldCases, jobCases, maximumCases, deadlineCases, outcomeCases, attemptCases, memberCases, connectCases, identityCases,
 		featureCases, tokenCases, enclosingCases, fileCases, frameCases)
 }
 

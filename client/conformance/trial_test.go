@@ -213,7 +213,10 @@ func (c *trial) poll(n *script.Node, kind string) *script.Request {
 	return nil
 }
 
-var kindNames = map[string]string{"A": "an acquire", "K": "a keep", "R": "a release", "C": "a cancel", "Q": "a query", "W": "a watch", "P": "a ping"}
+var kindNames = map[string]string{
+	"A": "an acquire", "K": "a keep", "R": "a release", "C": "a cancel", "Q": "a query", "W": "a watch", "P": "a ping",
+	"Z": "the report of a success", "RZ": "a release",
+}
 
 // next waits for poll to return a request.
 func (c *trial) next(n *script.Node, kind string) (r *script.Request) {

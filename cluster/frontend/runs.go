@@ -14,9 +14,6 @@ import (
 // ordinary grant in the table, so Done follows its commit. A wrong Done skips a job in silence, so nothing but a marker
 // leads to one. successes.go writes the markers, and section 22 of wire/PROTOCOL.md is the specification.
 
-// maxJobKeyLen is the length of the longest key that can have a marker.
-const maxJobKeyLen = wire.MaxKeyLen - len(jobs.MarkerSuffix)
-
 // call describes the call of a scheduled run, which may outlast many requests.
 type call struct {
 	period time.Duration // for which a success is remembered; 0 if the request ignores markers
@@ -101,8 +98,8 @@ func (q *sequencer) permitsPeriod(s *session, r *request, key string) bool {
 	}
 
 	switch {
-	case len(key) > maxJobKeyLen:
-		q.refuse(s, r.owner, wire.CodeBadKey, fmt.Sprintf("the key of a job with a period must be at most %d bytes", maxJobKeyLen))
+	case len(key) > jobs.MaxOnceKeyLen:
+		q.refuse(s, r.owner, wire.CodeBadKey, fmt.Sprintf("the key of a job with a period must be at most %d bytes", jobs.MaxOnceKeyLen))
 	case r.period > longest:
 		q.refuse(s, r.owner, wire.CodeBadDelay, fmt.Sprintf("the period must be at most %s, %s", longest, source))
 	default:

@@ -230,10 +230,10 @@ func TestRunIsRefusedIfItsSuccessCouldNotBeRecorded(t *testing.T) {
 			}
 			ask("hog", "job", 2*time.Hour+time.Millisecond).wantRefused(2, wire.CodeBadDelay, "at most 2h0m0s, this client's quota")
 			ask("other", "job", 3*time.Hour+time.Millisecond).wantRefused(2, wire.CodeBadDelay, "at most 3h0m0s, the server's --max-lease")
-			ask("other", strings.Repeat("k", maxJobKeyLen+1), time.Hour).wantRefused(2, wire.CodeBadKey, "at most 498 bytes")
+			ask("other", strings.Repeat("k", jobs.MaxOnceKeyLen+1), time.Hour).wantRefused(2, wire.CodeBadKey, "at most 498 bytes")
 
 			want := map[wire.Op]wire.Op{wire.OpRun: wire.OpGranted, wire.OpSuccess: wire.OpDone}[op]
-			ask("hog", strings.Repeat("k", maxJobKeyLen), 2*time.Hour).next(want, 2)
+			ask("hog", strings.Repeat("k", jobs.MaxOnceKeyLen), 2*time.Hour).next(want, 2)
 		}
 	})
 }

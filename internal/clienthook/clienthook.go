@@ -18,10 +18,6 @@ var WithClock func(now func() time.Duration) any
 // client.WithDialer would leave the names to the dialer.
 var WithNetwork func(dialer *tcp.Dialer) any
 
-// WithResults returns a client.Option with which every release reports a job's result, also one that the client makes by
-// itself. result is called under the client's mutex, whenever a release is written, and returns 0 to report nothing.
-var WithResults func(result func(key string, token uint64) uint32) any
-
 // HoldersAfter returns a client.Holders with one page of a key's holders, those with tokens above after, and the number
 // of all. Unlike Client.Holders, its cost does not depend on that number.
 var HoldersAfter func(ctx context.Context, client any, key string, after uint64) (holders any, total int, err error)

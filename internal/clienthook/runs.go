@@ -4,7 +4,12 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
+
+// These are the steps of client.Client.Once. "holdfast lock --once" takes them one by one, because it supervises a process
+// between them.
 
 // Now reads the default clock of package client, which counts the time of a suspend. The times below are readings of the
 // client's clock.
@@ -24,6 +29,9 @@ type Run struct {
 // the job has succeeded within the period.
 var WithRun func(Run) any
 
+// WithResults returns a client.AcquireOption with which each release of the acquire's grants reports a job's result.
+var WithResults func(*jobs.Reporter) any
+
 // ErrOtherRevision is the cause of a request that was not sent, because the leader needs it in its other form.
 var ErrOtherRevision = errors.New("the leader has another revision of the protocol")
 
@@ -37,10 +45,21 @@ type Done struct {
 
 func (*Done) Error() string { return "the job has succeeded within the period" }
 
-// ReportSuccess records the success of the run under a *client.Lock, and releases that lock after delay. It tries for up
-// to 5 s, and may be repeated. lost is set if the lock had ended before. The error matches client.ErrNotHeld if the
-// period is over too, and then nothing is recorded.
-var ReportSuccess func(ctx context.Context, lock any, run Run, succeededAt, delay time.Duration) (lost bool, err error)
+// Success describes the success of a run, and how long to try to record it.
+type Success struct {
+	Run
+	At    time.Duration
+	Delay time.Duration // of the key's release
+	Limit time.Duration // counts from At
+}
+
+// RecordSuccess records the success of the run under a *client.Lock, and releases that lock. It goes on through outages
+// until the limit has passed or ctx is done. After an error the caller has to release the lock. broken is set if the lock
+// had been taken away while the job ran.
+var RecordSuccess func(ctx context.Context, lock any, success Success) (broken bool, err error)
+
+// ReleaseLost releases the grant of a *client.Lock that is lost. Unlike its Release, it waits for a leader's answer.
+var ReleaseLost func(ctx context.Context, lock any, delay time.Duration) error
 
 // ReportNotStarted tells the leader of a *client.Client that a scheduled run of the job with this key could not start.
 var ReportNotStarted func(ctx context.Context, client any, key string) error

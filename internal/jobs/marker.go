@@ -3,12 +3,16 @@ package jobs
 import (
 	"strings"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // The marker of --once is an interface: other releases and users' programs use it too.
 const (
 	// MarkerSuffix ends the key in which a job's success is recorded.
 	MarkerSuffix = ".holdfast-once"
+	// MaxOnceKeyLen is the length of the longest key that can have a marker.
+	MaxOnceKeyLen = wire.MaxKeyLen - len(MarkerSuffix)
 	// MarkerDone begins the value of a marker's grant that records a success. A delayed release alone would prove
 	// nothing, because a graceful break is one too.
 	MarkerDone = "once: done"

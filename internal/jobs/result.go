@@ -25,7 +25,7 @@ var kindNames = [...]string{
 // String returns the name in the admin API, which is empty for Unreported.
 func (k Kind) String() string { return kindNames[k] }
 
-// Result is what "holdfast lock" reports with a release.
+// Result is what "holdfast lock" or a client library reports with a release.
 type Result struct {
 	Kind      Kind
 	ExitCode  uint8 // of a job that has failed
@@ -69,9 +69,9 @@ func Unpack(packed uint32) Result {
 	}
 }
 
-// Describe returns the name of a result for display, with the exit code of a failure.
+// Describe returns the name of a result for display, with the exit code of a failure. A function that has failed has none.
 func Describe(result string, exitCode int) string {
-	if result == Failed.String() {
+	if result == Failed.String() && exitCode != 0 {
 		return fmt.Sprintf("%s with exit code %d", result, exitCode)
 	}
 	return result

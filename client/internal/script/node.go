@@ -30,6 +30,7 @@ type Config struct {
 	HangUp      bool          // close connections after the first frame, without a reply
 	Version1    bool          // refuse a version 2 hello, as a node that is too old
 	PongsProbes bool          // answer a probe with P, as a node that is too old
+	WithoutRuns bool          // have the revision of release 0.19, which knows no scheduled runs
 	Follower    bool          // answer M
 	Leader      string        // the address in M
 	Full        bool          // close connections at once, or after Delay
@@ -97,9 +98,16 @@ func (n *Node) Announce(changes ...func(*Config)) {
 	}
 }
 
+func (c *Config) revision() uint8 {
+	if c.WithoutRuns {
+		return wire.Revision
+	}
+	return wire.RevisionRuns
+}
+
 // views returns a view, followed by the members if a leader has any.
 func (c *Config) views(owner uint64) []wire.Reply {
-	v := wire.Reply{Op: wire.OpView, Owner: owner, Epoch: c.Epoch, Node: c.Process, SpreadMS: c.SpreadMS, Version: wire.Revision}
+	v := wire.Reply{Op: wire.OpView, Owner: owner, Epoch: c.Epoch, Node: c.Process, SpreadMS: c.SpreadMS, Version: c.revision()}
 	if c.Follower {
 		v.Text = []byte(c.Leader)
 		return []wire.Reply{v}
@@ -233,7 +241,7 @@ func (n *Node) answer(r *Request) {
 		s.subscribing = c.Standby && r.Owner == wire.StandbyOwner
 		s.id.Store(uint32(c.ID))
 		id := [16]byte(slices.Repeat([]byte{c.ID}, 16))
-		r.Reply(wire.Reply{Op: wire.OpWelcome, ClusterID: id, Version: wire.Revision, Text: []byte(c.Name)})
+		r.Reply(wire.Reply{Op: wire.OpWelcome, ClusterID: id, Version: c.revision(), Text: []byte(c.Name)})
 	case kind == "U" && c.BadSecret:
 		r.Refuse(wire.CodeBadSecret)
 		s.closeWrite()
@@ -261,7 +269,7 @@ func (n *Node) answer(r *Request) {
 		r.Answer(wire.OpPong)
 	case kind == "K":
 		r.Answer(wire.OpKept)
-	case kind == "R":
+	case kind == "R", kind == "Z":
 		if r.Token == c.Token {
 			c.Holder, c.Token = 0, 0
 		}

@@ -110,15 +110,15 @@ type Request struct {
 	Session    *Session
 }
 
-// Kind returns the request's op, except that equivalent ops are one kind: A includes X, K includes L,
-// R includes D, and Q includes F.
+// Kind returns the request's op, except that equivalent ops are one kind: A includes X and Y, K includes L,
+// R includes D and J, and Q includes F.
 func (r *Request) Kind() string {
 	switch r.Op {
-	case wire.OpAcquireExt:
+	case wire.OpAcquireExt, wire.OpRun:
 		return "A"
 	case wire.OpKeepExt:
 		return "K"
-	case wire.OpReleaseAfter:
+	case wire.OpReleaseAfter, wire.OpReport:
 		return "R"
 	case wire.OpFind:
 		return "Q"
@@ -143,14 +143,17 @@ func (r *Request) String() string {
 		text += fmt.Sprintf(" wait=%v lease=%v limit=%d queued_ms=%d", r.WaitTime(), r.LeaseTime(), r.Limit, r.WaitedMS)
 	case "K":
 		text += fmt.Sprintf(" token=%d lease=%v", r.Token, r.LeaseTime())
-	case "R":
-		text += fmt.Sprintf(" token=%d delay_ms=%d", r.Token, r.DelayMS)
+	case "R", "Z":
+		text += fmt.Sprintf(" token=%d delay_ms=%d result=%#x", r.Token, r.DelayMS, r.Result)
 	case "Q":
 		text += fmt.Sprintf(" holder=%x", r.Holder)
 	case "W":
 		text += fmt.Sprintf(" wait=%v version=%d after=%d", r.WaitTime(), r.HoldersVersion, r.Token)
 	case "H":
 		text += fmt.Sprintf(" version=%d", r.Version)
+	}
+	if r.Op == wire.OpRun || r.Op == wire.OpSuccess {
+		text += fmt.Sprintf(" period_ms=%d call_ms=%d age_ms=%d", r.PeriodMS, r.CallMS, r.AgeMS)
 	}
 	return text
 }
@@ -175,7 +178,7 @@ func (r *Request) Refuse(code wire.Code) {
 // Granted returns the A or G that grants the acquire after the given time in the queue.
 func (r *Request) Granted(token uint64, waited time.Duration) wire.Reply {
 	reply := wire.Reply{Op: wire.OpAcquired, Owner: r.Owner, Token: token, WaitedMS: uint32(waited.Milliseconds())}
-	if r.Op == wire.OpAcquireExt {
+	if r.Op != wire.OpAcquire {
 		reply.Op = wire.OpGranted
 	}
 	return reply

@@ -28,6 +28,8 @@ type Command struct {
 	Keys      []string `json:"keys,omitempty"`
 	WaitMS    int      `json:"wait_ms"`
 	LeaseMS   int      `json:"lease_ms"`
+	PeriodMS  int      `json:"period_ms"`
+	Listed    bool     `json:"listed,omitempty"`
 	UnsetWait bool     `json:"unset_wait,omitempty"`
 	Retry     bool     `json:"retry,omitempty"`
 	Limit     int      `json:"limit,omitempty"`
@@ -69,6 +71,7 @@ type Reply struct {
 	Token   uint64   `json:"token,string,omitempty"`
 	Slot    int      `json:"slot,omitempty"`
 	Held    bool     `json:"held,omitempty"`
+	Ran     bool     `json:"ran,omitempty"`
 	Holders []Holder `json:"holders,omitzero"`
 	Events  []string `json:"events,omitempty"`
 }
@@ -89,6 +92,8 @@ const (
 	Unavailable   = "unavailable"
 	Cancelled     = "cancelled"
 	Closed        = "closed"
+	UnknownRun    = "unknown_run"
+	NotRecorded   = "not_recorded"
 	Failed        = "failed"
 	Unimplemented = "unimplemented"
 )

@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package commands has adapters for "holdfast lock" and the Redis gateway. They implement as much of open, campaign and
-// finish as it takes to run one job on a free key.
+// finish as it takes to run one job on a free key. The first also has once and run.
 package commands
 
 import (
@@ -11,29 +11,38 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"sync"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 )
 
-// job prints its token, and a second word when its input ends or it is terminated.
-const job = `trap 'echo ended' EXIT; trap exit TERM; echo $HOLDFAST_TOKEN; cat`
+// job prints its token, and a second word when it has read a line or is terminated.
+const job = `trap 'echo ended' EXIT; trap exit TERM; echo $HOLDFAST_TOKEN; head -n 1 >/dev/null`
 
 // Lock runs a job under "holdfast lock".
 type Lock struct {
 	Binary string
 
-	input io.Closer // the job ends with its input
+	inputs sync.Map // command ID to the standard input of its job
 }
 
 // Handle is an [adapter.Handler].
-func (l *Lock) Handle(_ context.Context, cmd adapter.Command, emit func(adapter.Reply)) adapter.Reply {
+func (l *Lock) Handle(ctx context.Context, cmd adapter.Command, emit func(adapter.Reply)) adapter.Reply {
 	switch cmd.Op {
 	case "open":
 		return result(cmd.SetEnv())
 	case "campaign":
 		return result(l.run(cmd, emit))
+	case "once", "run":
+		return l.runScheduled(ctx, cmd, emit)
 	case "finish":
-		return result(l.input.Close())
+		input, _ := l.inputs.Load(cmd.Target)
+		code := 0
+		if cmd.Fail {
+			code = 1
+		}
+		_, _ = fmt.Fprintln(input.(io.Writer), code) // holdfast may have killed the job
+		return adapter.Reply{}
 	}
 	return adapter.Reply{Error: adapter.Unimplemented}
 }
@@ -47,7 +56,7 @@ func (l *Lock) run(cmd adapter.Command, emit func(adapter.Reply)) error {
 	if err := errors.Join(inputErr, outputErr, lock.Start()); err != nil {
 		return err
 	}
-	l.input = input
+	l.inputs.Store(cmd.ID, input)
 
 	var token uint64
 	if _, err := fmt.Fscan(output, &token); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -49,6 +50,9 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 			return nil, a.failure(kind)
 		}
 		req := a.encode()
+		if !a.asRun(&req, s) {
+			return nil, adapter.Refused
+		}
 		sent := time.Now()
 		rep := a.await(ctx, s, s.ask(req))
 		switch {
@@ -59,6 +63,10 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 		case rep.Op == wire.OpMoved && c.has("restart-deadline"):
 			a.setDeadlines(time.Now())
 		case rep.Op == wire.OpMoved:
+		case rep.Op == wire.OpDone, rep.Code == wire.CodeUnknownRun && c.has("unknown-is-a-skip"):
+			return nil, skipped
+		case rep.Code == wire.CodeUnknownRun:
+			return nil, adapter.UnknownRun
 		case rep.Code == wire.CodeUnsupported && c.has("weaken-request"):
 			a.Limit = 1
 		case rep.Op == wire.OpBusy && c.has("busy-is-timeout"):
@@ -205,7 +213,11 @@ func (a *acquisition) failure(kind string) string {
 }
 
 func (a *acquisition) newLock(s *session, rep wire.Reply) *lock {
-	return &lock{c: a.Client, session: s, key: a.Key, token: rep.Token, slot: int(rep.Slot), lease: millis(a.LeaseMS)}
+	l := &lock{c: a.Client, session: s, key: a.Key, token: rep.Token, slot: int(rep.Slot), lease: millis(a.LeaseMS)}
+	if a.Listed && !a.has("no-results") {
+		l.result = jobs.NotStarted
+	}
+	return l
 }
 
 // deliver is the final validity check.

@@ -33,7 +33,7 @@ type Client struct {
 	closed   atomic.Bool
 	leading  atomic.Pointer[lock] // of the latest term of a campaign
 	owners   atomic.Uint64
-	locks    sync.Map // command ID to []*lock, or to the channel that ends a campaign's function
+	locks    sync.Map // command ID to []*lock, or to the channel that ends a function
 	events   adapter.Events
 
 	standbys  sync.Map // address to *session
@@ -134,8 +134,10 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 		return adapter.Reply{Error: c.renewToken(cmd)}
 	case "campaign":
 		return adapter.Reply{Error: c.campaign(ctx, cmd, emit)}
+	case "once", "run":
+		return c.runJob(ctx, cmd, emit)
 	case "finish":
-		stored.(chan struct{}) <- struct{}{}
+		stored.(chan bool) <- cmd.Fail
 		return adapter.Reply{}
 	case "close":
 		c.close()
@@ -233,7 +235,7 @@ func (c *Client) acquireAll(ctx context.Context, cmd adapter.Command) string {
 }
 
 func (c *Client) campaign(ctx context.Context, cmd adapter.Command, emit func(adapter.Reply)) string {
-	finish := make(chan struct{})
+	finish := make(chan bool)
 	c.locks.Store(cmd.ID, finish)
 	for {
 		l, kind := c.acquire(ctx, cmd, time.Now())

@@ -173,6 +173,7 @@ func (c *Client) hello(addr string) (_ *session, old bool) {
 	rep := s.call(wire.Request{Op: wire.OpHello, Version: wire.Version2})
 	if rep.Op == wire.OpWelcome {
 		s.id = rep.ClusterID
+		s.revision = rep.Version
 		s.name = string(rep.Text)
 		return s, false
 	}

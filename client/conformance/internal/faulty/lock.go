@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -21,6 +22,7 @@ type lock struct {
 	slot      int
 	lease     time.Duration
 	holdUntil time.Time
+	result    jobs.Kind   // that its release reports
 	manual    atomic.Bool // renewals have been turned off
 	scoped    atomic.Bool // a function runs under the lock
 	unaware   atomic.Bool // the program has not been told of a loss
@@ -141,6 +143,10 @@ func (l *lock) release(delay time.Duration) string {
 		req := wire.Request{Op: wire.OpRelease, Token: l.token, Text: []byte(l.key)}
 		if left > 0 {
 			req.Op, req.DelayMS = wire.OpReleaseAfter, ceil(left, time.Millisecond)
+		}
+		if l.result != jobs.Unreported {
+			req.Op = wire.OpReport
+			req.Result = jobs.Result{Kind: l.result, Scheduled: true}.Pack()
 		}
 		return req
 	})

@@ -21,6 +21,7 @@ type session struct {
 	epoch, node uint64
 	id          [16]byte
 	name        string
+	revision    uint8
 
 	retired    atomic.Bool // ended, or has answered M
 	subscribed atomic.Bool

@@ -26,7 +26,7 @@ type held interface {
 // An Adapter executes commands with package client. The zero value is ready for an open command.
 type Adapter struct {
 	client *client.Client
-	locks  sync.Map // command ID to held, or to the channel that ends a campaign's function
+	locks  sync.Map // command ID to held, or to the channel that ends a function
 	events adapter.Events
 }
 
@@ -59,6 +59,13 @@ func (a *Adapter) Handle(ctx context.Context, cmd adapter.Command, emit func(ada
 		return result(err)
 	case "campaign":
 		return result(a.campaign(ctx, cmd, emit))
+	case "once":
+		ran, err := a.client.Once(ctx, cmd.Key, millis(cmd.PeriodMS), a.function(cmd, emit), options(cmd)...)
+		reply := result(err)
+		reply.Ran = ran
+		return reply
+	case "run":
+		return result(a.client.Do(ctx, cmd.Key, a.function(cmd, emit), options(cmd)...))
 	case "finish":
 		target.(chan bool) <- cmd.Fail
 		return adapter.Reply{}
@@ -141,16 +148,22 @@ func (a *Adapter) open(ctx context.Context, cmd adapter.Command) (err error) {
 }
 
 func (a *Adapter) campaign(ctx context.Context, cmd adapter.Command, emit func(adapter.Reply)) error {
+	f := a.function(cmd, emit)
+	return a.client.Campaign(ctx, cmd.Key, func(ctx context.Context, _ uint64) error { return f(ctx) }, options(cmd)...)
+}
+
+// function returns one that replies with its token and waits for finish.
+func (a *Adapter) function(cmd adapter.Command, emit func(adapter.Reply)) func(context.Context) error {
 	fail := make(chan bool)
 	a.locks.Store(cmd.ID, fail)
-	return a.client.Campaign(ctx, cmd.Key, func(ctx context.Context, token uint64) error {
+	return func(ctx context.Context) error {
 		context.AfterFunc(ctx, func() { emit(adapter.Reply{Lost: cmd.ID}) })
-		emit(adapter.Reply{ID: cmd.ID, Token: token})
+		emit(adapter.Reply{ID: cmd.ID, Token: client.Token(ctx)})
 		if <-fail {
 			return errFailed
 		}
 		return nil
-	}, options(cmd)...)
+	}
 }
 
 func (a *Adapter) hold(cmd adapter.Command, lock held, emit func(adapter.Reply)) {
@@ -181,6 +194,9 @@ func options(cmd adapter.Command) []client.AcquireOption {
 	if cmd.Limit != 0 {
 		opts = append(opts, client.WithLimit(cmd.Limit))
 	}
+	if cmd.Listed {
+		opts = append(opts, client.WithListing())
+	}
 	if cmd.Shared {
 		opts = append(opts, client.WithShared())
 	}
@@ -204,6 +220,8 @@ func result(err error) adapter.Reply {
 		{client.ErrRefused, adapter.Refused},
 		{client.ErrUnavailable, adapter.Unavailable},
 		{client.ErrClosed, adapter.Closed},
+		{client.ErrUnknownRun, adapter.UnknownRun},
+		{client.ErrNotRecorded, adapter.NotRecorded},
 		{errFailed, adapter.Failed},
 		{context.Canceled, adapter.Cancelled},
 	} {

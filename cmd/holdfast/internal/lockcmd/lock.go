@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // lockConfig holds the arguments of "holdfast lock".
@@ -40,7 +41,7 @@ type lockConfig struct {
 	leaveRunning bool
 
 	calledAt time.Duration // a reading of now, from the start of the process
-	results  resultReporter
+	results  jobs.Reporter
 
 	// Tests replace these.
 	now      func() time.Duration // the client's clock
@@ -136,6 +137,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 			return err
 		}
 		cfg.dialFlags = connectionFlags(cmd)
+		cfg.results = jobs.Reporter{Key: cfg.keys[0], Scheduled: cfg.isScheduled()}
 		return runLocked(cmd.Context(), env, cfg)
 	}
 	return cmd
@@ -194,7 +196,7 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		return connect.InCluster(cluster, notStarted(cfg, result, err))
 	}
 
-	cfg.results.recordRun(lock, resultOf(result))
+	cfg.recordRun(lock, resultOf(result))
 	once, isOnce := locks.(*onceLocker)
 	succeeded := result.Completed || (!result.Lost && result.Code == 0)
 	if isOnce && succeeded {

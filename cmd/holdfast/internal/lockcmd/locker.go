@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
+	"github.com/holdfast-lock/holdfast/internal/clienthook"
 )
 
 // locker acquires the keys of one "holdfast lock". Tests substitute a fake for the client.
@@ -62,7 +63,7 @@ func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, err
 	noLogger := client.WithLogger(nil) // the supervisor reports an unreadable kernel clock itself
 
 	var err error
-	l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, noLogger, cfg.reportResults())...)
+	l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, noLogger)...)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +76,7 @@ func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, err
 func (l *clientLocker) Cluster() string { return l.Client.Cluster().Name }
 
 func (l *clientLocker) Acquire(ctx context.Context) (heldLock, error) {
-	opts := []client.AcquireOption{client.WithAtLeast(l.cfg.atLeast)}
+	opts := []client.AcquireOption{client.WithAtLeast(l.cfg.atLeast), l.cfg.withResults()}
 	if l.cfg.isScheduled() && l.cfg.limit == 1 {
 		opts = append(opts, withRun(l.cfg.run()))
 	}
@@ -87,7 +88,7 @@ func (l *clientLocker) Acquire(ctx context.Context) (heldLock, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
+	return &clientLock{lockSet: locks}, nil
 }
 
 // lockSet is the part of client.Locks that a supervised command needs.
@@ -101,9 +102,7 @@ type lockSet interface {
 // clientLock adapts client.Locks to heldLock. It is not safe for concurrent use.
 type clientLock struct {
 	lockSet
-	client  *client.Client
-	cluster string    // the name of the cluster that granted the lock
-	end     time.Time // lease deadline as of the last time the lock was held
+	end time.Time // lease deadline as of the last time the lock was held
 }
 
 // Remaining returns the time left on the lease. If the lock is lost early, it keeps counting down the
@@ -134,7 +133,7 @@ func (l *clientLock) ReleaseAfter(ctx context.Context, delay time.Duration) erro
 	errs := make([]error, len(all))
 	var calls sync.WaitGroup
 	for i, lock := range all {
-		calls.Go(func() { errs[i] = l.releaseOne(ctx, lock, delay) })
+		calls.Go(func() { errs[i] = releaseOne(ctx, lock, delay) })
 	}
 	calls.Wait()
 
@@ -143,17 +142,15 @@ func (l *clientLock) ReleaseAfter(ctx context.Context, delay time.Duration) erro
 	return errors.Join(errs...)
 }
 
-// releaseOne releases one key. The grant of a lost lock may have outlived an outage, and only a release by token
-// reports whether a leader has answered.
-func (l *clientLock) releaseOne(ctx context.Context, lock *client.Lock, delay time.Duration) error {
-	// A token must not go to another cluster, where it could name another client's grant.
-	releaseByToken := lock.Err() != nil && l.client.Cluster().Name == l.cluster
-	if !releaseByToken {
+// releaseOne releases one key. The grant of a lost lock may have outlived an outage, so the command must learn whether a
+// leader has answered that release too.
+func releaseOne(ctx context.Context, lock *client.Lock, delay time.Duration) error {
+	if lock.Err() == nil {
 		return lock.ReleaseAfter(ctx, delay)
 	}
 
 	// The lock was lost, so the error matches ErrNotHeld whatever the leader answers.
-	err := l.client.ReleaseTokenAfter(ctx, lock.Key(), lock.Token(), delay)
+	err := clienthook.ReleaseLost(ctx, lock, delay)
 	if err == nil || errors.Is(err, client.ErrNotHeld) {
 		return client.ErrNotHeld
 	}

@@ -2,12 +2,13 @@ package lockcmd
 
 // A leader of release 0.19 knows no scheduled runs, so under it --once reads and writes the marker with plain requests.
 // Hosts get a new package before their nodes restart. Delete this file once 0.19 is not the last release, together with
-// clienthook.Run.ByMarker and resultReporter.skipped.
+// clienthook.Run.ByMarker and jobs.Reporter.RecordSkip.
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -45,7 +46,7 @@ func (l markerLocker) acquire(ctx context.Context) (heldLock, error) {
 	go func() {
 		done := l.marker.awaitSuccess(waiting, l.calledAt)
 		if done != nil {
-			l.cfg.results.recordSkip()
+			l.cfg.results.RecordSkip()
 			stopWaiting()
 		}
 		seen <- done
@@ -71,13 +72,6 @@ func describeSuccess(done *client.Holder) *clienthook.Done {
 		described.CallAge = time.Since(success.Started)
 	}
 	return described
-}
-
-// recordSkip must be called before the skip releases the key or cancels its acquire.
-func (r *resultReporter) recordSkip() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.skipped = true
 }
 
 // acquireAndCheck waits for the key, and returns it only if the marker then proves that the job must run.
@@ -115,11 +109,11 @@ func (l markerLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 		mayBeDone := absence.mayHaveMissedARun(locks.All()[0].Token())
 		mustRun := err == nil && done == nil && !mayBeDone
 		if mustRun && locks.Err() == nil {
-			return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
+			return &clientLock{lockSet: locks}, nil
 		}
 
 		if done != nil {
-			l.cfg.results.recordSkip()
+			l.cfg.results.RecordSkip()
 		}
 		_ = locks.Release(context.WithoutCancel(ctx)) // a failure only delays the next caller by a lease
 		if err != nil {
@@ -139,16 +133,51 @@ func (l markerLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 	}
 }
 
-// record is onceLocker.report.
-func (l markerLocker) record(ctx context.Context, r releaser, lock heldLock, run supervise.Result, succeededAt time.Duration) (lost bool, err error) {
-	success := jobs.Completion{Started: l.calledAt, Ended: time.Now().Add(succeededAt - l.cfg.now())}
-	err = l.marker.record(ctx, success, lock.Grants()[l.cfg.keys[0]].token)
-	if err != nil || run.Remains { // the lease protects a surviving process while it lasts
+// recordUnderAnyLeader is clienthook.RecordSuccess, which writes the marker itself while such a leader leads.
+func (l *onceLocker) recordUnderAnyLeader(ctx context.Context, r releaser, lock *clientLock, success clienthook.Success) (lost bool, err error) {
+	_ = retryUntil(ctx, time.Now().Add(success.Limit), []int{exit.Refused}, func() error {
+		lost, err = clienthook.RecordSuccess(ctx, lock.All()[0], success)
+		if !errors.Is(err, clienthook.ErrOtherRevision) {
+			return nil // the result is final
+		}
+		lost, err = l.byMarker().record(ctx, r, lock, success)
+		return err
+	})
+	return lost, err
+}
+
+// record makes one attempt of recordUnderAnyLeader.
+func (l markerLocker) record(ctx context.Context, r releaser, lock heldLock, success clienthook.Success) (lost bool, err error) {
+	completion := jobs.Completion{Started: l.calledAt, Ended: time.Now().Add(success.At - l.cfg.now())}
+	err = l.marker.record(ctx, completion, lock.Grants()[l.cfg.keys[0]].token)
+	if err != nil || success.Delay > 0 { // the lease protects a surviving process while it lasts
 		return false, err
 	}
 
 	err = r.release(lock, 0, releaseTimeout)
-	return errors.Is(err, client.ErrNotHeld) && !errors.Is(err, client.ErrRepeated), nil
+	wasGone := errors.Is(err, client.ErrNotHeld) && !errors.Is(err, client.ErrRepeated)
+	return wasGone && lock.Remaining() > 0, nil // after the lease deadline, the grant may have expired since the job ended
+}
+
+// retryInterval is the pause between two attempts of retryUntil.
+const retryInterval = 250 * time.Millisecond
+
+// retryUntil repeats attempt until it succeeds, its error has one of the final exit codes, the deadline has passed,
+// or ctx is done.
+func retryUntil(ctx context.Context, deadline time.Time, final []int, attempt func() error) error {
+	for {
+		err := attempt()
+		if err == nil {
+			return nil
+		}
+		isFinal := slices.Contains(final, exit.Of(err).Code)
+		if isFinal || !time.Now().Before(deadline) {
+			return err
+		}
+		if !cli.Sleep(ctx, retryInterval) {
+			return err
+		}
+	}
 }
 
 // A marker is the key that stays taken for a period after a job has succeeded. Only the holder of the job's own key

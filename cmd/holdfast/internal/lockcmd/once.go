@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -13,27 +12,15 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-const (
-	// onceWait is the shortest default of --wait with --once. A waiter must outlast the runs before its own,
-	// but the waiters of a hung job must not pile up in silence for a day.
-	onceWait = time.Hour
-	// earlierAttempts is how many runs that last until --at-most the default wait covers.
-	earlierAttempts = 3
-	// minRecordTime is how long a success waits to be recorded if --wait is shorter.
-	minRecordTime = time.Minute
-	// retryInterval is the pause between two attempts of retryUntil.
-	retryInterval = 250 * time.Millisecond
-)
-
 // prepareOnce checks --once against the other arguments, and applies its default wait.
 func (c *lockConfig) prepareOnce() error {
-	const maxKeyLen = wire.MaxKeyLen - len(jobs.MarkerSuffix)
 	switch {
 	case !c.given("once"):
 		return nil
@@ -49,26 +36,15 @@ func (c *lockConfig) prepareOnce() error {
 	case skipsWithZero(c.argv):
 		return exit.Usagef("with --%s 0 on the inner lock, --once would record a job that never ran as a success: "+
 			"remove that flag, and give the inner lock a --wait that outlasts the other holder", conflictFlagName)
-	case len(c.keys[0]) > maxKeyLen:
+	case len(c.keys[0]) > jobs.MaxOnceKeyLen:
 		return exit.Usagef("the key has %d bytes, and --once appends %q for its marker: use at most %d",
-			len(c.keys[0]), jobs.MarkerSuffix, maxKeyLen)
+			len(c.keys[0]), jobs.MarkerSuffix, jobs.MaxOnceKeyLen)
 	}
 
 	if !c.given("wait") {
-		c.wait = c.defaultOnceWait()
+		c.wait = clientconf.OnceWait(c.atMost, c.killAfter, c.lease)
 	}
 	return checkDuration("once", c.once, client.MinLease, client.MaxExtendedLease)
-}
-
-// defaultOnceWait returns the default of --wait with --once.
-func (c *lockConfig) defaultOnceWait() time.Duration {
-	if c.atMost == 0 {
-		return onceWait
-	}
-	const longest = client.MaxExtendedWait
-	// At worst an attempt hangs, ignores SIGTERM, and leaves its key to expire. The bounds prevent an overflow.
-	attempt := min(c.atMost, longest) + min(c.killAfter, longest) + c.lease
-	return min(max(earlierAttempts*attempt, onceWait), longest)
 }
 
 // onceLocker is the locker of --once. The leader grants it the key only if the job has no recorded success.
@@ -97,7 +73,7 @@ func (l *onceLocker) acquireRun(ctx context.Context) (heldLock, error) {
 	refusal, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
 	case err == nil:
-		return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
+		return &clientLock{lockSet: locks}, nil
 	case isDone:
 		return nil, l.skip(done)
 	case isRefusal && refusal.Code == wire.CodeUnknownRun:
@@ -111,7 +87,7 @@ func (l *onceLocker) acquireRun(ctx context.Context) (heldLock, error) {
 // acquireKey waits for the job's key. If the job succeeds during an outage, the key must keep the waiters out until that
 // is recorded, so it is renewed until its release.
 func (l *onceLocker) acquireKey(ctx context.Context, run clienthook.Run) (*client.Locks, error) {
-	return l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease(), withRun(run))
+	return l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease(), withRun(run), l.cfg.withResults())
 }
 
 func (l *onceLocker) markerKey() string { return l.cfg.keys[0] + jobs.MarkerSuffix }
@@ -160,57 +136,17 @@ func noticesAreHarmless(env *cli.Env) bool {
 	return cli.IsTerminal(env.RawErr) || inCI(env) || env.InJournal() || inPod
 }
 
-// recordSuccess records this caller's run, and releases its key. It waits through an outage as long as a waiter does.
-// lost is set if the key had been taken away before.
+// recordSuccess records this caller's run, and releases its key. lost is set if the key had been taken away before.
 func (l *onceLocker) recordSuccess(ctx context.Context, r releaser, lock heldLock, run supervise.Result) (lost bool, err error) {
-	succeededAt := l.cfg.now()
-	limit := max(l.cfg.wait, minRecordTime)
+	success := clienthook.Success{Run: l.cfg.run(), At: l.cfg.now(), Limit: clientconf.RecordTime(l.cfg.wait)}
+	if run.Remains { // the key protects a surviving process for one more lease
+		success.Delay = l.cfg.lease
+	}
+
 	notice := time.AfterFunc(releaseTimeout, func() {
 		l.env.Warnf("%q: the command succeeded; trying for up to %s to record that",
-			l.cfg.name(), settings.FormatDuration(limit))
+			l.cfg.name(), settings.FormatDuration(success.Limit))
 	})
 	defer notice.Stop()
-
-	mayHaveReleased := false // an attempt without an answer
-	err = retryUntil(ctx, time.Now().Add(limit), []int{exit.Refused}, func() (err error) {
-		lost, err = l.report(ctx, lock, run, succeededAt)
-		mayHaveReleased = mayHaveReleased || errors.Is(err, client.ErrIndeterminate)
-		if errors.Is(err, clienthook.ErrOtherRevision) {
-			lost, err = l.byMarker().record(ctx, r, lock, run, succeededAt)
-		}
-		return err
-	})
-	return lost && !mayHaveReleased, err
-}
-
-// report makes one attempt of recordSuccess.
-func (l *onceLocker) report(ctx context.Context, lock heldLock, run supervise.Result, succeededAt time.Duration) (lost bool, err error) {
-	var delay time.Duration
-	if run.Remains { // the key protects a surviving process for one more lease
-		delay = l.cfg.lease
-	}
-
-	lost, err = clienthook.ReportSuccess(ctx, lock.(*clientLock).All()[0], l.cfg.run(), succeededAt, delay)
-	if errors.Is(err, client.ErrNotHeld) {
-		return false, exit.Errorf(exit.Refused, "the lock and the period had both ended when the leader was reached")
-	}
-	return lost, err
-}
-
-// retryUntil repeats attempt until it succeeds, its error has one of the final exit codes, the deadline has passed,
-// or ctx is done.
-func retryUntil(ctx context.Context, deadline time.Time, final []int, attempt func() error) error {
-	for {
-		err := attempt()
-		if err == nil {
-			return nil
-		}
-		isFinal := slices.Contains(final, exit.Of(err).Code)
-		if isFinal || !time.Now().Before(deadline) {
-			return err
-		}
-		if !cli.Sleep(ctx, retryInterval) {
-			return err
-		}
-	}
+	return l.recordUnderAnyLeader(ctx, r, lock.(*clientLock), success)
 }

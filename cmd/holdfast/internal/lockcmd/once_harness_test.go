@@ -14,9 +14,13 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 	"github.com/holdfast-lock/holdfast/wire"
 )
+
+// onceWait is the default of --wait with --once.
+const onceWait = time.Hour
 
 // virtualOnce returns the locker of "holdfast lock job --once 1m", whose call begins now.
 func virtualOnce(c *virtual.Cluster, options ...client.Option) *onceLocker {
@@ -26,9 +30,10 @@ func virtualOnce(c *virtual.Cluster, options ...client.Option) *onceLocker {
 	cfg.keys = []string{"job"}
 	cfg.once = time.Minute
 	cfg.wait = onceWait
+	cfg.results = jobs.Reporter{Key: "job", Scheduled: true}
 	cfg.now = virtual.ClientClock
 	cfg.calledAt = cfg.now()
-	cl := c.Client(append(options, cfg.reportResults())...)
+	cl := c.Client(options...)
 	return &onceLocker{&clientLocker{Client: cl, waiter: newWaiter(env, cfg.lockRequest), cfg: cfg}, env}
 }
 
@@ -49,7 +54,7 @@ func (l *onceLocker) mustAcquire(t *testing.T) heldLock {
 // finish ends a run as the command does after exit code 0.
 func (l *onceLocker) finish(t *testing.T, lock heldLock, run supervise.Result) *exit.Error {
 	r := releaser{env: l.env, cfg: l.cfg, warn: t.Logf}
-	l.cfg.results.recordRun(lock, resultOf(run))
+	l.cfg.recordRun(lock, resultOf(run))
 	lost, err := l.recordSuccess(t.Context(), r, lock, run)
 	return new(exit.Of(r.finishOnce(lock, run, lost, err)))
 }

@@ -80,7 +80,7 @@ func (r releaser) finishOnce(lock heldLock, result supervise.Result, lost bool, 
 		// The sender of the signal may have signalled the command first, so its exit code 0 proves nothing.
 		signalled := exit.Of(recordErr).Code > exit.Signal
 		if signalled {
-			r.cfg.results.recordRun(lock, jobs.Result{Kind: jobs.Stopped})
+			r.cfg.recordRun(lock, jobs.Result{Kind: jobs.Stopped})
 		}
 		r.releaseUnlessInUse(lock, result)
 		if signalled {
@@ -98,7 +98,7 @@ func (r releaser) finishOnce(lock heldLock, result supervise.Result, lost bool, 
 	case result.Completed:
 		return exit.Errorf(exit.Lost, "%s: the command's success is recorded, but its other processes were terminated at the maximum hold (--at-most %s)",
 			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
-	case lost && lock.Remaining() > 0: // otherwise the lease covered the command, and ran out while the record waited for a leader
+	case lost:
 		return r.lostError(result)
 	}
 	return endedError(result)

@@ -1,57 +1,24 @@
 package lockcmd
 
 import (
-	"sync"
-
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
-// A resultReporter decides which result each release of one "holdfast lock" carries. The client asks it, because the
-// client also releases by itself: an orphan, a grant that arrives after a cancel, or the first of several keys.
-type resultReporter struct {
-	mu      sync.Mutex
-	skipped bool               // --once has found a success by itself; see oldleader.go
-	grants  map[string]grantID // under which the command has run
-	result  jobs.Result        // of that run
-}
-
-// reportResults returns the option with which a client reports the results of c.
-func (c *lockConfig) reportResults() client.Option {
-	return clienthook.WithResults(func(key string, token uint64) uint32 {
-		if c.once > 0 && key != c.keys[0] { // the marker is no job
-			return 0
-		}
-		result := c.results.of(key, token)
-		result.Scheduled = c.isScheduled()
-		result.Further = key != c.keys[0]
-		return result.Pack()
-	}).(client.Option)
-}
-
-// of returns the result for the release of a grant.
-func (r *resultReporter) of(key string, token uint64) jobs.Result {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	switch {
-	case r.grants[key].token == token:
-		return r.result
-	case r.skipped:
-		return jobs.Result{Kind: jobs.Skipped}
-	}
-	return jobs.Result{Kind: jobs.NotStarted}
+// withResults returns the option with which the releases of the command's keys report its result.
+func (c *lockConfig) withResults() client.AcquireOption {
+	return clienthook.WithResults(&c.results).(client.AcquireOption)
 }
 
 // recordRun must be called before lock is released.
-func (r *resultReporter) recordRun(lock heldLock, result jobs.Result) {
-	grants := lock.Grants() // outside r.mu, which the client takes under its own mutex
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.grants = grants
-	r.result = result
+func (c *lockConfig) recordRun(lock heldLock, result jobs.Result) {
+	var tokens []uint64
+	for _, grant := range lock.Grants() {
+		tokens = append(tokens, grant.token)
+	}
+	c.results.RecordRun(result, tokens...)
 }
 
 // resultOf judges a command that was started.

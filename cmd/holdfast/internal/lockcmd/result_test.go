@@ -70,7 +70,7 @@ func TestFirstOfSeveralKeysReportsNoStart(t *testing.T) {
 		cfg := new(lockConfig)
 		lockCommand(env, cfg)
 		cfg.keys = []string{"a", "b"}
-		l := clientLocker{Client: c.Client(cfg.reportResults()), waiter: newWaiter(env, cfg.lockRequest), cfg: cfg}
+		l := clientLocker{Client: c.Client(), waiter: newWaiter(env, cfg.lockRequest), cfg: cfg}
 		if _, err := l.Acquire(t.Context()); err == nil {
 			t.Fatal("got a key that is held")
 		}
