@@ -77,8 +77,10 @@ describe("after an outage", { concurrency: true }, () => {
     const { leader } = await start(t);
     const client = new Client(leader.endpoints, { onWarning: (text) => warnings.push(text) });
     t.after(() => client.close());
-    leader.on.L = ({ subject, reply }) => reply(subject === 1n ? "N" : "K");
-    const work = client.withLocks(["broken", "kept"], OPTIONS, () => eventually(() => warnings.length > 0));
+    const work = client.withLocks(["broken", "kept"], OPTIONS, (locks) => {
+      leader.on.L = ({ subject, reply }) => reply(subject === locks.token("broken") ? "N" : "K");
+      return eventually(() => warnings.length > 0);
+    });
     await assert.rejects(work, LockLostError);
     assert.deepEqual(warnings.map((text) => /"(.*)".*still renewed/.exec(text)[1]), ["kept"]);
   });
