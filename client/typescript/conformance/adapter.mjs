@@ -61,6 +61,15 @@ function remember({ id, unwatched }, lock) {
   return lock;
 }
 
+/** Returns a function to run under a lock, which replies with its token and waits for `finish`. */
+function untilFinished(id) {
+  return async (lock) => {
+    print({ id, token: remember({ id }, lock).token });
+    const fails = await new Promise((resolve) => endings.set(id, resolve));
+    if (fails) throw failure;
+  };
+}
+
 async function acquireAndForget(command) {
   const grant = await client.acquire(command.key, lockOptions(command)).then(({ token, slot }) => ({ token, slot }));
   client = undefined;
@@ -103,11 +112,16 @@ const commands = {
     remember(command, await client.acquireAll(command.keys, lockOptions(command)));
   },
   campaign({ id, key, lease_ms: leaseMs, at_most_ms: atMostMs }) {
-    return client.campaign(key, { leaseMs, atMostMs }, async (lock) => {
-      print({ id, token: remember({ id }, lock).token });
-      const fails = await new Promise((resolve) => endings.set(id, resolve));
-      if (fails) throw failure;
-    });
+    return client.campaign(key, { leaseMs, atMostMs }, untilFinished(id));
+  },
+  async once(command) {
+    const { id, key, period_ms: periodMs } = command;
+    const { ran } = await client.once(key, periodMs, untilFinished(id), { ...lockOptions(command), retry: true });
+    return { ran };
+  },
+  run(command) {
+    const { id, key, listed } = command;
+    return client.withLock(key, { ...lockOptions(command), retry: true, listed }, untilFinished(id));
   },
   finish: ({ target, fail }) => endings.get(target)(fail),
   spin({ threads, wait_ms: waitMs }) {

@@ -30,12 +30,38 @@ async function fresh(client, prefix) {
   }
 }
 
-async function bench(client, callers, seconds) {
+const nothing = () => undefined;
+
+/** What the benchmark repeats. Each gets its caller's key, and the number of that caller's earlier calls. */
+const FORMS = {
+  pair: async (client, key) => (await client.acquire(key)).release(),
+  function: (client, key, calls) => client.withLock(`${key}/${calls}`, nothing),
+  async once(client, key, calls) {
+    const { ran } = await client.once(`${key}/${calls}`, 1000, nothing);
+    if (!ran) throw new Error(`the new job ${key}/${calls} was skipped`);
+  },
+  async skip(client, key, calls) {
+    const { ran } = await client.once(key, 600_000, nothing);
+    if (ran !== (calls === 0)) throw new Error(`call ${calls} of ${key} ${ran ? "ran" : "was skipped"}`);
+  },
+};
+
+function usage() {
+  console.error("usage: caller count ENDPOINTS KEY | caller fresh ENDPOINTS PREFIX | "
+    + "caller bench ENDPOINTS CALLERS SECONDS [function|once|skip]");
+  process.exit(2);
+}
+
+async function bench(client, callers, seconds, form = "pair") {
+  const call = FORMS[form] ?? usage();
   let pairs = 0;
   let running = true;
   const loops = Array.from({ length: Number(callers) }, async (_, i) => {
     const key = `bench/typescript/${process.pid}/${i}`;
-    for (; running; pairs++) await (await client.acquire(key)).release();
+    for (let calls = 0; running; calls++) {
+      await call(client, key, calls);
+      pairs++;
+    }
   });
   await sleep(1000);
   const [before, start] = [pairs, performance.now()];
@@ -46,10 +72,5 @@ async function bench(client, callers, seconds) {
 }
 
 const [mode, endpoints, ...args] = process.argv.slice(2);
-const run = { count, fresh, bench }[mode];
-if (!run) {
-  console.error("usage: caller count ENDPOINTS KEY | caller fresh ENDPOINTS PREFIX | "
-    + "caller bench ENDPOINTS CALLERS SECONDS");
-  process.exit(2);
-}
+const run = { count, fresh, bench }[mode] ?? usage();
 await run(new Client(endpoints), ...args);

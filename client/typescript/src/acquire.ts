@@ -3,7 +3,10 @@
 import { TRANSPORT_TIMEOUT_MS } from "./call";
 import { RECENT_CALL_MS } from "./connector";
 import { enclosingGrants, refuseIfEnclosed } from "./enclosing";
-import { BusyError, IndeterminateError, messageOf, quote, refusal, TimeoutError, UnavailableError } from "./errors";
+import {
+  BusyError, IndeterminateError, messageOf, printable, quote, refusal, TimeoutError, UnavailableError, UnknownRunError,
+  UnsupportedError,
+} from "./errors";
 import type { Exchange } from "./exchange";
 import type { LockSettings } from "./input";
 import { leaseDeadline } from "./lease";
@@ -12,9 +15,11 @@ import { monotonic } from "./realtime";
 import { keep } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
+import { checkRevision, isOnce, unusedResult } from "./scheduled";
+import type { Session } from "./session";
 import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
-import { isShort, MAX_SHORT_MS, RefusalCode, ReplyOp, RequestOp } from "./wire";
+import { isShort, MAX_SHORT_MS, RefusalCode, ReplyOp, RequestOp, REVISION_RUNS } from "./wire";
 import type { GrantReply, Request } from "./wire";
 
 /** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
@@ -33,6 +38,9 @@ export interface Grant extends GrantRef {
   /** The start of a minimum hold, on the plain monotonic clock. */
   heldSince: number;
 }
+
+/** Ends the acquire of a job that is to be skipped. No caller sees it, so no skip pays for a stack trace. */
+export const ALREADY_DONE = new Error("the job has succeeded within its period");
 
 export class Acquisition {
   readonly #start = now();
@@ -112,7 +120,7 @@ export class Acquisition {
   }
 
   get #name(): string {
-    return `acquire ${quote(this.key)}`;
+    return `${isOnce(this.settings) ? "once" : "acquire"} ${quote(this.key)}`;
   }
 
   #indeterminate(why: string, cause?: unknown): IndeterminateError {
@@ -125,6 +133,11 @@ export class Acquisition {
   }
 
   #refusal(reply: { code: number; text: string }): Error {
+    if (reply.code === RefusalCode.UnknownRun) {
+      return new UnknownRunError(`${this.#name}: the job was not started: ${printable(reply.text)}; `
+        + "check whether it is complete, and run it again if not");
+    }
+
     const concernsMinimum = reply.code === RefusalCode.BadLease && this.leaseMs > this.settings.leaseMs;
     return refusal(concernsMinimum ? `atLeastMs: ${this.#name}` : this.#name, reply);
   }
@@ -137,6 +150,10 @@ export class Acquisition {
   /** Returns the call's error. A definite failure of the last attempt says nothing about the earlier ones. */
   async #conclude(error: unknown): Promise<unknown> {
     if (!this.#orphans) return error;
+
+    // These say that the job must not run, whatever has become of those attempts (rules once-skip and once-old-leader).
+    const endsRun = error === ALREADY_DONE || error instanceof UnknownRunError || error instanceof UnsupportedError;
+    if (isOnce(this.settings) && endsRun) return error;
 
     if (error instanceof TimeoutError) {
       const noOrphan = await this.#orphans.confirmNone(this.#deadline, this.signals);
@@ -162,8 +179,9 @@ export class Acquisition {
       const prompt = now() - this.#start < RECENT_CALL_MS;
       const promptAt = prompt ? 0 : Infinity;
       const session = connector.session ?? await connector.awaitLeader(this.#sendDeadline, this.signals, promptAt);
+      if (isOnce(this.settings)) checkRevision(session, () => this.#name);
 
-      const exchange = session.sendAcquire((time) => this.#build(time), owner, this.#sendDeadline);
+      const exchange = session.sendAcquire((time) => this.#build(time, session), owner, this.#sendDeadline);
       exchange.toleratesDelay = !prompt;
       await until(exchange.settled, this.#sendDeadline, this.signals);
       session.withdraw(exchange);
@@ -175,6 +193,8 @@ export class Acquisition {
         case ReplyOp.Acquired:
         case ReplyOp.Granted:
           return this.#deliver(exchange, this.#grantOf(exchange, outcome));
+        case ReplyOp.Done:
+          throw ALREADY_DONE;
         case ReplyOp.Timeout:
           aborted(this.signals)?.throwIfAborted();
           throw this.#timeout();
@@ -193,14 +213,16 @@ export class Acquisition {
     }
   }
 
-  #build(time: number): Request | undefined {
+  #build(time: number, session: Session): Request | undefined {
     if (time >= this.#sendDeadline || aborted(this.signals)) return undefined;
     const { key, settings, leaseMs } = this;
-    const { limit, value } = settings;
+    const { limit, value, run } = settings;
 
     // The server gets only what is left of the wait, and 0 stays 0 (rules wire-wait and wait-zero).
     const waitMs = Math.min(Math.ceil(this.#sendDeadline - time), this.#waitMs);
-    const waitSeconds = Math.ceil(waitMs / 1000);
+    if (run && session.revision >= REVISION_RUNS) {
+      return { op: RequestOp.Run, waitMs, leaseMs, periodMs: run.periodMs, callMs: time - run.calledAt, key, value };
+    }
 
     // A late request says how long its call has waited, to take its place in the queue (rule keep-place).
     const elapsed = time - this.#start;
@@ -208,6 +230,7 @@ export class Acquisition {
     const late = delayed && waitMs > 0;
 
     // A whole number of seconds leaves a fraction once earlier keys have used a part of it.
+    const waitSeconds = Math.ceil(waitMs / 1000);
     const fractional = waitSeconds * 1000 - waitMs >= NOTICEABLE_DELAY_MS;
     const needsMilliseconds = fractional || !isShort(leaseMs) || !isShort(this.#waitMs);
     const needsMoreFields = late || limit !== 1 || value !== "";
@@ -263,6 +286,7 @@ export class Acquisition {
       token: reply.token,
       slot: reply.slot,
       generation: session.generation,
+      result: unusedResult(this.settings),
       // The server's clock measures the wait. It may run fast, but no lease starts after its grant has arrived.
       leaseStart: Math.min(sentAt + reply.waitedMs, settledAt),
       leaseMs: this.leaseMs,
@@ -295,7 +319,7 @@ export class Acquisition {
 
 /** Returns when the wait that was sent ends on the server, not counting the time in flight. */
 function waitEnd({ request, sentAt }: Exchange): number {
-  if (request?.op === RequestOp.AcquireExt) return sentAt + request.waitMs;
+  if (request?.op === RequestOp.AcquireExt || request?.op === RequestOp.Run) return sentAt + request.waitMs;
   if (request?.op === RequestOp.Acquire) return sentAt + request.wait * 1000;
   return sentAt;
 }

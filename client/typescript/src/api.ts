@@ -93,6 +93,11 @@ export interface LockOptions extends CallOptions {
    */
   atLeastMs?: number;
   /**
+   * Reports the function's result to the cluster, so that `holdfast jobs` lists the key. Only `withLock` takes it, with
+   * `atLeastMs` and an exclusive lock.
+   */
+  listed?: boolean;
+  /**
    * The maximum hold. This long after the grant the lock is lost and its renewal ends, so the key passes on within a
    * lease even if the work ignores `lock.signal`. Such work needs fencing. The default is 0, which is no limit.
    */
@@ -102,6 +107,17 @@ export interface LockOptions extends CallOptions {
   /** Whether to renew the lease in the background. The default is true. */
   autoRenew?: boolean;
 }
+
+export interface OnceOptions extends Omit<LockOptions, "limit" | "shared" | "atLeastMs" | "listed" | "autoRenew"> {
+  /**
+   * How long to wait for the runs of other machines, up to 24 hours. The default is an hour, or three times the sum of
+   * `atMostMs` and `leaseMs` if that is longer. With a wait that is too short, no machine takes over a failed run.
+   */
+  waitMs?: number;
+}
+
+/** `ran` is false if the function was not called, because the job had succeeded within the period. */
+export type OnceResult<T> = { ran: true; value: T } | { ran: false };
 
 export interface ReleaseOptions {
   /** Ends the lock now, but keeps the key taken for this long, up to 24 hours. A negative delay counts as 0. */

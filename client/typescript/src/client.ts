@@ -1,12 +1,13 @@
 // The public API. Each method validates its arguments, and hands the work on.
 
 import type {
-  CallOptions, ClientOptions, Environment, KeyState, Lock, LockOptions, LockSet, ReleaseOptions,
+  CallOptions, ClientOptions, Environment, KeyState, Lock, LockOptions, LockSet, OnceOptions, OnceResult,
+  ReleaseOptions,
 } from "./api";
 import { call, TRANSPORT_TIMEOUT_MS } from "./call";
 import { Campaign } from "./campaign";
 import { CLIENT_OPTIONS, configure } from "./config";
-import { acquireAll, acquireOne } from "./deliver";
+import { acquireAll, acquireIfDue, acquireOne } from "./deliver";
 import { onDispose } from "./dispose";
 import type { Disposes } from "./dispose";
 import { readEnv } from "./env";
@@ -24,6 +25,7 @@ import { monotonic } from "./realtime";
 import { keep, release } from "./requests";
 import type { GrantRef } from "./requests";
 import { Runtime } from "./runtime";
+import { checkOnce, checkWithLockOptions } from "./scheduled";
 import { aborted, jitter, now, sleep } from "./time";
 import { MAX_SHORT_MS, RequestOp } from "./wire";
 
@@ -87,8 +89,28 @@ export class Client {
   withLock<T>(key: string, options: LockOptions, fn: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   async withLock<T>(key: string, ...args: Callback<Lock, T>): Promise<T> {
     const [options, fn] = checkCallback(args);
-    const lock = await this.#acquire(checkKey(key), checkLockOptions(options), options.signal);
+    const lock = await this.#acquire(checkKey(key), checkWithLockOptions(options), options.signal);
     return this.#jobs.run(lock, fn, options.signal);
+  }
+
+  /**
+   * Completes a scheduled job on one of the machines that call it. It runs `fn` as `withLock` does, unless the job has
+   * succeeded within the last `periodMs`. The other machines wait, and one takes over if `fn` throws, is cancelled or
+   * loses its lock. The call then rejects with the error of `fn`, or else with the loss or the signal's reason.
+   */
+  async once<T>(
+    key: string,
+    periodMs: number,
+    fn: (lock: Lock) => T | PromiseLike<T>,
+    options: OnceOptions = {},
+  ): Promise<OnceResult<T>> {
+    const runtime = this.#runtime;
+    const settings = checkOnce(key, periodMs, fn, options);
+    const acquire = () => acquireIfDue(runtime, key, settings, runtime.signals(options.signal));
+    const lock = await runtime.observer.time("acquire", key, () => runtime.queue(acquire));
+    if (!lock) return { ran: false };
+
+    return { ran: true, value: await this.#jobs.runOnce(lock, settings, fn, options.signal) };
   }
 
   /** Like `withLock` for several keys, which it takes as `acquireAll` does. */
@@ -218,9 +240,9 @@ export class Client {
 
   /**
    * Cancels waiting calls, marks all locks as lost, and waits up to 2 s for releases and for the functions of
-   * `withLock`, `withLocks` and `campaign`. The key of such a function is renewed until it ends, and then released. So
-   * is that of an `await using` block, and other keys expire with their leases; `releaseOnClose` releases both kinds at
-   * once.
+   * `withLock`, `withLocks`, `once` and `campaign`. The key of such a function is renewed until it ends, and then
+   * released. So is that of an `await using` block, and other keys expire with their leases; `releaseOnClose` releases
+   * both kinds at once.
    */
   close(): Promise<void> {
     return this.#runtime.close();

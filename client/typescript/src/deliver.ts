@@ -1,6 +1,6 @@
 // Turns the grants of a call into the lock, or the set of locks, that its caller gets.
 
-import { Acquisition } from "./acquire";
+import { Acquisition, ALREADY_DONE } from "./acquire";
 import { TRANSPORT_TIMEOUT_MS } from "./call";
 import { IndeterminateError, LockLostError, messageOf } from "./errors";
 import type { RefusedError } from "./errors";
@@ -50,6 +50,16 @@ export async function acquireOne(
   const lock = new HeldLock(runtime, grant, settings);
   void lock.start(lock); // the lease covers the minimum hold, so there is no extension to wait for
   return lock;
+}
+
+/** Acquires the key of `once`. It resolves to nothing if the job is to be skipped (rule once-skip). */
+export async function acquireIfDue(...args: Parameters<typeof acquireOne>): Promise<HeldLock | undefined> {
+  try {
+    return await acquireOne(...args);
+  } catch (error) {
+    if (error === ALREADY_DONE) return undefined;
+    throw error;
+  }
 }
 
 /**

@@ -57,9 +57,19 @@ export class ClosedError extends HoldfastError {
   readonly code = "closed";
 }
 
+/** The leader cannot tell whether the job of `once` has been completed. The function was not called. */
+export class UnknownRunError extends HoldfastError {
+  readonly code = "unknown_run";
+}
+
+/** The function of `once` has succeeded, but the cluster has not confirmed a record of that. The job may run again. */
+export class NotRecordedError extends HoldfastError {
+  readonly code = "not_recorded";
+}
+
 const CLASSES = {
-  BusyError, ClosedError, HoldfastError, IndeterminateError, LockLostError, NotHeldError, RefusedError, TimeoutError,
-  UnavailableError, UnsupportedError, WrongClusterError,
+  BusyError, ClosedError, HoldfastError, IndeterminateError, LockLostError, NotHeldError, NotRecordedError,
+  RefusedError, TimeoutError, UnavailableError, UnknownRunError, UnsupportedError, WrongClusterError,
 };
 
 /** For each class, a property of its prototype that is the same in every copy of the package. */

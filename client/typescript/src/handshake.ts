@@ -94,7 +94,10 @@ export class Handshake {
     const pipelined = withholdSecret ? undefined : sendRest();
 
     const welcome = await this.#roundTrip(replyTo(hello));
-    if (welcome.op === ReplyOp.Welcome) session.peer = { name: welcome.name, id: welcome.id };
+    if (welcome.op === ReplyOp.Welcome) {
+      session.peer = { name: welcome.name, id: welcome.id };
+      session.revision = welcome.revision;
+    }
     checkIdentity(this.expected, session.peer);
 
     const { known, probe } = pipelined ?? sendRest();

@@ -6,6 +6,6 @@ export default holdfast;
 export * from "./index.js";
 // A bundler can pass on the exports of a CommonJS module only if they are named.
 export {
-  BusyError, Client, ClosedError, HoldfastError, IndeterminateError, LockLostError, NotHeldError, RefusedError,
-  TimeoutError, UnavailableError, UnsupportedError, WrongClusterError,
+  BusyError, Client, ClosedError, HoldfastError, IndeterminateError, LockLostError, NotHeldError, NotRecordedError,
+  RefusedError, TimeoutError, UnavailableError, UnknownRunError, UnsupportedError, WrongClusterError,
 } from "./index.js";

@@ -6,7 +6,7 @@ import { refuseGeneratorFunction } from "./lazy";
 import { Buffer } from "./node";
 import { UNLIMITED } from "./wire";
 
-const DAY_MS = 86_400_000;
+export const DAY_MS = 86_400_000;
 const MAX_TOKEN = 0xffff_ffff_ffff_ffffn;
 
 function show(value: unknown): string {
@@ -124,11 +124,20 @@ function checkMaximumHold({ atMostMs = 0, atLeastMs = 0 }: LockOptions): number 
   return Math.ceil(atMostMs);
 }
 
+/** A call of a job that the cluster lists. */
+export interface ScheduledRun {
+  /** For how long a success makes other calls skip the job. It is 0 for a job with a minimum hold. */
+  periodMs: number;
+  calledAt: number;
+}
+
 /** LockOptions with the defaults filled in. */
-export type LockSettings = Required<Omit<LockOptions, "shared" | "signal">>;
+export interface LockSettings extends Required<Omit<LockOptions, "shared" | "listed" | "signal">> {
+  run?: ScheduledRun;
+}
 
 const LOCK_OPTIONS = [
-  "waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "atMostMs", "retry", "autoRenew", "signal",
+  "waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "listed", "atMostMs", "retry", "autoRenew", "signal",
 ];
 
 const DEFAULT_WAIT_MS = 30_000;
@@ -146,7 +155,8 @@ export function coveringLease({ leaseMs, atLeastMs }: LockSettings): number {
   return Math.max(leaseMs, atLeastMs);
 }
 
-export function checkLockOptions(options: LockOptions): LockSettings {
+/** Only withLock may pass `takesListed`. */
+export function checkLockOptions(options: LockOptions, { takesListed = false } = {}): LockSettings {
   checkOptions(options, LOCK_OPTIONS);
   const {
     leaseMs = DEFAULT_LEASE_MS,
@@ -154,6 +164,7 @@ export function checkLockOptions(options: LockOptions): LockSettings {
     shared = false,
     value = "",
     atLeastMs = 0,
+    listed = false,
     waitMs = defaultWait(checkDuration("atLeastMs", atLeastMs)),
     retry = true,
     autoRenew = true,
@@ -165,6 +176,11 @@ export function checkLockOptions(options: LockOptions): LockSettings {
   checkFlag("shared", shared);
   if (shared && options.limit !== undefined) {
     throw new RefusedError("a shared lock has no limit; pass only one of them");
+  }
+  checkFlag("listed", listed);
+  if (listed && !takesListed) {
+    throw new RefusedError("only withLock takes the option listed, and once lists its job anyway; "
+      + "remove the option, or use one of those calls");
   }
 
   return {

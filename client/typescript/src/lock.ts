@@ -17,10 +17,12 @@ import { leaseDeadline, renewalAttemptTimeout, renewalInterval, renewalRetryPaus
 import { monotonic } from "./realtime";
 import { keep } from "./requests";
 import type { Runtime } from "./runtime";
+import { isOnce } from "./scheduled";
 import { CheckedSignal } from "./signal";
 import { StillRenewedWarning } from "./stillrenewed";
 import { at, now, promptlyAt, until } from "./time";
 import type { Cancel } from "./time";
+import type { JobResult } from "./wire";
 
 /** A key that waited this long for the others starts a new lease, unless renewal is automatic. */
 const STALE_MS = 100;
@@ -72,6 +74,8 @@ export class HeldLock implements Lock {
   #releasing?: Promise<void>;
   /** Whether a release has failed other than by a refusal, so that it may still take effect. */
   #releaseFailed = false;
+  /** Whether the job's success is being recorded. Its work is done then, so no loss is reported. */
+  #recording = false;
   #leakReported = false;
 
   constructor(runtime: Runtime, grant: Grant, settings: LockSettings) {
@@ -104,11 +108,22 @@ export class HeldLock implements Lock {
     return this.#lost;
   }
 
+  /** Whether the maximum hold has passed, even if the lock was lost for another reason before. */
+  get overran(): boolean {
+    return now() >= this.#maximumHoldEnd;
+  }
+
   renew(): Promise<void> {
     return this.#runtime.perform("renew", this.key, () => this.#renew());
   }
 
   async release(options: ReleaseOptions = {}): Promise<void> {
+    const awaitsResult = isOnce(this.#settings) && this.#grant.result === undefined;
+    if (awaitsResult) {
+      throw new RefusedError(`release ${quote(this.key)}: another machine would repeat the job; `
+        + "return from the function, and once releases the lock");
+    }
+
     let delayMs: number;
     try {
       checkOptions(options, ["delayMs"]);
@@ -171,6 +186,35 @@ export class HeldLock implements Lock {
   /** Declares that a job runs under the lock. */
   guardJob(): void {
     this.#guardsJob = true;
+    this.#grant.result = undefined; // the job has started, and has no result yet
+  }
+
+  /** Sets what the release reports, if the job is a scheduled one. */
+  setResult(result: JobResult): void {
+    if (this.#settings.run) this.#grant.result = result;
+  }
+
+  /**
+   * Ends the lock with `record` in place of a release. Until then the grant is renewed, even after its lease deadline
+   * and its maximum hold, so that no waiter repeats the job (rule once-record).
+   */
+  releaseBy(record: (grant: Grant) => Promise<{ grantWasGone: boolean }>): Promise<void> {
+    this.#recording = true;
+    this.#maximumHoldEnd = Infinity;
+    this.#warningLeadMs = 0;
+    this.#signal.abort(() => this.#endedError());
+
+    this.#releasing = this.#runtime.perform("release", this.key, async () => {
+      const { grantWasGone } = await record(this.#grant).finally(() => this.#finish());
+      // After the deadline the grant may simply have expired during the recording.
+      const endedUnderJob = grantWasGone && now() < this.#validUntil;
+      if (!endedUnderJob) return;
+
+      this.#recording = false;
+      this.#signalLoss("it was broken or released by its token while the job ran; the job's success is recorded");
+      throw this.#endedError();
+    });
+    return this.#releasing;
   }
 
   /**
@@ -299,7 +343,7 @@ export class HeldLock implements Lock {
 
   /** Tells the holder to stop, once. */
   #signalLoss(why: string): void {
-    if (this.#lost) return;
+    if (this.#lost || this.#recording) return;
     const lost = new LockLostError(`lost the lock on ${quote(this.key)}: ${why}`);
     this.#lost = lost;
     this.#warnWhileRenewed();

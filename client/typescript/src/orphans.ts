@@ -6,6 +6,7 @@ import { coveringLease } from "./input";
 import type { LockSettings } from "./input";
 import { find } from "./requests";
 import type { Runtime } from "./runtime";
+import { unusedResult } from "./scheduled";
 import { supersedes } from "./term";
 import type { Term } from "./term";
 import { aborted, confirmed, now, sleep, until } from "./time";
@@ -72,7 +73,7 @@ export class Orphans {
         const { grant, asked } = await find(connector, this.key, owner, deadline, signals);
         if (grant) {
           clean = false;
-          await releaser.discard(grant);
+          await releaser.discard({ ...grant, result: unusedResult(this.settings) });
           continue;
         }
 

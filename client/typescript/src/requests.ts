@@ -9,17 +9,20 @@ import type { Session } from "./session";
 import type { Term } from "./term";
 import { now } from "./time";
 import type { Signals } from "./time";
-import { isShort, ReplyOp, RequestOp } from "./wire";
+import { isShort, ReplyOp, RequestOp, REVISION_REPORTS } from "./wire";
+import type { JobResult } from "./wire";
 
 /** Identifies a grant. */
 export interface GrantRef {
   key: string;
   token: bigint;
   generation: number;
+  /** What its release reports, if it is the grant of a scheduled job (rule once-result). */
+  result?: JobResult;
 }
 
 /** Throws if the session is with a cluster in which the same token could belong to another holder. */
-function checkGeneration(grant: GrantRef, session: Session): void {
+export function checkGeneration(grant: GrantRef, session: Session): void {
   if (session.generation !== grant.generation) {
     throw new NotHeldError(`the lock on ${quote(grant.key)} belongs to a cluster that has been replaced`);
   }
@@ -31,7 +34,7 @@ function notHeld(name: string, token: bigint): NotHeldError {
 
 /** Releases a grant, and keeps its key taken until `holdUntil`, which is a time of the plain monotonic clock. */
 export async function release(connector: Connector, grant: GrantRef, holdUntil = 0, signals?: Signals): Promise<void> {
-  const { key, token } = grant;
+  const { key, token, result } = grant;
   const name = () => `release ${quote(key)}`;
   const { reply, retried } = await call(connector, {
     name,
@@ -39,9 +42,11 @@ export async function release(connector: Connector, grant: GrantRef, holdUntil =
     deadline: now() + TRANSPORT_TIMEOUT_MS,
     mutates: true,
     check: (session) => checkGeneration(grant, session),
-    build() {
-      const delayMs = Math.ceil(holdUntil - monotonic());
-      if (delayMs <= 0) return { op: RequestOp.Release, token, key };
+    build(_, session) {
+      const delayMs = Math.max(Math.ceil(holdUntil - monotonic()), 0);
+      const reports = result !== undefined && session.revision >= REVISION_REPORTS;
+      if (reports) return { op: RequestOp.Report, delayMs, token, result, key };
+      if (delayMs === 0) return { op: RequestOp.Release, token, key };
       return { op: RequestOp.ReleaseAfter, delayMs, token, key };
     },
   });

@@ -5,6 +5,10 @@ import { Buffer } from "./node";
 
 /** Of the protocol. */
 const VERSION = 2;
+/** The lowest revision of a node that accepts Report. */
+export const REVISION_REPORTS = 3;
+/** The lowest revision of a node that accepts Run and Success. */
+export const REVISION_RUNS = 4;
 export const UNLIMITED = 0xffffffff;
 /** The longest wait or lease of version 1. */
 export const MAX_SHORT_MS = 255_000;
@@ -14,6 +18,8 @@ export const PROBE_OWNER = 0x6c65616465720000n;
 export const STANDBY_OWNER = 0x7374616e64627900n;
 /** The owner of a view whose address lists the voters. It spells "members". */
 export const MEMBERS_OWNER = 0x6d656d6265727300n;
+/** The flag of a result that makes the cluster list its job. */
+const SCHEDULED = 1 << 16;
 const NEWLINE = 0x0a;
 
 // The ops have the names of the Go package wire. Those with Ext take milliseconds.
@@ -23,6 +29,9 @@ export const enum RequestOp {
   AcquireExt = "X",
   Release = "R",
   ReleaseAfter = "D",
+  Run = "Y",
+  Report = "J",
+  Success = "Z",
   Keep = "K",
   KeepExt = "L",
   Find = "F",
@@ -36,6 +45,7 @@ export const enum RequestOp {
 export const enum ReplyOp {
   Acquired = "A",
   Granted = "G",
+  Done = "D",
   Timeout = "T",
   Busy = "B",
   Released = "R",
@@ -57,6 +67,17 @@ export const enum RefusalCode {
   BadLease = 2,
   BadVersion = 6,
   SessionLimit = 16,
+  UnknownRun = 17,
+}
+
+/** How a scheduled job has ended. */
+export const enum JobResult {
+  Succeeded = 1,
+  Failed = 2,
+  Stopped = 3,
+  Overran = 4,
+  Lost = 5,
+  NotStarted = 7,
 }
 
 export type Request =
@@ -70,8 +91,19 @@ export type Request =
     key: string;
     value: string;
   }
+  | { op: RequestOp.Run; waitMs: number; leaseMs: number; periodMs: number; callMs: number; key: string; value: string }
   | { op: RequestOp.Release; token: bigint; key: string }
   | { op: RequestOp.ReleaseAfter; delayMs: number; token: bigint; key: string }
+  | { op: RequestOp.Report; delayMs: number; token: bigint; result: JobResult; key: string }
+  | {
+    op: RequestOp.Success;
+    delayMs: number;
+    token: bigint;
+    periodMs: number;
+    callMs: number;
+    ageMs: number;
+    key: string;
+  }
   | { op: RequestOp.Keep; lease: number; token: bigint; key: string }
   | { op: RequestOp.KeepExt; leaseMs: number; token: bigint; key: string }
   | { op: RequestOp.Find; holder: bigint; key: string }
@@ -131,21 +163,24 @@ export type Reply = { owner: bigint } & (
   | ViewReply
   | PageReply
   | { op: ReplyOp.Busy; reason?: string }
-  | { op: ReplyOp.Timeout | ReplyOp.Released | ReplyOp.Kept | ReplyOp.NotHeld }
+  | { op: ReplyOp.Done | ReplyOp.Timeout | ReplyOp.Released | ReplyOp.Kept | ReplyOp.NotHeld }
   | { op: ReplyOp.Pong | ReplyOp.Known }
   | { op: ReplyOp.State; token: bigint; holder: bigint; remainingMs: number; waiters: number }
   | { op: ReplyOp.Leader; epoch: bigint; node: bigint }
   | { op: ReplyOp.Moved; address: string }
   | { op: ReplyOp.Refused; code: number; text: string }
-  | { op: ReplyOp.Welcome; id: string; name: string } // id is hexadecimal, and empty if it is zero
+  | { op: ReplyOp.Welcome; id: string; revision: number; name: string } // id is hexadecimal, and empty if it is zero
 );
 
 /** The ops of the replies that may answer each request. */
 const ANSWERS: Record<RequestOp, readonly ReplyOp[]> = {
   [RequestOp.Acquire]: [ReplyOp.Acquired, ReplyOp.Timeout, ReplyOp.Busy, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.AcquireExt]: [ReplyOp.Granted, ReplyOp.Timeout, ReplyOp.Busy, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Run]: [ReplyOp.Granted, ReplyOp.Done, ReplyOp.Timeout, ReplyOp.Busy, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.Release]: [ReplyOp.Released, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.ReleaseAfter]: [ReplyOp.Released, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Report]: [ReplyOp.Released, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
+  [RequestOp.Success]: [ReplyOp.Released, ReplyOp.Done, ReplyOp.NotHeld, ReplyOp.Busy, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.Keep]: [ReplyOp.Kept, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.KeepExt]: [ReplyOp.Kept, ReplyOp.NotHeld, ReplyOp.Moved, ReplyOp.Refused],
   [RequestOp.Find]: [ReplyOp.State, ReplyOp.Moved, ReplyOp.Refused],
@@ -162,7 +197,7 @@ export function answers(reply: Reply, request: Request): boolean {
 
 /** Reports whether the server may keep the request waiting for its key. */
 export function waitsForKey({ op }: Request): boolean {
-  return op === RequestOp.Acquire || op === RequestOp.AcquireExt || op === RequestOp.Holders;
+  return op === RequestOp.Acquire || op === RequestOp.AcquireExt || op === RequestOp.Run || op === RequestOp.Holders;
 }
 
 /** Reports whether version 1 can express the duration. */
@@ -176,6 +211,8 @@ type Field = bigint | { readonly size: 1 | 2 | 4; readonly value: number };
 const uint8 = (value: number): Field => ({ size: 1, value });
 const uint16 = (value: number): Field => ({ size: 2, value });
 const uint32 = (value: number): Field => ({ size: 4, value });
+/** A time that has passed is rounded down, and stops growing after 49 days. */
+const age = (ms: number): Field => uint32(Math.min(Math.floor(ms), 0xffffffff));
 
 function layout(request: Request, owner: bigint): [header: Field[], text: string] {
   switch (request.op) {
@@ -186,10 +223,22 @@ function layout(request: Request, owner: bigint): [header: Field[], text: string
       const keySize = Buffer.byteLength(key);
       return [[uint32(waitMs), uint32(leaseMs), uint32(limit), uint32(queuedMs), owner, uint16(keySize)], key + value];
     }
+    case RequestOp.Run: {
+      const { waitMs, leaseMs, periodMs, callMs, key, value } = request;
+      const keySize = Buffer.byteLength(key);
+      return [[uint32(waitMs), uint32(leaseMs), uint32(periodMs), age(callMs), owner, uint16(keySize)], key + value];
+    }
     case RequestOp.Release:
       return [[owner, request.token], request.key];
     case RequestOp.ReleaseAfter:
       return [[uint32(request.delayMs), owner, request.token], request.key];
+    case RequestOp.Report:
+      return [[uint32(request.delayMs), owner, request.token, uint32(SCHEDULED | request.result)], request.key];
+    case RequestOp.Success: {
+      const { delayMs, token, periodMs, callMs, ageMs, key } = request;
+      const result = uint32(SCHEDULED | JobResult.Succeeded);
+      return [[uint32(delayMs), owner, token, result, uint32(periodMs), age(callMs), age(ageMs)], key];
+    }
     case RequestOp.Keep:
       return [[uint8(request.lease), owner, request.token], request.key];
     case RequestOp.KeepExt:
@@ -236,6 +285,7 @@ export function encode(request: Request, owner: bigint): Uint8Array {
 const SIZES: Record<ReplyOp, { header: number; maxText: number }> = {
   [ReplyOp.Acquired]: { header: 21, maxText: 0 },
   [ReplyOp.Granted]: { header: 25, maxText: 0 },
+  [ReplyOp.Done]: { header: 21, maxText: 255 },
   [ReplyOp.Timeout]: { header: 9, maxText: 0 },
   [ReplyOp.Busy]: { header: 9, maxText: 0 },
   [ReplyOp.Released]: { header: 9, maxText: 0 },
@@ -335,7 +385,7 @@ function parse(op: ReplyOp, header: DataView, text: string): Reply {
     case ReplyOp.Welcome: {
       expect(u8(25) !== 0, "a welcome has revision 0");
       const id = (u64(9) << 64n) | u64(17);
-      return { op, owner: u64(1), id: id ? id.toString(16).padStart(32, "0") : "", name: text };
+      return { op, owner: u64(1), id: id ? id.toString(16).padStart(32, "0") : "", revision: u8(25), name: text };
     }
     case ReplyOp.Page:
       expect(u64(9) !== 0n, "a list of holders has version 0");

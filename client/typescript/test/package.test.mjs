@@ -6,13 +6,14 @@ import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import * as holdfast from "../dist/index.js";
 import { startApp } from "./express.mjs";
-import { startCluster, tokens, tool, waiters } from "./harness.mjs";
+import { eventually, startCluster, tokens, tool, waiters } from "./harness.mjs";
 import { inlineCode, Project, recipe } from "./project.mjs";
 import { compileExamples, runExamples } from "./types.mjs";
 
 const [project, cluster] = await Promise.all([Project.withClient(), startCluster()]);
 const installed = readdirSync(join(project.dir, "node_modules")).filter((name) => !name.startsWith("."));
 project.link("express");
+project.link("node-cron");
 const env = { HOLDFAST_ENDPOINTS: cluster.endpoints[0] };
 after(async () => {
   await cluster.stop();
@@ -24,6 +25,13 @@ async function node(file, code) {
   const { stdout, stderr } = await project.run(process.execPath, [file], env);
   assert.equal(stderr, "");
   return stdout;
+}
+
+/** Resolves to what `holdfast jobs` says about the key. */
+async function listedJob(key) {
+  const admin = { HOLDFAST_ADMIN_ENDPOINTS: cluster.address("n1", "admin") };
+  const { stdout } = await project.run("holdfast", ["jobs", key, "--output", "json"], admin);
+  return JSON.parse(stdout).jobs[0];
 }
 
 describe("the package", { concurrency: true }, () => {
@@ -97,6 +105,7 @@ describe("the manual's recipe", () => {
     assert.equal(await node("first.mjs", CLIENT + job), "this machine runs the job\n");
     const withoutWait = job.replace("atLeastMs:", "waitMs: 0, atLeastMs:");
     assert.equal(await node("later.mjs", CLIENT + withoutWait), "this machine skips it\n");
+    assert.equal((await listedJob("twice")).last_run.result, "succeeded");
   });
 
   it("to skip a job reports the timeout of an inner lock", async () => {
@@ -153,6 +162,73 @@ describe("the manual's recipe", () => {
     for (const file of ["throwaway.mjs", "report.test.mjs"]) project.copy(file);
     project.write("app.mjs", CLIENT);
     await project.sparesCluster(t, cluster, [process.execPath, "--test", "report.test.mjs"], /pass 1\n.* fail 0\n/);
+  });
+});
+
+describe("the manual's node-cron worker", () => {
+  /** Starts three that tick each second. Each tick has a key of its own, so a worker that stalls cannot blur two ticks. */
+  function startWorkers(t, name, sendInvoices) {
+    project.write("invoices.mjs", `
+      import { once } from "node:events";
+      import { writeFileSync } from "node:fs";
+      export const sendInvoices = ${sendInvoices};`);
+    project.write("worker.mjs", recipe("// worker.mjs")
+      .replace('"0 * * * *", async ()', '"* * * * * *", async ({ date })')
+      .replace('"billing/invoices"', `"${name}/" + date.getTime()`)
+      .replace("sendInvoices(signal)", "sendInvoices(signal, date.getTime())")
+      .replace("console.log(", "console.log(String(date.getTime()), "));
+    const workers = [1, 2, 3].map(() => project.start(t, [process.execPath, "worker.mjs"], env));
+    const output = () => workers.map((worker) => worker.output()).join("");
+    /** Returns the first word of each line about a tick, in alphabetical order. */
+    const events = (tick) => [...output().matchAll(new RegExp(`^${tick} (\\w+)`, "gm"))].map((match) => match[1]).sort();
+    const ticks = () => [...new Set(output().match(/^\d{13}/gm))];
+    return { workers, output, events, ticks };
+  }
+
+  async function stop(workers) {
+    for (const { child } of workers) child.kill();
+    assert.deepEqual(await Promise.all(workers.map(({ exited }) => exited)), [0, 0, 0]);
+  }
+
+  it("completes each tick once, takes over a failed run, and is listed", async (t) => {
+    const { workers, output, events, ticks } = startWorkers(t, "invoices", `(signal, tick) => {
+      try {
+        writeFileSync("tick" + tick, "", { flag: "wx" });
+      } catch {
+        return console.log(tick + " completed");
+      }
+      console.log(tick + " failed");
+      throw new Error("the first run of each tick fails");
+    }`);
+    const seenByAll = () => ticks().filter((tick) => events(tick).filter((event) => event !== "completed").length === 3);
+    await eventually(() => seenByAll().length >= 2);
+    await stop(workers);
+
+    for (const tick of seenByAll().slice(0, 2)) {
+      assert.deepEqual(events(tick), ["completed", "failed", "sent", "skipped"], output());
+      const { scheduled, last_run: lastRun } = await listedJob(`invoices/${tick}`);
+      assert.deepEqual([scheduled, lastRun.result], [true, "succeeded"]);
+    }
+    assert.match(output(), /the first run of each tick fails/);
+  });
+
+  it("stops its run on SIGTERM, and another takes over", async (t) => {
+    const { workers, events, ticks } = startWorkers(t, "stopped", `(signal, tick) => {
+      console.log(tick + " started");
+      return once(signal, "abort");
+    }`);
+    const client = cluster.client(t);
+    const tick = await eventually(async () => {
+      const states = await Promise.all(ticks().map(async (each) => [each, await client.holders(`stopped/${each}`)]));
+      return states.find(([, state]) => state.waiters === 2)?.[0];
+    });
+    const first = workers.find((worker) => worker.output().includes(`${tick} started`));
+    first.child.kill();
+    assert.equal(await first.exited, 0);
+    await eventually(() => events(tick).length === 2);
+    assert.deepEqual(events(tick), ["started", "started"]);
+    assert.equal((await listedJob(`stopped/${tick}`)).last_run.result, "stopped");
+    await stop(workers);
   });
 });
 

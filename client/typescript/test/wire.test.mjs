@@ -27,7 +27,10 @@ const requests = {
   ping: [{ op: "P" }, 0xa0dn],
   release: [{ op: "R", token, key }, 0xa0an],
   release_delayed: [{ op: "D", delayMs: 300000, token, key }, 0xa0an],
+  report: [{ op: "J", delayMs: 300000, token, result: 0x0a02, key }, 0xa0an], // failed, with exit code 10
+  run: [{ op: "Y", waitMs: 3600000, leaseMs: 60000, periodMs: 600000, callMs: 2570.9, key, value: "v" }, owner],
   secret: [{ op: "U", secret: "hf_Zm9v" }, 0xa0fn],
+  success: [{ op: "Z", delayMs: 15000, token, periodMs: 600000, callMs: 300000, ageMs: 2570, key }, 0xa0an],
   watch: [{ op: "W", waitMs: 60000, version, after: 0n, key }, 0xa10n],
   watch_next: [{ op: "W", waitMs: 0, version: 0n, after: token, key }, 0xa10n],
 };
@@ -37,6 +40,7 @@ const holder = { token, owner, slot: 9, limit: 10, remainingMs: 10000, released:
 const replies = {
   acquired: { op: "A", owner, token, waitedMs: 2570, slot: 0 },
   busy: { op: "B", owner },
+  done: { op: "D", owner },
   granted: { op: "G", owner, token, waitedMs: 2570, slot: 9 },
   holders: { op: "O", owner: 0xa10n, version, count: 2, waiters: 10, next: token, holders: [holder], leasesMs },
   holders_free: { op: "O", owner: 0xa10n, version, count: 0, waiters: 0, next: 0n, holders: [], leasesMs },
@@ -54,7 +58,7 @@ const replies = {
   state_free: { op: "S", owner: 0xa0cn, token: 0n, holder: 0n, remainingMs: 0, waiters: 0 },
   timeout: { op: "T", owner },
   view: { op: "V", owner: 0x7374616e64627900n, epoch: 2570n, node: owner, spreadMs: 1290, leads: false, address: "n2:7430" },
-  welcome: { op: "I", owner: 0xa0en, id: "000102030405060708090a0b0c0d0e0f", name: "prod" },
+  welcome: { op: "I", owner: 0xa0en, id: "000102030405060708090a0b0c0d0e0f", revision: 2, name: "prod" },
 };
 
 function decode(...chunks) {
@@ -67,8 +71,7 @@ function decode(...chunks) {
 test("every golden file has a case", () => {
   const names = [...Object.keys(replies).map((n) => `reply_${n}.hex`), ...Object.keys(requests).map((n) => `request_${n}.hex`)];
   names.push("request_shorten.hex", "request_abandon.hex", "request_regrant.hex"); // only gateways send them
-  // Only holdfast lock uses these.
-  names.push("request_report.hex", "request_run.hex", "request_success.hex", "request_not_started.hex", "reply_done.hex");
+  names.push("request_not_started.hex"); // only holdfast lock sends it
   names.push("request_hello.hex", "request_hello_unnamed.hex", "request_query.hex", "reply_hello.hex"); // for version 1
   assert.deepEqual(names.sort(), readdirSync(goldenDir).sort());
 });
@@ -80,6 +83,11 @@ test("requests encode to the golden bytes", () => {
 test("the longest request is not truncated", () => {
   const frame = encode({ ...requests.acquire_shared[0], key: "ä".repeat(256), value: "😀".repeat(256) }, owner);
   assert.equal(frame.subarray(27).toString(), `${"ä".repeat(256)}${"😀".repeat(256)}\n`);
+});
+
+test("the age of a call does not wrap around", () => {
+  const frame = encode({ ...requests.run[0], callMs: 2 ** 32 + 5 }, owner);
+  assert.equal(frame.readUInt32BE(13), 2 ** 32 - 1);
 });
 
 test("golden replies decode however the stream is split", () => {

@@ -36,9 +36,9 @@ function* declaredFacts(entry) {
       // Callers create values of these types, as options or as test doubles.
       yield `${name} requires {${members.filter((member) => !isOptional(member)).map((member) => member.name).sort().join(", ")}}`;
     }
-    for (const member of members.filter((each) => !program.isSourceFileDefaultLibrary(each.valueDeclaration.getSourceFile()))) {
+    for (const member of members.filter((each) => !program.isSourceFileDefaultLibrary(each.declarations[0].getSourceFile()))) {
       const type = checker.getTypeOfSymbolAtLocation(member, file);
-      const readonly = ts.getCombinedModifierFlags(member.valueDeclaration) & ts.ModifierFlags.Readonly;
+      const readonly = ts.getCombinedModifierFlags(member.declarations[0]) & ts.ModifierFlags.Readonly;
       const found = type.getCallSignatures().flatMap((signature) => [...signatureFacts(checker, signature, spell)]);
       if (found.length === 0) found.push(`has type ${spell(type)}${readonly ? ", read-only" : ""}`);
       for (const fact of found) yield `${name}.${member.name} ${fact}`;
