@@ -15,6 +15,11 @@ export const LIBRARY = `
   client.acquire("k", { wait: 30 });
   // @ts-expect-error: a token is not a number
   client.acquire("k").then((lock): number => lock.token);
+  export const job = client.once("k", 1000, async () => 7).then((result): number => (result.ran ? result.value : 0));
+  // @ts-expect-error: a skip has no value
+  client.once("k", 1000, () => 7).then((result) => result.value);
+  // @ts-expect-error: once takes no minimum hold
+  client.once("k", 1000, () => 7, { atLeastMs: 5000 });
   // A test double need not be disposable.
   export const double: Awaited<ReturnType<Client["acquire"]>> = {} as import("holdfast").Lock;`;
 
