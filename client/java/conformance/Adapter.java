@@ -11,8 +11,10 @@ import io.github.holdfastlock.IndeterminateException;
 import io.github.holdfastlock.LockOptions;
 import io.github.holdfastlock.LockTimeoutException;
 import io.github.holdfastlock.NotHeldException;
+import io.github.holdfastlock.NotRecordedException;
 import io.github.holdfastlock.RefusedException;
 import io.github.holdfastlock.UnavailableException;
+import io.github.holdfastlock.UnknownRunException;
 import io.github.holdfastlock.Watch;
 import io.github.holdfastlock.internal.Json;
 import java.io.BufferedReader;
@@ -40,7 +42,7 @@ final class Adapter {
     /** For each running command, what gives it up. */
     private static final Map<Long, Runnable> CANCELS = new ConcurrentHashMap<>();
     private static final PrintStream OUT = new PrintStream(new FileOutputStream(FileDescriptor.out), true, UTF_8);
-    /** For each campaign, whether its function is to fail. */
+    /** For each campaign or job, whether its function is to fail. */
     private static final Map<Long, BlockingQueue<Boolean>> ENDINGS = new ConcurrentHashMap<>();
     private static final Recorder RECORDER = new Recorder();
     private static volatile HoldfastClient client;
@@ -96,6 +98,11 @@ final class Adapter {
                 LockOptions term = LockOptions.defaults().withLease(millis("lease_ms")).atMost(millis("at_most_ms"));
                 client.campaign(text("key"), term, this::lead);
             }
+            case "once" -> {
+                boolean ran = client.once(text("key"), millis("period_ms"), options(), this::work).ran();
+                return ",\"ran\":" + ran;
+            }
+            case "run" -> client.withLock(text("key"), options(), this::work);
             case "finish" -> ENDINGS.get(number("target")).add(flag("fail"));
             case "spin" -> spin();
             case "close" -> client.close();
@@ -154,10 +161,28 @@ final class Adapter {
 
     private Void lead(HeldLock lock) throws InterruptedException, IOException {
         reply(",\"token\":\"" + Long.toUnsignedString(keep(lock).token()) + "\"");
+        return awaitFinish();
+    }
+
+    private Void awaitFinish() throws InterruptedException, IOException {
         if (ENDINGS.get(id).take()) {
             throw new IOException("the function failed");
         }
         return null;
+    }
+
+    /** Is the function of a job. It waits for "finish" even after an interrupt, whose flag it restores. */
+    private Void work(HeldLock lock) throws InterruptedException, IOException {
+        ENDINGS.put(id, new LinkedBlockingQueue<>());
+        try {
+            return lead(lock);
+        } catch (InterruptedException _) {
+            try {
+                return awaitFinish();
+            } finally {
+                Thread.currentThread().interrupt();
+            }
+        }
     }
 
     private String acquire() throws InterruptedException {
@@ -180,7 +205,10 @@ final class Adapter {
         options = number("limit") == 0 ? options : options.withLimit((int) number("limit"));
         options = flag("shared") ? options.shared() : options;
         options = flag("no_renew") ? options.withoutRenewal() : options;
-        return flag("retry") ? options : options.withoutRetry();
+        options = flag("listed") ? options.withListing() : options;
+
+        boolean retries = flag("retry") || List.of("once", "run").contains(text("op"));
+        return retries ? options : options.withoutRetry();
     }
 
     private void watch() throws InterruptedException {
@@ -196,14 +224,20 @@ final class Adapter {
     }
 
     private static String kind(Exception error) {
-        return Map.of(
-                LockTimeoutException.class, "timeout", BusyException.class, "busy",
-                IndeterminateException.class, "indeterminate", NotHeldException.class, "not_held",
-                RefusedException.class, "refused", IllegalArgumentException.class, "refused",
-                ClientClosedException.class, "closed", IOException.class, "failed",
-                UnavailableException.class, "unavailable", InterruptedException.class, "cancelled")
-                .entrySet().stream().filter(entry -> entry.getKey().isInstance(error))
-                .map(Map.Entry::getValue).findAny().orElse("unexpected");
+        return switch (error) {
+            case LockTimeoutException _ -> "timeout";
+            case BusyException _ -> "busy";
+            case IndeterminateException _ -> "indeterminate";
+            case NotHeldException _ -> "not_held";
+            case RefusedException _, IllegalArgumentException _ -> "refused";
+            case ClientClosedException _ -> "closed";
+            case UnavailableException _ -> "unavailable";
+            case UnknownRunException _ -> "unknown_run";
+            case NotRecordedException _ -> "not_recorded";
+            case InterruptedException _ -> "cancelled";
+            case IOException _ -> "failed";
+            default -> "unexpected";
+        };
     }
 
     private void reply(String members) {

@@ -20,17 +20,25 @@ import java.util.concurrent.TimeUnit;
 final class Caller {
     private Caller() { }
 
+    /** The call that a benchmark repeats. Each caller has its own key, and counts its calls from 0. */
+    private interface Form {
+        void call(String key, long index) throws InterruptedException;
+    }
+
     public static void main(String[] args) throws Exception {
         if (args.length < 3) {
             System.err.println("usage: caller count ENDPOINTS KEY | caller fresh ENDPOINTS PREFIX | "
-                    + "caller bench ENDPOINTS CALLERS SECONDS");
+                    + "caller bench ENDPOINTS CALLERS SECONDS [function|once|skip]");
             System.exit(2);
         }
         try (var client = HoldfastClient.builder().endpoints(args[1]).build()) {
             switch (args[0]) {
                 case "count" -> count(client, args[2]);
                 case "fresh" -> fresh(client, args[2]);
-                case "bench" -> bench(client, Integer.parseInt(args[2]), Double.parseDouble(args[3]));
+                case "bench" -> {
+                    Form form = form(client, args.length > 4 ? args[4] : "");
+                    bench(form, Integer.parseInt(args[2]), Double.parseDouble(args[3]));
+                }
                 default -> throw new IllegalArgumentException("unknown command " + args[0]);
             }
         }
@@ -63,14 +71,33 @@ final class Caller {
         }
     }
 
-    private static void bench(HoldfastClient client, int callers, double seconds) throws Exception {
+    private static Form form(HoldfastClient client, String name) {
+        return switch (name) {
+            case "" -> (key, _) -> client.lock(key).close();
+            case "function" -> (key, index) -> client.withLock(key + "/" + index, _ -> null);
+            case "once" -> (key, index) -> once(client, key + "/" + index, Duration.ofSeconds(1), true);
+            case "skip" -> (key, index) -> once(client, key, Duration.ofMinutes(10), index == 0);
+            default -> throw new IllegalArgumentException("unknown form " + name + "; use function, once or skip");
+        };
+    }
+
+    private static void once(HoldfastClient client, String key, Duration period, boolean mustRun)
+            throws InterruptedException {
+        boolean ran = client.once(key, period, _ -> null).ran();
+        if (ran != mustRun) {
+            throw new IllegalStateException("the job " + key + (ran ? " ran again" : " was skipped"));
+        }
+    }
+
+    private static void bench(Form form, int callers, double seconds) throws Exception {
         long start = System.nanoTime() + TimeUnit.SECONDS.toNanos(1);
         var loops = new ArrayList<Callable<Long>>();
         for (int i = 0; i < callers; i++) {
             String key = "bench/java/" + ProcessHandle.current().pid() + "/" + i;
             loops.add(() -> {
-                for (long pairs = 0;;) {
-                    client.lock(key).close();
+                long pairs = 0;
+                for (long index = 0;; index++) {
+                    form.call(key, index);
                     long elapsed = System.nanoTime() - start;
                     if (elapsed >= seconds * 1e9) {
                         return pairs;

@@ -12,6 +12,7 @@ final class Acquire extends Job<Hold> {
     private static final long STALE_AFTER = 100 * MILLI;
 
     final LockOptions options;
+    final long began = Clock.now();
     /** No attempt that waits is sent after this time. */
     final long sendUntil;
     /** No reply is awaited, and no grant delivered, after this time. */
@@ -22,7 +23,6 @@ final class Acquire extends Job<Hold> {
     boolean missedLeader;
 
     private final Releaser releaser;
-    private final long began = Clock.now();
     private final List<Key> keys;
     private final Hold hold;
     /** The key at which the call failed, if its claim did. */
@@ -84,6 +84,10 @@ final class Acquire extends Job<Hold> {
         if (claim != null && claim.error != null) {
             failedKey = keys.get(hold.grants.size());
             throw claim.error;
+        }
+        if (claim != null && claim.skipped) {
+            succeed(hold);
+            return;
         }
         if (claim != null && claim.result != null) {
             hold.add(claim.result);
@@ -150,8 +154,11 @@ final class Acquire extends Job<Hold> {
         extendUntil = now + Math.min(timeToDeliver / 2, Engine.TRANSPORT_TIMEOUT);
     }
 
-    /** Makes the final validity check, on the thread that returns the lock (late-grant). */
+    /** Makes the final validity check, on the thread that returns the lock (late-grant). A skip gives null. */
     HeldLock deliver(Hold granted) {
+        if (claim.skipped) {
+            return null;
+        }
         if (Clock.now() >= deadline || !granted.held()) {
             String why = granted.isLost() ? ": " + granted.loss().getMessage() : "";
             throw new IndeterminateException("the grant was delivered too late and is being released" + why)

@@ -23,9 +23,9 @@ final class Call extends Job<Session.Request> {
     private Session.Request latest;
     private boolean answered;
 
-    /** Encodes the request just before each attempt is written. */
+    /** Encodes the request just before each attempt is written, for a node of the given revision. */
     interface Encoder {
-        Frame encode(long owner);
+        Frame encode(long owner, int revision);
     }
 
     Call(Engine engine, long until, long timeout, Encoder encoder) {
@@ -47,7 +47,7 @@ final class Call extends Job<Session.Request> {
 
     /** Renews a grant, and tries until the given time. */
     static Call keep(Engine engine, Grant grant, long seconds, long until) {
-        return new Call(engine, until, keepTimeout(seconds), grant.generation, owner -> {
+        return new Call(engine, until, keepTimeout(seconds), grant.generation, (owner, _) -> {
             if (seconds <= Wire.MAX_SECONDS_V1) {
                 return Frame.keep(owner, grant.key, grant.token, seconds);
             }
@@ -58,13 +58,35 @@ final class Call extends Job<Session.Request> {
     /** Releases a grant, but keeps its key taken until a time of Clock.monotonic. It tries for five seconds. */
     static Call release(Engine engine, Grant grant, long takenUntil) {
         long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
-        var call = new Call(engine, until, SECOND, grant.generation, owner -> {
+        var call = new Call(engine, until, SECOND, grant.generation, (owner, revision) -> {
             // Each attempt sends what is left of the delay (delayed-release).
-            long delay = takenUntil - Clock.monotonic();
-            if (delay <= 0) {
+            long delayMillis = Math.ceilDiv(Math.max(takenUntil - Clock.monotonic(), 0), MILLI);
+            Outcome outcome = grant.outcome;
+            if (outcome != Outcome.UNKNOWN && revision >= Wire.REVISION_REPORTS) {
+                return Frame.report(owner, grant.key, grant.token, delayMillis, outcome);
+            }
+            if (delayMillis == 0) {
                 return Frame.release(owner, grant.key, grant.token);
             }
-            return Frame.releaseAfter(owner, grant.key, grant.token, Math.ceilDiv(delay, MILLI));
+            return Frame.releaseAfter(owner, grant.key, grant.token, delayMillis);
+        });
+
+        call.cleanup = true;
+        return call;
+    }
+
+    /** Reports the success of a job under once, and tries until it is answered or cancelled (once-record). */
+    static Call success(Hold hold, long succeededAt) {
+        Grant grant = hold.grants.getFirst();
+        var call = new Call(hold.engine, Clock.NEVER, SECOND, grant.generation, (owner, revision) -> {
+            if (revision < Wire.REVISION_RUNS) {
+                throw UnsupportedException.leaderLacksOnce();
+            }
+
+            long now = Clock.now();
+            long callMillis = (now - hold.call.began) / MILLI;
+            long ageMillis = (now - succeededAt) / MILLI;
+            return Frame.success(owner, grant.key, grant.token, hold.options.periodMillis(), callMillis, ageMillis);
         });
 
         call.cleanup = true;
@@ -119,7 +141,7 @@ final class Call extends Job<Session.Request> {
             throw new NotHeldException("the token belongs to a cluster that has been replaced");
         }
 
-        Frame frame = encoder.encode(engine.requestOwner());
+        Frame frame = encoder.encode(engine.requestOwner(), session.revision);
         latest = session.send(this, frame, toleratesDelay || (background && inFleet));
         sent.add(latest);
         sleepUntil(retryAt());
@@ -150,13 +172,20 @@ final class Call extends Job<Session.Request> {
 
         // After a release that may have been executed, "not held" only means that the grant has ended.
         if (request.reply instanceof Reply.NotHeld && !anotherMayHaveReleased(request)) {
-            throw new NotHeldException("the token has expired, or was released or broken");
+            throw new NotHeldException(request.op == Op.SUCCESS
+                    ? "the lock and the period had both ended when the leader was reached"
+                    : "the token has expired, or was released or broken");
         }
         succeed(request);
     }
 
     private boolean anotherMayHaveReleased(Session.Request answer) {
         return sent.stream().anyMatch(other -> other != answer && other.op.releases() && !other.redirected());
+    }
+
+    /** Reports whether a node can have executed only one of its requests. */
+    boolean wasSentOnce() {
+        return sent.stream().filter(request -> !request.redirected()).count() == 1;
     }
 
     private boolean mayHaveChangedGrant() {

@@ -16,6 +16,9 @@ final class Claim extends Job<Grant> {
     private static final long FIRST_PAUSE = 40 * MILLI;
     private static final long LAST_PAUSE = 500 * MILLI;
 
+    /** Whether it has ended without a grant, because the job has a recorded success (once-skip). */
+    boolean skipped;
+
     private final Acquire call;
     private final LockOptions options;
     private final Key key;
@@ -148,11 +151,17 @@ final class Claim extends Job<Grant> {
             return;
         }
 
+        boolean knowsRuns = session.revision >= Wire.REVISION_RUNS;
+        if (options.isOnce() && !knowsRuns) { // a plain acquire would repeat a completed job (once-old-leader)
+            super.fail(UnsupportedException.leaderLacksOnce());
+            return;
+        }
+
         // An owner that was drawn while the call waited would be part of a memory image taken meanwhile (owners).
         if (owner == 0) {
             owner = engine.owners.next();
         }
-        request = session.send(this, encode(), !prompt);
+        request = session.send(this, encode(options.isJob() && knowsRuns), !prompt);
         session.flushBy(sendUntil);
 
         generation = engine.generation;
@@ -161,10 +170,15 @@ final class Claim extends Job<Grant> {
         await();
     }
 
-    private Frame encode() {
+    private Frame encode(boolean asRun) {
         long now = Clock.now();
         // Send only the rest of the wait. It stays above 0 unless the caller's wait is 0 (wire-wait, wait-zero).
         long left = Math.min(Math.max(sendUntil - now, 1), wait);
+
+        if (asRun) { // once-request, listed-job
+            waitEnd = now + left;
+            return Frame.run(owner, key, options, leaseSeconds, Math.ceilDiv(left, MILLI), (now - began) / MILLI);
+        }
 
         // A plain acquire cannot ask for an earlier place (keep-place). It also rounds its wait up to seconds, so a
         // fractional wait would time out late. Whole seconds leave a fraction too, once earlier keys have used a part.
@@ -210,6 +224,13 @@ final class Claim extends Job<Grant> {
 
         if (reply instanceof Reply.Granted granted) {
             granted(granted);
+        } else if (reply instanceof Reply.Completed) {
+            skipped = true;
+            succeed(null);
+        } else if (reply instanceof Reply.Refused refused && refused.code() == Wire.UNKNOWN_RUN) {
+            // Like a skip, this answers the call, whatever has become of its earlier attempts (once-skip).
+            super.fail(new UnknownRunException("the job was not started: " + Text.quote(refused.reason())
+                    + "; check whether it is complete, and run it again if not"));
         } else if (reply instanceof Reply.Timeout) {
             throw timeout();
         } else if (reply instanceof Reply.Busy busy) {
@@ -231,6 +252,7 @@ final class Claim extends Job<Grant> {
 
     private void granted(Reply.Granted reply) {
         grant = new Grant(key, reply.token(), reply.slot(), generation);
+        grant.outcome = Outcome.ofUnused(options);
         long now = Clock.now();
         long waited = reply.waitedMillis() * MILLI;
 
@@ -263,7 +285,7 @@ final class Claim extends Job<Grant> {
 
     private void addOrphan(long queuedUntil) {
         if (orphans == null) {
-            var search = new Orphans(engine, key, leaseSeconds * SECOND, longerThanVersion1());
+            var search = new Orphans(engine, key, leaseSeconds * SECOND, longerThanVersion1(), Outcome.ofUnused(options));
             search.start(null);
             orphans = search;
         }

@@ -5,7 +5,10 @@ import java.nio.ByteBuffer;
 /** An encoded request (PROTOCOL.md, section 4). Each factory lists the fields in their order on the wire. */
 final class Frame {
     /** Exceeds the size of any request without its text. */
-    private static final int OVERHEAD = 32;
+    private static final int OVERHEAD = 40;
+    /** The flag in a result that marks the job as scheduled. */
+    private static final int SCHEDULED = 1 << 16;
+    private static final long MAX_U32 = 0xffff_ffffL;
     private static final byte[] NO_TEXT = {};
 
     final Op op;
@@ -45,10 +48,7 @@ final class Frame {
     /** The options give the lease, the limit and the value. */
     static Frame acquireExt(long owner, Key key, LockOptions options, long leaseSeconds, long waitMillis,
             long queuedMillis) {
-        byte[] value = options.valueBytes();
-        byte[] keyAndValue = ByteBuffer.allocate(key.bytes().length + value.length).put(key.bytes()).put(value).array();
-
-        return new Frame(Op.ACQUIRE_EXT, owner, keyAndValue)
+        return new Frame(Op.ACQUIRE_EXT, owner, keyAndValue(key, options))
                 .u32(waitMillis)
                 .u32(leaseSeconds * 1000)
                 .u32(options.holderLimit())
@@ -56,6 +56,23 @@ final class Frame {
                 .u64(owner)
                 .u16(key.bytes().length)
                 .finish();
+    }
+
+    /** The options give the period and the value. */
+    static Frame run(long owner, Key key, LockOptions options, long leaseSeconds, long waitMillis, long callMillis) {
+        return new Frame(Op.RUN, owner, keyAndValue(key, options))
+                .u32(waitMillis)
+                .u32(leaseSeconds * 1000)
+                .u32(options.periodMillis())
+                .age(callMillis)
+                .u64(owner)
+                .u16(key.bytes().length)
+                .finish();
+    }
+
+    private static byte[] keyAndValue(Key key, LockOptions options) {
+        byte[] value = options.valueBytes();
+        return ByteBuffer.allocate(key.bytes().length + value.length).put(key.bytes()).put(value).array();
     }
 
     static Frame keep(long owner, Key key, long token, long leaseSeconds) {
@@ -72,6 +89,27 @@ final class Frame {
 
     static Frame releaseAfter(long owner, Key key, long token, long delayMillis) {
         return new Frame(Op.RELEASE_AFTER, owner, key.bytes()).u32(delayMillis).u64(owner).u64(token).finish();
+    }
+
+    static Frame report(long owner, Key key, long token, long delayMillis, Outcome outcome) {
+        return new Frame(Op.REPORT, owner, key.bytes())
+                .u32(delayMillis)
+                .u64(owner)
+                .u64(token)
+                .u32(SCHEDULED | outcome.code)
+                .finish();
+    }
+
+    static Frame success(long owner, Key key, long token, long periodMillis, long callMillis, long ageMillis) {
+        return new Frame(Op.SUCCESS, owner, key.bytes())
+                .u32(0) // delay_ms
+                .u64(owner)
+                .u64(token)
+                .u32(SCHEDULED | Outcome.SUCCEEDED.code)
+                .u32(periodMillis)
+                .age(callMillis)
+                .age(ageMillis)
+                .finish();
     }
 
     /** Asks for the grant to the acquire whose owner was holder. */
@@ -101,6 +139,11 @@ final class Frame {
     private Frame u32(long value) {
         bytes.putInt((int) value);
         return this;
+    }
+
+    /** Writes an age. One of over 49 days does not fit, and must not wrap around to a recent one. */
+    private Frame age(long millis) {
+        return u32(Math.clamp(millis, 0, MAX_U32));
     }
 
     private Frame u64(long value) {

@@ -17,6 +17,8 @@ final class Grant {
 
     /** Null until the grant belongs to a hold. */
     Renewer renewer;
+    /** What its release reports. */
+    volatile Outcome outcome = Outcome.UNKNOWN;
     /** The first attempt to release it, or null. */
     Call release;
 

@@ -18,7 +18,7 @@ import java.util.stream.Collectors;
  * Keeps and releases the grants of one call. The loss of one is the loss of all, and an end is final.
  *
  * <p>Once the call has returned, its list of grants is fixed, and any thread may use held, expiring, loss, giveUp,
- * markTold, letExpire and settleCallbacks.
+ * markTold, letExpire, reachedMaximum and settleCallbacks.
  */
 final class Hold extends Task {
     private static final String RELEASED = "it was released";
@@ -61,6 +61,8 @@ final class Hold extends Task {
     volatile long delayedUntil = PAST;
     /** Set by a holder that could not submit its release. See {@link Loop#rescan}. */
     volatile boolean dropped;
+    /** Whether a {@link Recording} is to release it. The holder has given it up, but it is still renewed. */
+    volatile boolean recording;
     /** Whether the release of every grant has started. */
     boolean releasing;
     /** Whether the release has found that the cluster had ended a grant. */
@@ -109,6 +111,10 @@ final class Hold extends Task {
             maximumReason = "it reached its maximum hold time of " + Text.duration(options.atMostNanos());
             maximumAt = now + options.atMostNanos();
         }
+    }
+
+    boolean reachedMaximum() {
+        return maximumAt <= Clock.now();
     }
 
     long validUntil() {
@@ -270,7 +276,10 @@ final class Hold extends Task {
     }
 
     private void stepAfterEnd(long next) {
-        if (renewedForWork()) {
+        if (recording) {
+            reportEnd();
+            sleepUntil(NEVER);
+        } else if (renewedForWork()) {
             reportEnd();
             sleepUntil(next);
         } else if (awaitsWork()) {
@@ -293,6 +302,10 @@ final class Hold extends Task {
         return takenUntil != PAST;
     }
 
+    boolean needsRenewal() {
+        return held() || renewedForWork() || (recording && mayBeGranted());
+    }
+
     /** Reports whether renewals keep the next holder out until the work ends, even after a loss (renew-after-loss). */
     boolean renewedForWork() {
         return awaitsWork() && Clock.now() < maximumAt;
@@ -302,7 +315,7 @@ final class Hold extends Task {
     boolean awaitsWork() {
         long now = Clock.now();
         boolean ranOut = maximumAt <= now && leaseEndsBy(now);
-        boolean released = RELEASED.equals(endReason.get()) || releasing;
+        boolean released = RELEASED.equals(endReason.get()) || releasing || recording;
         boolean releaseFollows = call.renewsAfterLoss() && !leaked();
         boolean working = call.result != null && !released && (releaseFollows || unaware());
         return working && renews() && mayBeGranted() && !ranOut;
@@ -424,6 +437,7 @@ final class Hold extends Task {
 
     /** Starts the releases, unless they have been started. The end of each wakes the observers. */
     private void release(long notBefore) {
+        recording = false;
         giveUp();
         finish();
 

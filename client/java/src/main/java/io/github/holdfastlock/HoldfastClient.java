@@ -114,7 +114,7 @@ public final class HoldfastClient implements AutoCloseable {
     public <T, E extends Exception> T withLock(String key, LockOptions options, Work<T, E> work)
             throws E, InterruptedException {
         Objects.requireNonNull(work, "work");
-        HeldLock lock = await(List.of(Key.of(key)), options, Acquire.Releaser.SCOPE);
+        HeldLock lock = await(List.of(Key.of(key)), options.forFunction(), Acquire.Releaser.SCOPE);
         return Scopes.run(lock, work);
     }
 
@@ -132,8 +132,44 @@ public final class HoldfastClient implements AutoCloseable {
     public <T> CompletableFuture<T> withLockAsync(String key, LockOptions options,
             Function<? super HeldLock, ? extends CompletionStage<T>> work) {
         Objects.requireNonNull(work, "work");
-        var call = new Acquire(engine, List.of(Key.of(key)), options, Acquire.Releaser.SCOPE);
+        var call = new Acquire(engine, List.of(Key.of(key)), options.forFunction(), Acquire.Releaser.SCOPE);
         return Scopes.runAsync(call, work);
+    }
+
+    /** Calls {@link #once(String, Duration, LockOptions, Work)} with the default options. */
+    public <T, E extends Exception> OnceResult<T> once(String key, Duration period, Work<T, E> work)
+            throws E, InterruptedException {
+        return once(key, period, LockOptions.defaults(), work);
+    }
+
+    /**
+     * Runs the work on this thread, unless the job with this key has succeeded within the period. Call it on several
+     * machines: one runs the work, and the others wait. They skip the job if it succeeds, and otherwise the next one
+     * takes over, so the work must be safe to repeat. {@code holdfast jobs} lists the outcome.
+     *
+     * <p>The default wait is an hour, or three times the sum of the maximum hold and the lease if that is longer, up to
+     * 24 hours. In an outage, the call tries for as long again, and at least a minute, to record a success.
+     *
+     * @param period how long a success is remembered, from 1 s to 24 h. Keep it well below the job's interval
+     * @throws InterruptedException also if the work has returned on an interrupted thread, which is no success
+     * @throws LockLostException if the lock was lost, or was {@link HeldLock#isExpiring expiring} when the work ended
+     * @throws LockTimeoutException if other runs kept the key for the whole wait. This is no skip
+     * @throws UnknownRunException if the cluster cannot tell whether the job has succeeded
+     * @throws NotRecordedException if the work has succeeded, but the job may run again
+     * @throws UnsupportedException if the leader runs release 0.19 or older
+     * @throws IllegalArgumentException if the options have a limit, a minimum hold or no renewal, or if the result is
+     *     one that {@link #withLock(String, LockOptions, Work)} rejects
+     */
+    public <T, E extends Exception> OnceResult<T> once(String key, Duration period, LockOptions options,
+            Work<T, E> work) throws E, InterruptedException {
+        Objects.requireNonNull(work, "work");
+        HeldLock lock = await(List.of(Key.ofOnce(key)), options.forOnce(period), Acquire.Releaser.SCOPE);
+        if (lock == null) {
+            return new OnceResult<>(false, null);
+        }
+
+        T value = Scopes.runOnce(lock, work);
+        return new OnceResult<>(true, value);
     }
 
     /** Makes one immediate attempt, and returns the lock unless the key is taken. Any other failure throws. */
@@ -293,8 +329,8 @@ public final class HoldfastClient implements AutoCloseable {
 
     /**
      * Ends all calls and marks all locks as lost, which tells their work to stop. It waits about two seconds at most
-     * for releases, cancellations and the functions of withLock, withLockAsync and campaign, and ends the client's
-     * threads. The key of a function that takes longer is renewed until it ends and then released, by daemon threads.
+     * for releases, cancellations and the functions of withLock, withLockAsync, once and campaign, and ends the
+     * client's threads. Daemon threads renew the key of a function that takes longer until it ends, and release it.
      *
      * <p>The same applies to a HeldLock or Lock view with {@link LockOptions#withRenewalUntilRelease}. Other locks
      * expire with their leases, because a thread may still be working under them. {@link ClientBuilder#releaseOnClose}

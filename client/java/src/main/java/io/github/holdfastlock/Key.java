@@ -12,6 +12,11 @@ record Key(String text, byte[] bytes) {
         return new Key(text, Text.encode("key", text, 1, 512));
     }
 
+    /** Returns the key of a job under once, to which the leader appends ".holdfast-once" for the job's marker. */
+    static Key ofOnce(String text) {
+        return new Key(text, Text.encode("key", text, 1, 498));
+    }
+
     /** Gives the order in which every client acquires keys: by their UTF-8, unlike String.compareTo. */
     static int compare(String a, String b) {
         return Arrays.compareUnsigned(a.getBytes(UTF_8), b.getBytes(UTF_8));

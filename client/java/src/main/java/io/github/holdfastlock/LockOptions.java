@@ -15,12 +15,16 @@ public final class LockOptions {
     static final long DEFAULT_LEASE_SECONDS = 15;
 
     private static final long DEFAULT_WAIT = 30 * SECOND;
+    /** The shortest default wait of once. A waiter must outlast the runs before its own. */
+    private static final long ONCE_WAIT = 3600 * SECOND;
+    /** How many runs that hang until their maximum hold the default wait of once covers. */
+    private static final int EARLIER_RUNS = 3;
     private static final LockOptions DEFAULTS = new LockOptions(new Values());
 
     private final Values values;
 
     private static final class Values {
-        /** Negative for the default, which depends on the minimum hold. */
+        /** Negative for the default, which depends on the call and the hold times. */
         private long wait = -1;
         private long leaseSeconds = DEFAULT_LEASE_SECONDS;
         private int limit = 1;
@@ -32,6 +36,13 @@ public final class LockOptions {
         private boolean renew = true;
         private boolean renewAfterLoss;
         private boolean retry = true;
+        private boolean listing;
+
+        // The client sets these for a call.
+        /** Whether a function runs under the lock, and its outcome is reported. */
+        private boolean job;
+        /** The period of once, and otherwise 0. */
+        private long periodMillis;
     }
 
     private LockOptions(Values values) {
@@ -50,6 +61,9 @@ public final class LockOptions {
         copy.renew = values.renew;
         copy.renewAfterLoss = values.renewAfterLoss;
         copy.retry = values.retry;
+        copy.listing = values.listing;
+        copy.job = values.job;
+        copy.periodMillis = values.periodMillis;
 
         change.accept(copy);
         return new LockOptions(copy);
@@ -108,6 +122,15 @@ public final class LockOptions {
     }
 
     /**
+     * Makes a call of withLock or withLockAsync a scheduled job, which {@code holdfast jobs} lists with the outcome of
+     * its function. It needs {@link #atLeast} and an exclusive lock. The cluster keeps a limited number of jobs, so do
+     * not use it for a key per customer or per order.
+     */
+    public LockOptions withListing() {
+        return with(copy -> copy.listing = true);
+    }
+
+    /**
      * Limits how long the lock is held after the grant, so that work that hangs cannot keep its key. The default, zero,
      * sets no limit. Any other value must be no less than {@link #atLeast}.
      *
@@ -151,8 +174,41 @@ public final class LockOptions {
         return with(copy -> copy.retry = false);
     }
 
+    /** Returns the options of a call of withLock or withLockAsync (listed-job). */
+    LockOptions forFunction() {
+        if (!values.listing) {
+            return this;
+        }
+
+        require(values.atLeast > 0, "withListing needs a minimum hold; add atLeast, or use once");
+        require(values.limit == 1, "withListing needs an exclusive lock; remove withLimit or shared");
+        return with(copy -> copy.job = true);
+    }
+
+    /** Returns the options of a call of once (once-request). */
+    LockOptions forOnce(Duration period) {
+        long periodMillis = Math.ceilDiv(Text.nanos("period", period, SECOND), Clock.MILLI);
+        require(values.limit == 1, "once runs one function at a time; remove withLimit or shared");
+        require(values.atLeast == 0, "once repeats a failed run, and a minimum hold prevents that; remove atLeast");
+        require(values.renew, "once renews its lock until the success is recorded; remove withoutRenewal");
+        require(!values.listing, "once always lists its job; remove withListing");
+
+        return with(copy -> {
+            copy.job = true;
+            copy.periodMillis = periodMillis;
+        });
+    }
+
+    private static void require(boolean valid, String problem) {
+        if (!valid) {
+            throw new IllegalArgumentException(problem);
+        }
+    }
+
     /** Checks what depends on several options, which may be set in any order. */
     LockOptions validated() {
+        require(values.job || !values.listing,
+                "withListing reports the outcome of a job's function; use withLock or withLockAsync, or remove it");
         if (values.grace > values.leaseSeconds * SECOND / 2) {
             throw new IllegalArgumentException("grace " + Text.duration(values.grace)
                     + " is more than half of the lease; shorten it, or lengthen the lease");
@@ -167,6 +223,10 @@ public final class LockOptions {
     long waitNanos() {
         if (values.wait >= 0) {
             return values.wait;
+        }
+        if (isOnce()) {
+            long longestRun = Math.min(values.atMost, Text.MAX_DURATION) + values.leaseSeconds * SECOND;
+            return Math.clamp(EARLIER_RUNS * longestRun, ONCE_WAIT, Text.MAX_DURATION);
         }
         if (values.atLeast == 0) {
             return DEFAULT_WAIT;
@@ -211,6 +271,18 @@ public final class LockOptions {
 
     boolean renewsAfterLoss() {
         return values.renewAfterLoss;
+    }
+
+    boolean isJob() {
+        return values.job;
+    }
+
+    boolean isOnce() {
+        return values.periodMillis > 0;
+    }
+
+    long periodMillis() {
+        return values.periodMillis;
     }
 
     boolean retries() {

@@ -4,8 +4,11 @@ package io.github.holdfastlock;
 enum Op {
     ACQUIRE('A', Wire.ACQUIRED, Wire.TIMEOUT, Wire.BUSY, Wire.MOVED, Wire.REFUSED),
     ACQUIRE_EXT('X', Wire.GRANTED, Wire.TIMEOUT, Wire.BUSY, Wire.MOVED, Wire.REFUSED),
+    RUN('Y', Wire.GRANTED, Wire.COMPLETED, Wire.TIMEOUT, Wire.BUSY, Wire.MOVED, Wire.REFUSED),
     RELEASE('R', Wire.RELEASED, Wire.NOT_HELD, Wire.MOVED, Wire.REFUSED),
     RELEASE_AFTER('D', Wire.RELEASED, Wire.NOT_HELD, Wire.MOVED, Wire.REFUSED),
+    REPORT('J', Wire.RELEASED, Wire.NOT_HELD, Wire.MOVED, Wire.REFUSED),
+    SUCCESS('Z', Wire.RELEASED, Wire.COMPLETED, Wire.NOT_HELD, Wire.BUSY, Wire.MOVED, Wire.REFUSED),
     KEEP('K', Wire.KEPT, Wire.NOT_HELD, Wire.MOVED, Wire.REFUSED),
     KEEP_EXT('L', Wire.KEPT, Wire.NOT_HELD, Wire.MOVED, Wire.REFUSED),
     FIND('F', Wire.STATE, Wire.MOVED, Wire.REFUSED),
@@ -30,11 +33,12 @@ enum Op {
 
     /** Reports whether a healthy leader may hold the reply back until a key changes. */
     boolean waitsForKey() {
-        return this == ACQUIRE || this == ACQUIRE_EXT || this == HOLDERS;
+        return this == ACQUIRE || this == ACQUIRE_EXT || this == RUN || this == HOLDERS;
     }
 
+    /** Reports whether all that it does is end a grant, so that "not held" is as good a reply to its repeat. */
     boolean releases() {
-        return this == RELEASE || this == RELEASE_AFTER;
+        return this == RELEASE || this == RELEASE_AFTER || this == REPORT;
     }
 
     boolean renews() {

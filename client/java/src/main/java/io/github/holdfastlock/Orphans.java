@@ -24,6 +24,8 @@ final class Orphans extends Job<Void> {
     private final long lease;
     /** Whether the wait or the lease is over 255 s. */
     private final boolean longLived;
+    /** What the release of an orphan reports. */
+    private final Outcome outcome;
 
     // The attempts.
     private final List<Long> owners = new ArrayList<>();
@@ -45,11 +47,12 @@ final class Orphans extends Job<Void> {
     private int roundsAfterCall;
     private Task confirming;
 
-    Orphans(Engine engine, Key key, long lease, boolean longLived) {
+    Orphans(Engine engine, Key key, long lease, boolean longLived, Outcome outcome) {
         super(engine);
         this.key = key;
         this.lease = lease;
         this.longLived = longLived;
+        this.outcome = outcome;
         cleanup = true;
     }
 
@@ -125,7 +128,7 @@ final class Orphans extends Job<Void> {
 
         long until = roundAt + Math.max(Engine.TRANSPORT_TIMEOUT, lease);
         for (long holder : owners) {
-            var query = new Call(engine, until, SECOND, owner -> Frame.find(owner, key, holder));
+            var query = new Call(engine, until, SECOND, (owner, _) -> Frame.find(owner, key, holder));
             query.cleanup = true;
             query.background = true;
             round.add(query.started(() -> queried(query, holder)));
@@ -152,6 +155,7 @@ final class Orphans extends Job<Void> {
         if (grantedToAttempt) {
             roundClear = false;
             var orphan = new Grant(key, state.token(), 0, engine.generation);
+            orphan.outcome = outcome;
             round.add(engine.releases.start(orphan, PAST, this::wake));
         } else if (query.result.sentTo.supersedes(queued.getOrDefault(holder, Term.NONE))) {
             queued.remove(holder); // its queue has ended with its leader

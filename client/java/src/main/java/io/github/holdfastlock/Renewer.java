@@ -58,8 +58,7 @@ final class Renewer extends Task {
 
     @Override
     void step() {
-        boolean needed = hold.held() || hold.renewedForWork();
-        sleepUntil(needed ? advance() : NEVER);
+        sleepUntil(hold.needsRenewal() ? advance() : NEVER);
     }
 
     /** Advances the renewal, and returns when it next needs attention. */

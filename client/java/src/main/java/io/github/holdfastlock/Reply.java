@@ -18,6 +18,9 @@ sealed interface Reply {
     /** The key is granted. The lease started no sooner than waitedMillis after the acquire was sent. */
     record Granted(char op, long owner, long token, long waitedMillis, int slot) implements Reply { }
 
+    /** The job has a recorded success. A request to run it is not granted, and never will be. */
+    record Completed(char op, long owner) implements Reply { }
+
     /** The wait has ended or was cancelled, and the request will never be granted. */
     record Timeout(char op, long owner) implements Reply { }
 
@@ -40,8 +43,8 @@ sealed interface Reply {
     record Page(char op, long owner, long version, int waiters, long next, List<Holder> holders, List<Long> owners,
             Map<Long, Long> leaseMillis) implements Reply { }
 
-    /** The node has accepted the hello. */
-    record Welcome(char op, long owner, Identity peer) implements Reply { }
+    /** The node has accepted the hello. Its revision says which requests it knows. */
+    record Welcome(char op, long owner, Identity peer, int revision) implements Reply { }
 
     /** The node leads, as far as it knows. */
     record Pong(char op, long owner) implements Reply { }

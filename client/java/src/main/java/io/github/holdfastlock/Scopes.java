@@ -10,24 +10,66 @@ import java.util.function.Function;
 final class Scopes {
     private Scopes() { }
 
-    /** Unlike try-with-resources, this copes with the JVM throwing the same OutOfMemoryError twice. */
     static <T, E extends Exception> T run(HeldLock lock, HoldfastClient.Work<T, E> work)
+            throws E, InterruptedException {
+        T result = perform(lock, work);
+        lock.close();
+        return result;
+    }
+
+    /** Runs the work of once, and returns its result only if the success is recorded (once-result). */
+    static <T, E extends Exception> T runOnce(HeldLock lock, HoldfastClient.Work<T, E> work)
+            throws E, InterruptedException {
+        T result = perform(lock, work);
+        Outcome outcome = lock.hold.grants.getFirst().outcome;
+        if (outcome == Outcome.SUCCEEDED) {
+            Recording.await(lock);
+            return result;
+        }
+
+        lock.close(); // it throws if the lock was lost
+        String noSuccess = ", so its run does not count as a success";
+        if (outcome == Outcome.STOPPED) {
+            Thread.interrupted(); // the exception takes the place of the flag
+            throw new InterruptedException("the job " + lock.hold + " was interrupted" + noSuccess);
+        }
+        String why = outcome == Outcome.OVERRAN ? "it reached its maximum hold time" : "its lease was about to expire";
+        throw new LockLostException("the job " + lock.hold + " had to stop because " + why + noSuccess);
+    }
+
+    /**
+     * Runs the work, and releases the lock if it fails. Unlike try-with-resources, this copes with the JVM throwing the
+     * same OutOfMemoryError twice.
+     */
+    private static <T, E extends Exception> T perform(HeldLock lock, HoldfastClient.Work<T, E> work)
             throws E, InterruptedException {
         T result;
         try {
+            noteStart(lock);
             result = work.run(lock);
             LazyResults.check(result);
+            noteEnd(lock, Thread.currentThread().isInterrupted(), false);
         } catch (Throwable failure) {
             try {
+                noteEnd(lock, failure instanceof InterruptedException || Thread.currentThread().isInterrupted(), true);
                 lock.close();
             } catch (HoldfastException e) {
                 failure.addSuppressed(e);
             }
             throw failure;
         }
-
-        lock.close();
         return result;
+    }
+
+    private static void noteStart(HeldLock lock) {
+        lock.hold.grants.getFirst().outcome = Outcome.UNKNOWN;
+    }
+
+    /** Decides what the release of a job reports. It allocates nothing. */
+    private static void noteEnd(HeldLock lock, boolean cancelled, boolean failed) {
+        if (lock.hold.options.isJob()) {
+            lock.hold.grants.getFirst().outcome = Outcome.ofWork(lock, cancelled, failed);
+        }
     }
 
     static <T> CompletableFuture<T> runAsync(Acquire call,
@@ -63,6 +105,7 @@ final class Scopes {
 
         void run(Function<? super HeldLock, ? extends CompletionStage<T>> work) {
             try {
+                noteStart(lock);
                 stage = Objects.requireNonNull(work.apply(lock), "the function returned null instead of a stage");
                 Shortage.outlast(subscribe);
             } catch (Throwable e) {
@@ -82,6 +125,7 @@ final class Scopes {
                 failure = e;
             }
 
+            noteEnd(lock, future.isDone(), failure != null); // only the caller can have completed the future
             Shortage.outlast(release);
         }
 

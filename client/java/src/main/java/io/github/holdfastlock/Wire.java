@@ -21,11 +21,16 @@ final class Wire {
     /** The limit of a shared lock. */
     static final int UNLIMITED = -1;
 
+    // The first revisions of a node that know the request REPORT, and the requests RUN and SUCCESS.
+    static final int REVISION_REPORTS = 3;
+    static final int REVISION_RUNS = 4;
+
     // The codes of refusals.
     static final int BAD_VERSION = 6;
     static final int BAD_LEASE = 2;
     static final int UNSUPPORTED = 15;
     static final int SESSION_LIMIT = 16;
+    static final int UNKNOWN_RUN = 17;
 
     /** Makes a ping a probe. The bits of PROBE_EPOCH_MASK may name the epoch of a silent leader. */
     static final long PROBE_OWNER = 0x6c65_6164_6572_0000L;
@@ -40,6 +45,7 @@ final class Wire {
     // The opcodes of replies. Op has those of requests.
     static final char ACQUIRED = 'A';
     static final char GRANTED = 'G';
+    static final char COMPLETED = 'D';
     static final char TIMEOUT = 'T';
     static final char BUSY = 'B';
     static final char RELEASED = 'R';
@@ -57,6 +63,7 @@ final class Wire {
 
     private static final int MAX_TEXT = 512;
     private static final int MAX_CLUSTER_NAME = 255;
+    private static final int MAX_LABEL = 255;
     private static final int MAX_PAGE = 16384;
     private static final int ROLE_LEADER = 1;
     /** "HTTP" in ASCII. */
@@ -98,7 +105,7 @@ final class Wire {
         return switch (op) {
             case TIMEOUT, BUSY, RELEASED, KEPT, NOT_HELD, PONG, KNOWN, MOVED -> 8;
             case REFUSED -> 9;
-            case ACQUIRED -> 20;
+            case ACQUIRED, COMPLETED -> 20;
             case GRANTED, LEADER -> 24;
             case WELCOME -> 25;
             case VIEW -> 30;
@@ -112,6 +119,7 @@ final class Wire {
         return switch (op) {
             case MOVED -> readMoved(in);
             case REFUSED -> readRefused(in);
+            case COMPLETED -> readCompleted(in);
             case WELCOME -> readWelcome(in);
             case VIEW -> readView(in);
             case PAGE -> readPage(in);
@@ -176,6 +184,16 @@ final class Wire {
         return reason == null ? null : new Reply.Refused(REFUSED, owner, code, reason);
     }
 
+    private static Reply readCompleted(ByteBuffer in) throws InvalidReply {
+        long owner = in.getLong();
+        in.getInt(); // remaining_ms
+        in.getInt(); // call_ms
+        in.getInt(); // age_ms
+
+        String label = text(in, COMPLETED, MAX_LABEL);
+        return label == null ? null : new Reply.Completed(COMPLETED, owner);
+    }
+
     private static Reply readWelcome(ByteBuffer in) throws InvalidReply {
         long owner = in.getLong();
         long idHigh = in.getLong();
@@ -186,7 +204,7 @@ final class Wire {
         boolean hasId = idHigh != 0 || idLow != 0;
         String id = hasId ? HexFormat.of().toHexDigits(idHigh) + HexFormat.of().toHexDigits(idLow) : "";
         String name = text(in, WELCOME, MAX_CLUSTER_NAME);
-        return name == null ? null : new Reply.Welcome(WELCOME, owner, new Identity(name, id));
+        return name == null ? null : new Reply.Welcome(WELCOME, owner, new Identity(name, id), revision);
     }
 
     private static Reply readView(ByteBuffer in) throws InvalidReply {

@@ -6,6 +6,7 @@
  * hands them a {@code Session} with the leader, which {@code Connector} opens as {@code Finder} plans, and which
  * {@code HealthCheck} watches. An {@code Acquire} runs one {@code Claim} for each key and collects the grants in a
  * {@code Hold}, which has a {@code Renewer} for each. Every other request is a {@code Call}, which is safe to repeat.
+ * After a job under once has succeeded, a {@code Recording} takes the place of the release.
  * Only {@code Op}, {@code Frame} and {@code Wire} know the protocol's letters and layouts; the rest reads a typed
  * {@code Reply}.
  *

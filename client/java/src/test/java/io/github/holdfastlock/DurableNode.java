@@ -10,6 +10,7 @@ final class DurableNode implements AutoCloseable {
     private static final String HOST = ownHost();
 
     final String endpoint;
+    private final String adminEndpoint;
     private final ProcessBuilder command;
     private Process process;
 
@@ -19,9 +20,10 @@ final class DurableNode implements AutoCloseable {
                 var adminPort = new ServerSocket(0, 1, host)) {
             endpoint = HOST + ":" + clientPort.getLocalPort();
             String peer = HOST + ":" + peerPort.getLocalPort();
+            adminEndpoint = HOST + ":" + adminPort.getLocalPort();
             command = new ProcessBuilder(Node.BINARY, "serve", "--node-id=n1", "--data-dir=" + dir,
                     "--client-addr=" + endpoint, "--peer-addr=" + peer, "--peers=n1=" + peer,
-                    "--admin-addr=" + HOST + ":" + adminPort.getLocalPort(), "--log-level=error").inheritIO();
+                    "--admin-addr=" + adminEndpoint, "--log-level=error").inheritIO();
         }
         command.environment().keySet().removeIf(name -> name.startsWith("HOLDFAST_"));
         start();
@@ -41,6 +43,13 @@ final class DurableNode implements AutoCloseable {
 
     HoldfastClient client() {
         return HoldfastClient.builder().endpoints(endpoint).build();
+    }
+
+    /** Returns what "holdfast history" prints for the key. */
+    String history(String key) throws IOException, InterruptedException {
+        var history = new ProcessBuilder(Node.BINARY, "history", key, "--admin-endpoints=" + adminEndpoint);
+        history.environment().keySet().removeIf(name -> name.startsWith("HOLDFAST_"));
+        return Node.run(history);
     }
 
     void start() throws IOException {

@@ -17,6 +17,8 @@ import java.util.Map;
 import org.junit.jupiter.api.Test;
 
 class InputTest {
+    private static final Path GOLDEN = Node.PROJECT.resolve("../../wire/testdata/golden");
+
     @Test
     void endpointsAreAcceptedAsPeopleWriteThem() {
         assertEquals("[a:7420, b.example:1, 10.0.0.1:7420, [::1]:7420, [fd00::2]:9, localhost:7430]",
@@ -55,13 +57,13 @@ class InputTest {
 
     @Test
     void goldenRepliesDecodeOnlyWhenComplete() throws IOException {
-        try (var files = Files.list(Node.PROJECT.resolve("../../wire/testdata/golden"))) {
-            // Only a hello of version 1 is answered with reply_hello, and only a scheduled run with reply_done.
+        try (var files = Files.list(GOLDEN)) {
+            // Only a hello of version 1 is answered with reply_hello.
             List<Path> replies = files.filter(file -> file.getFileName().toString().startsWith("reply_"))
-                    .filter(file -> !file.endsWith("reply_hello.hex") && !file.endsWith("reply_done.hex")).toList();
+                    .filter(file -> !file.endsWith("reply_hello.hex")).toList();
             assertFalse(replies.isEmpty());
             for (Path file : replies) {
-                byte[] frame = HexFormat.of().parseHex(Files.readString(file).replaceAll("#.*|\\s", ""));
+                byte[] frame = golden(file);
                 for (int length = 0; length < frame.length; length++) {
                     assertNull(Wire.decode(ByteBuffer.wrap(frame, 0, length)), file.toString());
                 }
@@ -70,6 +72,34 @@ class InputTest {
                 assertFalse(whole.hasRemaining());
             }
         }
+    }
+
+    @Test
+    void theRequestsOfJobsMatchTheGoldenFrames() throws IOException {
+        Key key = Key.of("jobs/ä");
+        long token = 0x000a_0b0c_0d0e_0f10L;
+        LockOptions options = LockOptions.defaults().withValue("v").forOnce(Duration.ofMinutes(10));
+        assertEquals(ByteBuffer.wrap(golden(GOLDEN.resolve("request_run.hex"))),
+                Frame.run(0x0102_0304_0506_0708L, key, options, 60, 3_600_000, 2570).bytes);
+
+        // This client sends no delay with a success, and a function has no exit code.
+        ByteBuffer success = ByteBuffer.wrap(golden(GOLDEN.resolve("request_success.hex"))).putInt(1, 0);
+        assertEquals(success, Frame.success(0x0a0a, key, token, 600_000, 300_000, 2570).bytes);
+        ByteBuffer report = ByteBuffer.wrap(golden(GOLDEN.resolve("request_report.hex"))).put(23, (byte) 0);
+        assertEquals(report, Frame.report(0x0a0a, key, token, 300_000, Outcome.FAILED).bytes);
+    }
+
+    private static byte[] golden(Path file) throws IOException {
+        return HexFormat.of().parseHex(Files.readString(file).replaceAll("#.*|\\s", ""));
+    }
+
+    @Test
+    void theDefaultWaitOfOnceOutlastsThreeRunsThatHang() {
+        var options = LockOptions.defaults().withLease(Duration.ofMinutes(1));
+        Map.of(options, 60, options.atMost(Duration.ofMinutes(15)), 60, options.atMost(Duration.ofHours(1)), 183,
+                options.atMost(Duration.ofSeconds(Long.MAX_VALUE)), 24 * 60, options.withWait(Duration.ZERO), 0)
+                .forEach((given, minutes) -> assertEquals(Duration.ofMinutes(minutes).toNanos(),
+                        given.forOnce(Duration.ofSeconds(1)).waitNanos()));
     }
 
     @Test
