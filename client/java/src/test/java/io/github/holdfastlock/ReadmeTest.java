@@ -18,6 +18,7 @@ class ReadmeTest extends NodeTestBase {
     void theExamplesPrintWhatTheySay(@TempDir Path dir) throws Exception {
         String readme = Files.readString(Node.PROJECT.resolve("README.md"));
         List<String> blocks = matches("(?s)```java\n(.*?)```", readme).stream()
+                .filter(block -> !block.contains("@Scheduled")) // the module "recipes" runs it in Spring
                 .sorted(Comparator.comparing(block -> block.contains("addShutdownHook"))).toList();
         String[] program = blocks.getFirst().split("public class", 2);
         Path source = Files.writeString(dir.resolve("Examples.java"), program[0]

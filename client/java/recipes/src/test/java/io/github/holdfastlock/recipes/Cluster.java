@@ -104,9 +104,13 @@ final class Cluster implements AutoCloseable {
                 .succeed();
     }
 
+    /** Returns what a command of the admin port prints. */
+    String admin(String... arguments) throws IOException, InterruptedException {
+        return holdfast(List.of(arguments), "--admin-endpoints", addresses(port + 2)).succeed();
+    }
+
     private String status() throws IOException, InterruptedException {
-        return holdfast(List.of("status", "--wait=2m", "--expect-voters=3", "--admin-endpoints", addresses(port + 2)))
-                .succeed();
+        return admin("status", "--wait=2m", "--expect-voters=3");
     }
 
     private static String addresses(int first) {

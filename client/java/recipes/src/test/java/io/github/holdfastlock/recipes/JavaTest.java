@@ -25,7 +25,7 @@ class JavaTest {
 
     @TempDir
     private Path dir;
-    private final String[] options = Manual.CLIENT.block("hourly job").split("\n\n");
+    private final String[] options = Manual.CLIENT.block("Several keys").split("\n\n");
     /** The examples that wait for their key. */
     private final List<Example> waiting = new ArrayList<>(List.of(
             new Example("invoices", Manual.CLIENT.block("var billing"), "\"billed\"", "work.run()"),
@@ -36,7 +36,7 @@ class JavaTest {
             new Example("inventory", Manual.CLIENT.block("client.asLock"), "\"counting\"", "work.run()")));
     /** With its full wait, the callers that skip the job would occupy their threads for over a minute. */
     private final Example hourly = new Example("backup",
-            Manual.replace("defaults()", "waiting(Duration.ofMillis(100))", options[2]),
+            Manual.replace("defaults()", "waiting(Duration.ofMillis(100))", Manual.CLIENT.block("var hourly")),
             "\"backing up\"", "work.run()");
 
     /** Code that locks the key, and the expression in it that the work replaces. */

@@ -17,7 +17,12 @@ import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
 
-/** A ShedLock provider. A job's key is a prefix and the lock's name. It does not close the client. */
+/**
+ * A ShedLock provider. A job's key is a prefix and the lock's name. It does not close the client.
+ *
+ * <p>ShedLock does not tell a provider how a job has ended, so {@code holdfast jobs} does not list these jobs, as it
+ * does those of {@code HoldfastClient.once}.
+ */
 public final class HoldfastLockProvider implements ExtensibleLockProvider {
     private static final Duration SHORTEST_LEASE = Duration.ofSeconds(1);
     /** Recovery from a lost quorum waits for the longest lease ever granted, and always for longer than this. */
