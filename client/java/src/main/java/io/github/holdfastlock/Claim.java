@@ -285,7 +285,8 @@ final class Claim extends Job<Grant> {
 
     private void addOrphan(long queuedUntil) {
         if (orphans == null) {
-            var search = new Orphans(engine, key, leaseSeconds * SECOND, longerThanVersion1(), Outcome.ofUnused(options));
+            Outcome unused = Outcome.ofUnused(options);
+            var search = new Orphans(engine, key, leaseSeconds * SECOND, longerThanVersion1(), unused);
             search.start(null);
             orphans = search;
         }
