@@ -16,6 +16,7 @@
 //     cannot mistake a part of it for a grant.
 //   - 504 is the only error after which the request may have been executed. It stands for a session that
 //     ended without a reply.
+//   - The report of a success gets 200 only if the success is recorded. Repeating it never changes the record (once.go).
 //   - Only HTTP/1 is spoken, so a connection carries one request at a time and the session limits bound the
 //     requests too.
 //   - Only the leader keeps connections open between requests, so that a pool behind a load balancer follows

@@ -122,5 +122,7 @@ func (f *fields) millis(name string, fallback time.Duration, lowestMS, highestMS
 	return uint32(ms)
 }
 
+func millis(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
+
 // maxDurationLen bounds the work of parsing a duration.
 const maxDurationLen = 64

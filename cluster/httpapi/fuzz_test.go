@@ -21,6 +21,9 @@ func FuzzBody(f *testing.F) {
 		`{"key":"a\nb"}`,
 		`{"key":"k","lease":"25h"}`,
 		`{"key":"k","shared":[],"limit":{},"wait":1e999}`,
+		`{"key":"k","once":"10m","limit":1}`,
+		`{"key":"k","token":1,"result":"succeeded","once":600}`,
+		`{"key":"k","token":1,"result":["failed"]}`,
 		`[]`,
 	} {
 		f.Add([]byte(body))

@@ -86,7 +86,7 @@ func TestOnlyPlainFieldsHaveDefaults(t *testing.T) {
 func TestErrorsAreDescribed(t *testing.T) {
 	manual := readFile(t, "../../docs/reference/http-api.md")
 	all := []failure{notLeader, badRequest, unauthenticated, forbidden, notFound, badMethod, tooSlow, timeout, notHeld,
-		wrongCluster, tooLarge, badContentType, busy, noLeader, indeterminate}
+		unknownRun, completed, wrongCluster, tooLarge, badContentType, busy, noLeader, indeterminate}
 	if n := strings.Count(readFile(t, "respond.go"), "= failure{"); n != len(all) {
 		t.Errorf("this test lists %d of %d failures", len(all), n)
 	}

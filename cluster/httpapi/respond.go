@@ -28,6 +28,8 @@ var (
 	tooSlow         = failure{http.StatusRequestTimeout, "too_slow"}
 	timeout         = failure{http.StatusConflict, "timeout"}
 	notHeld         = failure{http.StatusConflict, "not_held"}
+	unknownRun      = failure{http.StatusConflict, "unknown_run"}
+	completed       = failure{http.StatusGone, "completed"} // no 2xx or 3xx, which "curl -f" would take for a grant
 	wrongCluster    = failure{http.StatusPreconditionFailed, "wrong_cluster"}
 	tooLarge        = failure{http.StatusRequestEntityTooLarge, "too_large"}
 	badContentType  = failure{http.StatusUnsupportedMediaType, "bad_content_type"}
@@ -83,6 +85,9 @@ type exchange struct {
 	r     *http.Request
 	route *route
 
+	conn     *connection
+	identity string
+	label    string
 	waiting  waiting
 	timedOut bool
 }
@@ -137,12 +142,21 @@ func (x *exchange) answer(req *wire.Request, reply *wire.Reply) error {
 		return x.respond(http.StatusOK, resultOK, renewalBody{req.LeaseMS})
 	case wire.OpReleased:
 		return x.respond(http.StatusOK, resultOK, struct{}{})
+	case wire.OpDone:
+		if req.Op == wire.OpSuccess { // the grant has ended since reportSuccess found it
+			return x.respond(http.StatusOK, resultOK, struct{}{})
+		}
+		x.skip(reply)
 	case wire.OpPage:
 		return x.listHolders(reply)
 	case wire.OpTimeout:
 		x.timedOut = true // the response needs another call, which cannot begin inside this one
 	case wire.OpNotHeld:
-		x.fail(notHeld, "token %d does not hold this key: the lock was released, has expired or was broken", req.Token)
+		consequence := ""
+		if req.Op == wire.OpSuccess {
+			consequence = "; no success of this run is on record, so the job may run again; use a lease that outlasts the job, or renew it"
+		}
+		x.fail(notHeld, "token %d does not hold this key: the lock was released, has expired or was broken%s", req.Token, consequence)
 	case wire.OpBusy:
 		x.fail(busy, "%s: retry later", reply.Text)
 	case wire.OpMoved:
@@ -156,10 +170,14 @@ func (x *exchange) answer(req *wire.Request, reply *wire.Reply) error {
 }
 
 func refusalKind(code wire.Code) failure {
-	if code == wire.CodeForbidden {
+	switch code {
+	case wire.CodeForbidden:
 		return forbidden
+	case wire.CodeUnknownRun:
+		return unknownRun
+	default:
+		return badRequest
 	}
-	return badRequest
 }
 
 func (x *exchange) listHolders(reply *wire.Reply) error {
@@ -188,7 +206,7 @@ func holdersOf(reply *wire.Reply) (holdersBody, error) {
 // response: a half-close looks the same.
 func (x *exchange) noReply(req *wire.Request) {
 	remedy := "repeat the request"
-	if req.Op == wire.OpAcquireExt {
+	if req.Op == wire.OpAcquireExt || req.Op == wire.OpRun {
 		remedy = "do not use the lock; if it was granted, it is free again when its lease expires"
 	}
 	result := indeterminate.code

@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"bytes"
+	"context"
 	_ "embed" // for the OpenAPI description
 	"encoding/json"
 	"errors"
@@ -20,6 +22,8 @@ const (
 	defaultWait  = 30 * time.Second
 	defaultLease = 15 * time.Second
 	defaultLabel = "http"
+
+	defaultOnceWait = time.Hour
 )
 
 //go:embed openapi.json
@@ -34,9 +38,9 @@ type route struct {
 }
 
 var routes = []route{
-	{method: "POST", path: "/v1/acquire", fields: []string{"key", "wait", "lease", "limit", "shared", "value", "label"}, request: acquire},
+	{method: "POST", path: "/v1/acquire", fields: []string{"key", "wait", "lease", "limit", "shared", "value", "label", "once"}, request: acquire},
 	{method: "POST", path: "/v1/renew", fields: []string{"key", "token", "lease"}, request: renew},
-	{method: "POST", path: "/v1/release", fields: []string{"key", "token", "delay"}, request: release},
+	{method: "POST", path: "/v1/release", fields: []string{"key", "token", "delay", "result", "once"}, request: release},
 	{method: "GET", path: "/v1/holders", fields: []string{"key", "version", "wait", "after"}, request: holders},
 	{method: "GET", path: "/v1/leader", serve: leader},
 	{method: "GET", path: "/v1/openapi.json", serve: func(x *exchange) { _ = x.respond(http.StatusOK, resultOK, openAPI) }},
@@ -58,6 +62,9 @@ func acquire(f *fields) *wire.Request {
 			f.failf("shared and limit cannot be combined: shared allows any number of holders; remove one of them")
 		}
 	}
+	if f.given("once") {
+		makeRun(req, f)
+	}
 	return req
 }
 
@@ -69,7 +76,11 @@ func renew(f *fields) *wire.Request {
 }
 
 func release(f *fields) *wire.Request {
-	return &wire.Request{Op: wire.OpReleaseAfter, Text: f.key(), Token: f.token(), DelayMS: f.millis("delay", 0, 0, wire.MaxLeaseMS)}
+	req := &wire.Request{Op: wire.OpReleaseAfter, Text: f.key(), Token: f.token(), DelayMS: f.millis("delay", 0, 0, wire.MaxLeaseMS)}
+	if f.given("result") || f.given("once") {
+		makeReport(req, f)
+	}
+	return req
 }
 
 func holders(f *fields) *wire.Request {
@@ -121,9 +132,8 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 
 // call authenticates a request and has the front end execute it.
 func (x *exchange) call() {
-	conn := x.r.Context().Value(connectionKey{}).(*connection)
-	identity, ok := x.authenticate(conn)
-	if !ok || !x.checkCluster() || !x.readWaited() {
+	x.conn = x.r.Context().Value(connectionKey{}).(*connection)
+	if !x.authenticate() || !x.checkCluster() || !x.readWaited() {
 		return
 	}
 	f := x.readFields()
@@ -131,39 +141,62 @@ func (x *exchange) call() {
 		return
 	}
 	req := x.route.request(f)
-	label := f.text("label", defaultLabel, wire.MaxLabelLen)
+	x.label = f.text("label", defaultLabel, wire.MaxLabelLen)
 	if f.err != nil {
 		x.fail(badRequest, "%v", f.err)
 		return
 	}
 	x.startWaiting(req)
+
 	req.Owner = rand.Uint64() | 1 // clients recognize their orphans by the owner, so it must not repeat theirs
-	err := conn.Call(x.r.Context(), identity, label, req, func(reply *wire.Reply) error { return x.answer(req, reply) })
+	switch req.Op {
+	case wire.OpRun:
+		x.requestRun(req)
+	case wire.OpSuccess:
+		x.reportSuccess(req)
+	default:
+		x.execute(req)
+	}
+}
+
+// execute passes a request to the front end, and responds with the reply.
+func (x *exchange) execute(req *wire.Request) {
+	err := x.conn.Call(x.r.Context(), x.identity, x.label, req, func(reply *wire.Reply) error { return x.answer(req, reply) })
 	switch refusal, refused := errors.AsType[*wire.Refusal](err); {
 	case refused:
 		x.fail(badRequest, "%s", refusal.Reason)
 	case errors.Is(err, frontend.ErrNoReply):
 		x.noReply(req)
 	case x.timedOut:
-		x.explainTimeout(conn, identity, label, req.Text)
+		x.explainTimeout(req.Text)
 	}
 }
 
-// authenticate returns the caller's identity. If ok is false, it has responded.
-func (x *exchange) authenticate(conn *connection) (identity string, ok bool) {
-	err := conn.certErr
+// ask returns the front end's reply to a request of the server's own, or the zero Reply if there is none.
+func (x *exchange) ask(ctx context.Context, req *wire.Request) (reply wire.Reply) {
+	_ = x.conn.Call(ctx, x.identity, x.label, req, func(r *wire.Reply) error {
+		reply = *r
+		reply.Text = bytes.Clone(r.Text)
+		return nil
+	})
+	return reply
+}
+
+// authenticate sets the caller's identity. It returns false if it has responded.
+func (x *exchange) authenticate() bool {
+	err := x.conn.certErr
 	if err == nil {
 		secret, _ := web.Bearer(x.r)
-		identity, err = conn.Authenticate(conn.certified, secret)
+		x.identity, err = x.conn.Authenticate(x.conn.certified, secret)
 	}
 	if err != nil {
 		x.w.Header().Set("WWW-Authenticate", "Bearer")
 		x.w.Header().Set("Connection", "close")
 		x.fail(unauthenticated, "%v (a secret goes in the header Authorization: Bearer SECRET; after a redirect, curl sends it only with --location-trusted)", err)
-		return "", false
+		return false
 	}
-	if rules := x.s.cfg.Limits.Access; rules != nil && rules.Knows(identity) {
+	if rules := x.s.cfg.Limits.Access; rules != nil && rules.Knows(x.identity) {
 		x.w.Header().Del("Connection")
 	}
-	return identity, true
+	return true
 }

@@ -26,17 +26,15 @@ type timeoutBody struct {
 }
 
 // explainTimeout answers an acquire whose wait has ended. The answer is a timeout whatever becomes of the lookup.
-func (x *exchange) explainTimeout(conn *connection, identity, label string, key []byte) {
+func (x *exchange) explainTimeout(key []byte) {
 	var state holdersBody
-	if x.s.cfg.Limits.Access.May(identity, secure.Query, key) { // or the front end would count and log a denial
+	if x.s.cfg.Limits.Access.May(x.identity, secure.Query, key) { // or the front end would count and log a denial
 		ctx, cancel := context.WithTimeout(x.r.Context(), holdersPatience)
 		defer cancel()
-		_ = conn.Call(ctx, identity, label, &wire.Request{Op: wire.OpHolders, Owner: 1, Text: key}, func(reply *wire.Reply) error {
-			if reply.Op == wire.OpPage {
-				state, _ = holdersOf(reply)
-			}
-			return nil
-		})
+		reply := x.ask(ctx, &wire.Request{Op: wire.OpHolders, Owner: 1, Text: key})
+		if reply.Op == wire.OpPage {
+			state, _ = holdersOf(&reply)
+		}
 	}
 	body := timeoutBody{errorBody: errorBody{timeout.code, fmt.Sprintf("the lock was not available within the wait of %s", x.waiting.total)}}
 	if len(state.Holders) > 0 {
@@ -56,7 +54,7 @@ func describeHolders(named []holder, total int) string {
 	for _, h := range named {
 		details := fmt.Sprintf("token %d", h.Token)
 		if h.Released {
-			details += fmt.Sprintf(", released, ends in %s", time.Duration(h.RemainingMS)*time.Millisecond)
+			details += fmt.Sprintf(", released, ends in %s", millis(h.RemainingMS))
 		}
 		names = append(names, fmt.Sprintf("%s (%s)", escape.Text(cmp.Or(h.Label, "another client")), details))
 	}

@@ -11,7 +11,8 @@ import (
 
 // A caller that follows a redirect repeats its request unchanged, so it would start a full wait at the tail of the
 // queue. The redirect therefore carries the time already waited. The leader deducts that from the wait, and orders its
-// queue by it as it does by the queued_ms of the wire protocol.
+// queue by it as it does by the queued_ms of the wire protocol. For a scheduled run, that time is also the age of the
+// call or of the success, so a caller that repeats such a request should pass it too.
 const waitedParameter = "waited_ms"
 
 // waiting is the time that a request has waited for a key or for a change of its holders.
@@ -44,13 +45,17 @@ func (x *exchange) readWaited() bool {
 
 // startWaiting deducts the time already waited from the wait of req. A wait stays above 0, so that it keeps its place.
 func (x *exchange) startWaiting(req *wire.Request) {
-	if req.WaitMS == 0 {
-		x.waiting = waiting{}
+	w := &x.waiting
+	ageMatters := req.PeriodMS > 0
+	if req.WaitMS == 0 && !ageMatters {
+		*w = waiting{}
 		return
 	}
-	w := &x.waiting
-	w.total = time.Duration(req.WaitMS) * time.Millisecond
-	req.WaitMS = uint32(max((w.total - w.earlier).Milliseconds(), 1))
+
+	w.total = millis(req.WaitMS)
+	if req.WaitMS > 0 {
+		req.WaitMS = uint32(max((w.total - w.earlier).Milliseconds(), 1))
+	}
 	if req.Op == wire.OpAcquireExt {
 		req.WaitedMS = uint32(w.earlier.Milliseconds())
 	}
@@ -59,13 +64,18 @@ func (x *exchange) startWaiting(req *wire.Request) {
 	}
 }
 
-// addTo puts the time waited so far in the query of a redirect.
-func (w waiting) addTo(query url.Values) {
+// soFarMS returns the time waited so far, here and earlier.
+func (w waiting) soFarMS() uint32 {
 	waited := w.earlier
 	if !w.since.IsZero() {
 		waited += time.Since(w.since)
 	}
-	if ms := min(waited.Milliseconds(), wire.MaxWaitMS); ms > 0 {
-		query.Set(waitedParameter, strconv.FormatInt(ms, 10))
+	return uint32(min(waited.Milliseconds(), wire.MaxWaitMS))
+}
+
+// addTo puts the time waited so far in the query of a redirect.
+func (w waiting) addTo(query url.Values) {
+	if ms := w.soFarMS(); ms > 0 {
+		query.Set(waitedParameter, strconv.FormatUint(uint64(ms), 10))
 	}
 }

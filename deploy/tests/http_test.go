@@ -118,6 +118,15 @@ func TestOpenAPI(t *testing.T) {
 	d.call(200, at, "release", `{"key":"k","delay":"1s","token":"`+token+`"}`)
 	d.call(409, at, "release", `{"key":"k","token":"`+token+`"}`)
 	d.call(409, at, "renew", `{"key":"k","lease":60,"token":"`+token+`"}`)
+	for _, result := range []string{"failed", "succeeded"} {
+		run := d.call(200, at, "acquire", `{"key":"job","once":"1h"}`)["token"].(string)
+		d.call(200, at, "release", `{"key":"job","once":3600,"result":"`+result+`","token":"`+run+`"}`)
+	}
+	d.call(410, at, "acquire", `{"key":"job","once":"1h"}`)
+	d.call(400, at, "release", `{"key":"job","once":"1h","result":"ok","token":"1"}`)
+	if rerun := c.CLI("break", "job.holdfast-once"); rerun.Wait(clustertest.Patience) != 0 {
+		t.Fatalf("break the marker: %s", rerun.Err)
+	}
 	reader := `{"key":"rw","shared":true,"lease":"1h","value":"` + strings.Repeat("v", 1024) + `"}`
 	var readers []string
 	for range 20 {
