@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
@@ -20,13 +21,10 @@ import (
 // Two facts must outlast a request, and a change of leader. The owner of a grant carries each of them: that of a run
 // ends with the run's period, and that of a marker is the token of the run that it records.
 
-// maxJobKeyLen is the length of the longest key that can have a marker.
-const maxJobKeyLen = wire.MaxKeyLen - len(jobs.MarkerSuffix)
-
 // period returns the field once, in milliseconds.
 func (f *fields) period() uint32 {
-	if n := len(f.key()); n > maxJobKeyLen {
-		f.failf("key has %d bytes: with once, use at most %d", n, maxJobKeyLen)
+	if n := len(f.key()); n > jobs.MaxOnceKeyLen {
+		f.failf("key has %d bytes: with once, use at most %d", n, jobs.MaxOnceKeyLen)
 	}
 	return f.millis("once", 0, wire.MinLeaseMS, wire.MaxLeaseMS)
 }
@@ -37,7 +35,7 @@ func makeRun(req *wire.Request, f *fields) {
 		f.failf("once runs a job on one machine at a time: remove shared or limit")
 	}
 	if !f.given("wait") {
-		req.WaitMS = uint32(defaultOnceWait.Milliseconds())
+		req.WaitMS = uint32(clientconf.OnceWait(0, 0, millis(req.LeaseMS)).Milliseconds())
 	}
 
 	req.Op = wire.OpRun

@@ -22,8 +22,6 @@ const (
 	defaultWait  = 30 * time.Second
 	defaultLease = 15 * time.Second
 	defaultLabel = "http"
-
-	defaultOnceWait = time.Hour
 )
 
 //go:embed openapi.json
