@@ -3,6 +3,7 @@ package caller
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -13,15 +14,9 @@ import (
 
 // HTTP returns a Locker that uses the HTTP API at the given addresses. It does not renew its locks.
 func HTTP(endpoints []string) (Locker, error) {
-	api := &httpAPI{
-		endpoints: endpoints,
-		client:    &http.Client{Timeout: 40 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 1024}},
-	}
-	api.leader.Store(endpoints[0])
+	api := newHTTPAPI(endpoints)
 	return func(key string, lease time.Duration, f func(uint64)) error {
-		var grant struct {
-			Token uint64 `json:"token,string"`
-		}
+		var grant httpGrant
 		if err := api.post("acquire", map[string]any{"key": key, "lease": lease.Seconds()}, &grant); err != nil {
 			return err
 		}
@@ -30,16 +25,51 @@ func HTTP(endpoints []string) (Locker, error) {
 	}, nil
 }
 
+// HTTPOnce returns a function that calls f as a job's successful run, unless the job has succeeded within the period.
+// It uses the HTTP API at the given addresses, and neither renews its lock nor repeats a request.
+func HTTPOnce(endpoints []string) func(key string, period time.Duration, f func(token uint64)) (ran bool, err error) {
+	api := newHTTPAPI(endpoints)
+	return func(key string, period time.Duration, f func(uint64)) (bool, error) {
+		var grant httpGrant
+		err := api.post("acquire", map[string]any{"key": key, "once": period.Seconds()}, &grant)
+		if errors.Is(err, errCompleted) {
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+
+		f(grant.Token)
+		report := map[string]any{"key": key, "token": fmt.Sprint(grant.Token), "once": period.Seconds(), "result": "succeeded"}
+		return true, api.post("release", report, &struct{}{})
+	}
+}
+
+var errCompleted = errors.New("the job is complete")
+
+type httpGrant struct {
+	Token uint64 `json:"token,string"`
+}
+
 type httpAPI struct {
 	endpoints []string
 	client    *http.Client
 	leader    atomic.Value // the address to try next
 }
 
+func newHTTPAPI(endpoints []string) *httpAPI {
+	api := &httpAPI{
+		endpoints: endpoints,
+		client:    &http.Client{Timeout: 40 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 1024}},
+	}
+	api.leader.Store(endpoints[0])
+	return api
+}
+
 // post sends one request and follows redirects. After a failure, the next request goes to a random node.
 func (a *httpAPI) post(route string, fields map[string]any, result any) (err error) {
 	defer func() {
-		if err != nil {
+		if err != nil && !errors.Is(err, errCompleted) {
 			a.leader.Store(a.endpoints[rand.N(len(a.endpoints))])
 		}
 	}()
@@ -55,9 +85,12 @@ func (a *httpAPI) post(route string, fields map[string]any, result any) (err err
 	if body, err = io.ReadAll(resp.Body); err != nil {
 		return err
 	}
-	if resp.StatusCode != http.StatusOK {
+	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusGone {
 		return fmt.Errorf("%s: %s: %s", route, resp.Status, bytes.TrimSpace(body))
 	}
 	a.leader.Store(resp.Request.URL.Host)
+	if resp.StatusCode == http.StatusGone {
+		return errCompleted
+	}
 	return json.Unmarshal(body, result)
 }
