@@ -43,6 +43,7 @@ type memNode struct {
 
 	mu     sync.Mutex
 	status cluster.Status
+	age    time.Duration // of every grant
 }
 
 func (n *memNode) with(f func()) {
@@ -54,6 +55,11 @@ func (n *memNode) with(f func()) {
 func (n *memNode) Status() (s cluster.Status) { n.with(func() { s = n.status }); return s }
 func (n *memNode) LeaderClientAddr() string   { return n.Status().LeaderClientAddr }
 func (n *memNode) Leading() bool              { return n.Status().Role == cluster.RoleLeader }
+
+func (n *memNode) GrantAge(uint64) (age time.Duration, exact bool) {
+	n.with(func() { age = n.age })
+	return age, false
+}
 
 // site is a leader's HTTP API and client port on the network of a bubble.
 type site struct {

@@ -168,6 +168,19 @@ func TestLateSuccessCoversOnlyItsOwnCallers(t *testing.T) {
 	})
 }
 
+func TestMarkerSaysWhenTheRunStarted(t *testing.T) {
+	onceTest(t, func(_ *testing.T, s *site) {
+		const length = 20 * time.Second
+		time.Sleep(time.Second / 2) // so that no rounding changes the second
+		r := s.startRun()
+		startedAt := time.Now().UTC().Format(time.RFC3339)
+		time.Sleep(length)
+		s.node.with(func() { s.node.age = length })
+		r.succeed().want(200)
+		s.do("holders?key=jobs/a"+jobs.MarkerSuffix, "").want(200, "started "+startedAt)
+	})
+}
+
 func TestCallerThatWasAwayForAPeriod(t *testing.T) {
 	onceTest(t, func(_ *testing.T, s *site) {
 		time.Sleep(2 * period)

@@ -89,7 +89,11 @@ func TestOnceOverHTTP(t *testing.T) {
 		// Each reading of this clock takes 20 minutes.
 		const fastClock = "date() { echo >>clock; echo $(($(wc -l <clock) * 1200)); }\n"
 		for code, status := range map[string]int{"timeout": 409, "unknown_run": 409, "busy": 429, "no_leader": 503, "bad_request": 400, "": 502} {
-			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			var attempts atomic.Int32
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+				if want := fmt.Sprint("waited_ms=", attempts.Add(1)*1_200_000); req.URL.RawQuery != want {
+					t.Errorf("got the query %q, want %q", req.URL.RawQuery, want)
+				}
 				w.WriteHeader(status)
 				fmt.Fprintf(w, `{"code":%q}`, code)
 			}))
