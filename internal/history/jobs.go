@@ -28,7 +28,7 @@ type marker struct {
 func (r *Recorder) granted(g fsm.Grant) {
 	jobKey, isMarker := jobs.OfMarker(g.Key)
 	isProbe := g.Value == jobs.MarkerProbe
-	if isMarker && (isProbe || strings.HasPrefix(g.Value, jobs.MarkerDone)) {
+	if isMarker && (isProbe || jobs.IsDone(g.Value)) {
 		r.markers = append(r.markers, marker{strings.Clone(jobKey), strings.Clone(g.Identity), isProbe})
 	}
 }
@@ -66,7 +66,7 @@ func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobs.Ending {
 	// The holder's strings share their memory with the grant's value.
 	run := jobs.Run{
 		Result: cmp.Or(result.Kind.String(), jobs.Unknown), ExitCode: int(result.ExitCode), Token: strconv.FormatUint(e.Token, 10),
-		HolderIdentity: strings.Clone(e.Identity), HolderLabel: strings.Clone(e.Label), HolderAddr: strings.Clone(e.Addr),
+		Holder:  jobs.Holder{HolderIdentity: strings.Clone(e.Identity), HolderLabel: strings.Clone(e.Label), HolderAddr: strings.Clone(e.Addr)},
 		EndedAt: timeOf(r.now),
 	}
 	switch {
@@ -81,7 +81,7 @@ func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobs.Ending {
 
 	key := string(e.key)
 	m, _ := r.table.Lookup(key + jobs.MarkerSuffix)
-	isMarked := strings.HasPrefix(m.Value, jobs.MarkerDone)
+	isMarked := jobs.IsDone(m.Value)
 	_, isNew := r.starts.startOf(m.Token) // a marker from a backup may have got a later token than the grant
 	return jobs.Ending{
 		Key: key, Token: e.Token, Limit: e.Limit, Delayed: e.Code == fsm.Delayed && !e.Broken, Result: result, Run: run,

@@ -32,7 +32,7 @@ func (r *Recorder) indexJobEvent(e fsm.JobEvent) {
 		}
 		r.jobs.Ended(jobs.Ending{Key: e.Key, Limit: 1, Result: jobs.Result{Kind: jobs.NotStarted, Scheduled: true}, Run: jobs.Run{
 			Result: jobs.NotStarted.String(), Token: "0", EndedAt: timeOf(r.now),
-			HolderIdentity: e.Identity, HolderLabel: e.Label, HolderAddr: e.Addr,
+			Holder: jobs.Holder{HolderIdentity: e.Identity, HolderLabel: e.Label, HolderAddr: e.Addr},
 		}})
 	}
 }

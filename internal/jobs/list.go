@@ -21,10 +21,8 @@ type Run struct {
 	Result   string `json:"result"`
 	ExitCode int    `json:"exit_code,omitempty"` // of a run that has failed
 
-	Token          string `json:"token"`
-	HolderIdentity string `json:"holder_identity"`
-	HolderLabel    string `json:"holder_label"`
-	HolderAddr     string `json:"holder_addr"`
+	Token string `json:"token"`
+	Holder
 
 	DurationMS *int64    `json:"duration_ms"` // nil if the start of the grant is unknown
 	EndedAt    time.Time `json:"ended_at"`

@@ -49,9 +49,12 @@ func (c Completion) MarkerValue() string {
 	return value + startedField + c.Started.UTC().Format(time.RFC3339) + endedField + c.Ended.UTC().Format(time.RFC3339Nano)
 }
 
+// IsDone reports whether a marker's value records a success.
+func IsDone(value string) bool { return strings.HasPrefix(value, MarkerDone) }
+
 // ParseMarker returns the success in a marker's value, and false if the value records none.
 func ParseMarker(value string) (c Completion, done bool) {
-	if !strings.HasPrefix(value, MarkerDone) {
+	if !IsDone(value) {
 		return c, false
 	}
 

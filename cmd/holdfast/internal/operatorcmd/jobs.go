@@ -107,13 +107,13 @@ func jobLines(list jobs.List) []string {
 		if run := j.LastRun; run != nil {
 			ended = localTime(run.EndedAt)
 			result = run.ResultText()
-			holder = clientName(run.HolderLabel, run.HolderIdentity, run.HolderAddr)
+			holder = holderName(run.Holder)
 			if run.DurationMS != nil {
 				duration = activity.FormatMillis(*run.DurationMS)
 			}
 		}
-		if now := j.Current; now != nil {
-			holder = clientName(now.HolderLabel, now.HolderIdentity, now.HolderAddr)
+		if j.Current != nil {
+			holder = holderName(*j.Current)
 		}
 		if j.LastSuccessAt != nil {
 			success = localTime(*j.LastSuccessAt)
@@ -121,6 +121,10 @@ func jobLines(list jobs.List) []string {
 		t.Add(j.Key, activityOf(j), ended, result, duration, holder, success)
 	}
 	return t.Lines(0)
+}
+
+func holderName(h jobs.Holder) string {
+	return clientName(h.HolderLabel, h.HolderIdentity, h.HolderAddr)
 }
 
 func activityOf(j jobs.Job) string {
