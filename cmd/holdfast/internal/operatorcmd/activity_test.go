@@ -134,7 +134,8 @@ func TestWaitersClientsAndContentionCommands(t *testing.T) {
 			all.t.Errorf("by address: %+v", list)
 		}
 		follower.exits(0, "contention", `^polled +0 +200 +0ms\nqueue +3 +0 +1m1\ds$`)
-		follower.exits(0, "top", `^failed/s +(4\d|50) `, `^MOST CONTENDED KEYS .*\npolled +0 +200`, `^BUSIEST CLIENTS .*\nflood `, `^WAITING FOR .*\nqueue +1 .* first$`)
+		follower.exits(0, "top", `^not granted/s +(4\d|50) `, `^MOST CONTENDED KEYS .* NOT-GRANTED .*\npolled +0 +200`,
+			`^BUSIEST CLIENTS .* NOT-GRANTED/S .*\nflood `, `^WAITING FOR .*\nqueue +1 .* first$`)
 
 		time.Sleep(100 * time.Second) // the waits time out
 		follower.exits(0, "contention --prefix q", `WAITED\nqueue +0 +3 +(4m59s|5m0s)\n\z`)

@@ -14,11 +14,11 @@ func newContention(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "contention",
 		Short: "List the most contended keys",
-		Long: `List the most contended keys. WAITERS is the length of the queue. FAILED counts
-the acquires that were answered Timeout or Busy in the last 5 minutes. WAITED adds
-up the waits that ended in that time and those that are in progress.
+		Long: `List the most contended keys. WAITERS is the length of the queue. NOT-GRANTED
+counts the acquires that were answered Timeout or Busy in the last 5 minutes. WAITED
+adds up the waits that ended in that time and those that are in progress.
 
-Keys are ranked by the sum of WAITERS, FAILED and WAITED in seconds.
+Keys are ranked by the sum of WAITERS, NOT-GRANTED and WAITED in seconds.
 With more than 1024 contended keys in a minute, the figures are lower bounds.`,
 		Args: cli.ExactArgs(),
 	}
@@ -31,7 +31,7 @@ With more than 1024 contended keys in a minute, the figures are lower bounds.`,
 }
 
 func contentionTable(title string, keys []activity.ContendedKey) *table.Table {
-	t := table.New(title, "WAITERS", "FAILED", "WAITED").Elastic(0)
+	t := table.New(title, "WAITERS", "NOT-GRANTED", "WAITED").Elastic(0)
 	for _, k := range keys {
 		t.Add(k.Key, k.Waiters, k.Failed, activity.FormatMillis(k.WaitedMS))
 	}

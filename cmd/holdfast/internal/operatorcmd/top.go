@@ -22,9 +22,9 @@ func newTop(env *cli.Env) *cobra.Command {
 		Use:   "top",
 		Short: "Show a live view of members, rates, clients, queues and locks",
 		Long: `Show a live view of the cluster as reported by the leader: members; grants,
-waits and failed attempts per second; the most contended keys, the busiest clients,
-recent events, waiters, the latest history and the locks held. A small terminal
-shows only the first of these lists.
+waits and acquires not granted per second; the most contended keys, the busiest
+clients, recent events, waiters, the latest history and the locks held. A small
+terminal shows only the first of these lists.
 Press q to quit. If stdout is not a terminal, the view is printed once.
 
 On a terminal, long keys and labels are shortened to fit, and values may be left
@@ -88,11 +88,11 @@ func summaryLines(all adminapi.Overview, columns int) []string {
 	}
 	lines = append(lines, table.Wrap(fmt.Sprintf("%d held   %d waiting   %d watching   %d sessions   clock %s   reported by %s",
 		st.Grants, st.Waiters, st.Watchers, st.Sessions, st.ClockText(), st.Node), columns)...)
-	width := min(max(cmp.Or(columns, 80)-24, 10), 60)
+	width := min(max(cmp.Or(columns, 80)-29, 10), 60)
 	return append(lines,
-		fmt.Sprintf("grants/s %7d  %s", last(all.Rates.Grants), sparkline(all.Rates.Grants, width)),
-		fmt.Sprintf("waits/s  %7d  %s", last(all.Rates.Waits), sparkline(all.Rates.Waits, width)),
-		fmt.Sprintf("failed/s %7d  %s", last(all.Rates.Failed), sparkline(all.Rates.Failed, width)),
+		fmt.Sprintf("grants/s      %7d  %s", last(all.Rates.Grants), sparkline(all.Rates.Grants, width)),
+		fmt.Sprintf("waits/s       %7d  %s", last(all.Rates.Waits), sparkline(all.Rates.Waits, width)),
+		fmt.Sprintf("not granted/s %7d  %s", last(all.Rates.Failed), sparkline(all.Rates.Failed, width)),
 	)
 }
 

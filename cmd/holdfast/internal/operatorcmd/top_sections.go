@@ -61,7 +61,7 @@ func (a topActivity) contentionLines(hot []adminapi.HotKey, columns int) []strin
 }
 
 func (a topActivity) clientLines(columns int) []string {
-	t := table.New("BUSIEST CLIENTS", "REQ/S", "FAILED/S", "GRANTS", "WAITERS", "SESSIONS").Elastic(0)
+	t := table.New("BUSIEST CLIENTS", "REQ/S", "NOT-GRANTED/S", "GRANTS", "WAITERS", "SESSIONS").Elastic(0)
 	for _, c := range a.clients.Clients {
 		if !a.clients.Stale {
 			t.Add(clientName(c.Label, c.Identity, c.Addr), activity.FormatRate(c.Rates.All()), activity.FormatRate(c.Rates.Failed()),
