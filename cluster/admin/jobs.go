@@ -1,12 +1,16 @@
 package admin
 
 import (
+	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"math"
 	"net/http"
 	"slices"
 	"strconv"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
@@ -15,7 +19,17 @@ const maxJobsPerResponse = 4000
 
 func (h *handler) jobs(w http.ResponseWriter, r *http.Request) {
 	list, err := h.selectJobs(r, r.URL.Query().Get("after"), maxJobsPerResponse)
-	writeResult(w, list, err)
+	if err != nil {
+		writeResult(w, nil, err)
+		return
+	}
+
+	// This is the output of writeJSON, which would encode the whole list in memory and without a pause.
+	w.Header().Set("Content-Type", "application/json")
+	out := newPacedWriter(w)
+	enc := jsontext.NewEncoder(escape.JSONWriter(out), json.DefaultOptionsV1(), jsontext.EscapeForHTML(false), jsontext.WithIndent("  "))
+	_ = jsonv2.MarshalEncode(enc, list) // a write fails only if the caller has left
+	_ = out.Flush()
 }
 
 // listJobs returns the jobs that the request selects and may query, by key.
@@ -42,23 +56,22 @@ func (h *handler) selectJobs(r *http.Request, after string, limit int) (list job
 		return list, err
 	}
 
+	// complete adds what the index does not know, and removes the jobs that the caller may not see.
+	complete := func(part jobs.List) jobs.List {
+		part.Node = source.Node
+		part.Stale = source.Stale || !ready
+		part.Jobs = slices.DeleteFunc(part.Jobs, func(j jobs.Job) bool { return !visible(j.Key) })
+		if ready {
+			for i := range part.Jobs {
+				h.addRunning(&part.Jobs[i])
+			}
+		}
+		return part
+	}
 	if key != "" {
-		list = recorder.Job(key)
-	} else {
-		keys := recorder.JobKeys(prefix, func(key string) bool { return key > after && visible(key) })
-		list = recorder.Jobs(prefix, keys[:min(limit, len(keys))])
-		if len(keys) > limit {
-			list.Next = keys[limit-1]
-		}
+		return complete(recorder.Job(key)), nil
 	}
-	list.Node = source.Node
-	list.Stale = source.Stale || !ready
-	if ready {
-		for i := range list.Jobs {
-			h.addRunning(&list.Jobs[i])
-		}
-	}
-	return list, nil
+	return readInSteps(after, limit, func(after string) jobs.List { return complete(recorder.Jobs(prefix, after, jobsPerStep)) }), nil
 }
 
 // addRunning says whether a job runs now. A job under --at-least has ended while its delayed release keeps the key.

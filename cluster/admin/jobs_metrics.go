@@ -1,18 +1,66 @@
 package admin
 
 import (
+	"bufio"
+	"compress/gzip"
+	"fmt"
+	"io"
 	"net/http"
-	"slices"
+	"strconv"
+	"strings"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-	dto "github.com/prometheus/client_model/go"
 
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
+// jobGauge is a metric with at most one series for each job.
+type jobGauge struct {
+	name, help string
+	// ofLastRun marks a gauge that needs a last run. A node that is not ready omits it, because that run may be outdated.
+	ofLastRun bool
+	hasResult bool // as a label
+	value     func(j *jobs.Job) (value float64, known bool)
+}
+
+var jobGauges = []jobGauge{{
+	name: "holdfast_job_first_run_age_seconds", help: "How long the job's first run has been going on.",
+	value: func(j *jobs.Job) (float64, bool) {
+		age, known := j.FirstRunAge()
+		return age.Seconds(), known
+	},
+}, {
+	name: "holdfast_job_last_run_duration_seconds", help: "How long the job's last run held its key.", ofLastRun: true,
+	value: func(j *jobs.Job) (float64, bool) {
+		if j.LastRun.DurationMS == nil {
+			return 0, false
+		}
+		return float64(*j.LastRun.DurationMS) / 1000, true
+	},
+}, {
+	name: "holdfast_job_last_run_result", help: "1, with the result of the job's last run.", ofLastRun: true, hasResult: true,
+	value: func(*jobs.Job) (float64, bool) { return 1, true },
+}, {
+	name: "holdfast_job_last_run_timestamp_seconds", help: "When the job's last run ended.", ofLastRun: true,
+	value: func(j *jobs.Job) (float64, bool) { return unixSeconds(&j.LastRun.EndedAt) },
+}, {
+	name: "holdfast_job_last_success_timestamp_seconds", help: "When the job last succeeded.",
+	value: func(j *jobs.Job) (float64, bool) { return unixSeconds(j.LastSuccessAt) },
+}, {
+	name: "holdfast_job_scheduled", help: "1 for each job that runs under --once or --at-least.",
+	value: func(j *jobs.Job) (float64, bool) { return 1, j.IsScheduled() },
+}}
+
+func unixSeconds(t *time.Time) (seconds float64, known bool) {
+	if t == nil {
+		return 0, false
+	}
+	return float64(t.UnixMilli()) / 1000, true
+}
+
 // jobMetrics serves the jobs that the caller may query. They stay out of /metrics, which is open to anonymous callers.
+//
+// It writes Prometheus' text format itself, because the client library needs several objects for each series, and a full
+// index has 200,000 series.
 func (h *handler) jobMetrics(w http.ResponseWriter, r *http.Request) {
 	list, err := h.listJobs(r)
 	if err != nil {
@@ -20,52 +68,63 @@ func (h *handler) jobMetrics(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	// The jobs are sorted and distinct, so a registry would spend most of the time on checks that cannot fail.
-	families := jobFamilies(list.Jobs, h.cfg.Node.Ready() == nil)
-	gather := func() ([]*dto.MetricFamily, error) { return families, nil }
-	promhttp.HandlerFor(prometheus.GathererFunc(gather), promhttp.HandlerOpts{}).ServeHTTP(w, r)
-}
+	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+	var body io.Writer = w
+	if acceptsGzip(r) {
+		w.Header().Set("Content-Encoding", "gzip")
+		zipped, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
+		defer zipped.Close()
+		body = zipped
+	}
 
-// jobFamilies omits what is unknown. On a node that is not ready, a success still counts, but the last run may be outdated.
-func jobFamilies(list []jobs.Job, ready bool) []*dto.MetricFamily {
-	var families []*dto.MetricFamily
-	newGauge := func(name, help string) func(value float64, labels ...*dto.LabelPair) {
-		family := &dto.MetricFamily{Name: &name, Help: &help, Type: dto.MetricType_GAUGE.Enum()}
-		families = append(families, family)
-		return func(value float64, labels ...*dto.LabelPair) {
-			family.Metric = append(family.Metric, &dto.Metric{Label: labels, Gauge: &dto.Gauge{Value: &value}})
+	out := newPacedWriter(body)
+	cluster := h.cfg.Node.Status().ClusterName
+	ready := h.cfg.Node.Ready() == nil
+	for _, g := range jobGauges {
+		if ready || !g.ofLastRun {
+			g.write(out, cluster, list.Jobs)
 		}
 	}
-	firstRun := newGauge("holdfast_job_first_run_age_seconds", "How long the job's first run has been going on.")
-	duration := newGauge("holdfast_job_last_run_duration_seconds", "How long the job's last run held its key.")
-	result := newGauge("holdfast_job_last_run_result", "1, with the result of the job's last run.")
-	end := newGauge("holdfast_job_last_run_timestamp_seconds", "When the job's last run ended.")
-	success := newGauge("holdfast_job_last_success_timestamp_seconds", "When the job last succeeded.")
-	scheduled := newGauge("holdfast_job_scheduled", "1 for each job that runs under --once or --at-least.")
+	_ = out.Flush() // a write fails only if the caller has left
+}
 
-	seconds := func(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
-	keyName, resultName := new("key"), new("result")
+// acceptsGzip reports whether a request lists gzip without a weight, as Prometheus does. Any caller can take plain text.
+func acceptsGzip(r *http.Request) bool {
+	for coding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
+		if strings.TrimSpace(coding) == "gzip" {
+			return true
+		}
+	}
+	return false
+}
+
+var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
+
+// write writes the gauge's series, and omits what is unknown. Each names its cluster, so that a rule can tell the jobs of
+// several clusters apart however they are scraped. A plain "cluster" would collide with a common label of targets.
+func (g jobGauge) write(out *bufio.Writer, cluster string, list []jobs.Job) {
+	fmt.Fprintf(out, "# HELP %s %s\n# TYPE %[1]s gauge\n", g.name, g.help)
+	start := g.name + `{holdfast_cluster="` + labelEscaper.Replace(cluster) + `",key="`
+	var line []byte
 	for i := range list {
 		j := &list[i]
-		key := []*dto.LabelPair{{Name: keyName, Value: &j.Key}}
-		if j.IsScheduled() {
-			scheduled(1, key...)
+		if g.ofLastRun && j.LastRun == nil {
+			continue
 		}
-		if j.LastSuccessAt != nil {
-			success(seconds(*j.LastSuccessAt), key...)
-		}
-		if age, ok := j.FirstRunAge(); ok {
-			firstRun(age.Seconds(), key...)
-		}
-		if j.LastRun == nil || !ready {
+		value, known := g.value(j)
+		if !known {
 			continue
 		}
 
-		end(seconds(j.LastRun.EndedAt), key...)
-		result(1, key[0], &dto.LabelPair{Name: resultName, Value: &j.LastRun.Result})
-		if ms := j.LastRun.DurationMS; ms != nil {
-			duration(float64(*ms)/1000, key...)
+		line = append(line[:0], start...)
+		line = append(line, labelEscaper.Replace(j.Key)...)
+		if g.hasResult {
+			line = append(line, `",result="`...)
+			line = append(line, labelEscaper.Replace(j.LastRun.Result)...)
 		}
+		line = append(line, `"} `...)
+		line = strconv.AppendFloat(line, value, 'f', -1, 64)
+		line = append(line, '\n')
+		_, _ = out.Write(line) // out keeps the error
 	}
-	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 })
 }

@@ -1,10 +1,15 @@
 package admin
 
 import (
+	"compress/gzip"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,19 +51,19 @@ func TestJobRunsBesideADelayedRelease(t *testing.T) {
 func TestJobMetrics(t *testing.T) {
 	s := newSite(t)
 	s.record()
-	s.runJob("good\"job", "web1", jobs.Result{Kind: jobs.Succeeded})
+	s.runJob(`good"\job`, "web1", jobs.Result{Kind: jobs.Succeeded})
 	s.runJob("bad", "web1", jobs.Result{Kind: jobs.Failed, ExitCode: 1})
 	series := func() string {
 		return strings.Join(regexp.MustCompile(`(?m)^holdfast_job_\S+`).FindAllString(s.get("/v1/jobs/metrics", http.StatusOK), -1), "\n")
 	}
 
-	const success = `holdfast_job_last_success_timestamp_seconds{key="good\"job"}`
-	const want = `holdfast_job_last_run_duration_seconds{key="bad"}
-holdfast_job_last_run_duration_seconds{key="good\"job"}
-holdfast_job_last_run_result{key="bad",result="failed"}
-holdfast_job_last_run_result{key="good\"job",result="succeeded"}
-holdfast_job_last_run_timestamp_seconds{key="bad"}
-holdfast_job_last_run_timestamp_seconds{key="good\"job"}
+	const success = `holdfast_job_last_success_timestamp_seconds{holdfast_cluster="prod",key="good\"\\job"}`
+	const want = `holdfast_job_last_run_duration_seconds{holdfast_cluster="prod",key="bad"}
+holdfast_job_last_run_duration_seconds{holdfast_cluster="prod",key="good\"\\job"}
+holdfast_job_last_run_result{holdfast_cluster="prod",key="bad",result="failed"}
+holdfast_job_last_run_result{holdfast_cluster="prod",key="good\"\\job",result="succeeded"}
+holdfast_job_last_run_timestamp_seconds{holdfast_cluster="prod",key="bad"}
+holdfast_job_last_run_timestamp_seconds{holdfast_cluster="prod",key="good\"\\job"}
 ` + success
 	if got := series(); got != want {
 		t.Errorf("the series are\n%s", got)
@@ -70,6 +75,92 @@ holdfast_job_last_run_timestamp_seconds{key="good\"job"}
 	s.node.ready = errors.New("no leader")
 	if got := series(); got != success {
 		t.Errorf("a node that is not ready exports\n%s", got)
+	}
+}
+
+func TestJobMetricsAreCompressedOnRequest(t *testing.T) {
+	s := newSite(t)
+	s.record()
+	s.runJob("job", "web1", jobs.Result{Kind: jobs.Succeeded})
+	want := s.get("/v1/jobs/metrics", http.StatusOK)
+	for accepted, compressed := range map[string]bool{"gzip": true, "zstd, gzip": true, "gzip;q=0": false, "identity": false} {
+		r := localRequest(http.MethodGet, "/v1/jobs/metrics", nil)
+		r.Header.Set("Accept-Encoding", accepted)
+		rec := httptest.NewRecorder()
+		s.srv.Handler.ServeHTTP(rec, r)
+		if (rec.Header().Get("Content-Encoding") == "gzip") != compressed {
+			t.Fatalf("%s: the header is %v", accepted, rec.Header())
+		}
+
+		var body io.Reader = rec.Body
+		if compressed {
+			unzipped, err := gzip.NewReader(body)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body = unzipped
+		}
+		if got, err := io.ReadAll(body); string(got) != want || err != nil {
+			t.Errorf("%s: the body is %q, with error %v", accepted, got, err)
+		}
+	}
+}
+
+// The list is encoded in steps, and must still be written and escaped as every other response is.
+func TestJobsAreEncodedAsOtherResponses(t *testing.T) {
+	s := newSite(t)
+	s.record()
+	for i := range 300 { // more than one step
+		s.runJob(fmt.Sprint("<ä\u202e\x1b\"&", i), "web\u009b\u2028", jobs.Result{Kind: jobs.Failed, ExitCode: 3})
+	}
+
+	for _, path := range []string{"/v1/jobs", "/v1/jobs?prefix=none", "/v1/jobs?key=none"} {
+		_, got, header := s.do(http.MethodGet, path)
+		var list jobs.List
+		if err := json.Unmarshal([]byte(got), &list); err != nil || list.Jobs == nil {
+			t.Fatalf("%s: %v in %.500s", path, err, got)
+		}
+		want := httptest.NewRecorder()
+		writeJSON(want, http.StatusOK, list)
+		if got != want.Body.String() || header.Get("Content-Type") != want.Header().Get("Content-Type") {
+			t.Errorf("%s is\n%.900s\nwant\n%.900s", path, got, want.Body)
+		}
+	}
+}
+
+// Whichever jobs are hidden from the caller, the pages list each other job once, and Next names no hidden one.
+func TestPagesOfJobsSkipHiddenOnes(t *testing.T) {
+	keys := strings.Split("abcdefg", "")
+	for hidden := range 1 << len(keys) {
+		isHidden := func(key string) bool { return hidden>>slices.Index(keys, key)&1 == 1 }
+		read := func(after string) (part jobs.List) {
+			first := slices.Index(keys, after) + 1
+			end := min(first+3, len(keys))
+			for _, key := range slices.DeleteFunc(slices.Clone(keys[first:end]), isHidden) {
+				part.Jobs = append(part.Jobs, jobs.Job{Key: key})
+			}
+			if end < len(keys) {
+				part.Next = keys[end-1]
+			}
+			return part
+		}
+
+		const limit = 2
+		for after, rest := "", slices.DeleteFunc(slices.Clone(keys), isHidden); ; rest = rest[limit:] {
+			page := readInSteps(after, limit, read)
+			wantNext := ""
+			if len(rest) > limit {
+				wantNext = rest[limit-1]
+			}
+			hasKeys := slices.EqualFunc(page.Jobs, rest[:min(limit, len(rest))], func(j jobs.Job, key string) bool { return j.Key == key })
+			if !hasKeys || page.Jobs == nil || page.Next != wantNext {
+				t.Fatalf("hidden %07b: the page behind %q is %+v", hidden, after, page)
+			}
+			if wantNext == "" {
+				break
+			}
+			after = page.Next
+		}
 	}
 }
 

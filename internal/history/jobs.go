@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -96,34 +94,16 @@ func (r *Recorder) Job(key string) jobs.List {
 	return r.jobs.Lookup(key, r.jobsNow())
 }
 
-// JobKeys returns the sorted keys of the jobs with a prefix that keep accepts.
-func (r *Recorder) JobKeys(prefix string, keep func(key string) bool) []string {
-	r.mu.Lock()
-	keys := r.jobs.Keys(prefix, r.yieldToApply)
-	r.mu.Unlock()
-
-	keys = slices.DeleteFunc(keys, func(key string) bool { return !keep(key) })
-	slices.Sort(keys)
-	return slices.Compact(keys)
-}
-
-// Jobs is jobs.Index.List as of now.
-func (r *Recorder) Jobs(prefix string, keys []string) jobs.List {
+// Jobs is jobs.Index.List as of now. Apply waits meanwhile, so limit should be small.
+func (r *Recorder) Jobs(prefix, after string, limit int) jobs.List {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.jobs.List(prefix, keys, r.jobsNow(), r.yieldToApply)
+	return r.jobs.List(prefix, after, limit, r.jobsNow())
 }
 
 // jobsNow returns the later of two clocks. Either can be behind, which would make a success seem recent: this node's if
 // it is wrong, and the leader's if the latest entry was replayed.
 func (r *Recorder) jobsNow() int64 { return max(time.Now().UnixMilli(), r.leaderTime()) }
-
-// yieldToApply releases r.mu for a moment, because a long list must not delay Apply.
-func (r *Recorder) yieldToApply() {
-	r.mu.Unlock()
-	runtime.Gosched()
-	r.mu.Lock()
-}
 
 // JobsGap is jobs.Index.Gap.
 func (r *Recorder) JobsGap() uint64 {

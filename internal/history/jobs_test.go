@@ -41,7 +41,7 @@ func (n *node) mark(value string) uint64 {
 // describeJobs returns the last run and the last success of each job.
 func (n *node) describeJobs() string {
 	var lines []string
-	for _, j := range n.rec.Jobs("", n.rec.JobKeys("", func(string) bool { return true })).Jobs {
+	for _, j := range n.rec.Jobs("", "", jobs.MaxScheduled).Jobs {
 		line := j.Key + ":"
 		if j.LastRun != nil {
 			line += fmt.Sprintf(" %s at %v", j.LastRun.ResultText(), j.LastRun.EndedAt.Sub(n.began))

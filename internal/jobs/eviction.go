@@ -48,19 +48,28 @@ func (x *Index) take(key string) *job {
 // put stores a job as the most recent of its group, and evicts another if the pool is full.
 func (x *Index) put(j *job) {
 	p := x.poolOf(j)
-	x.jobs[j.Key] = j
+	if x.jobs[j.Key] == nil {
+		x.jobs[j.Key] = j
+		x.sorted.add(j)
+	}
 	p.add(j)
 	if p.size <= p.capacity {
 		return
 	}
 
 	evicted := p.oldestOfLargest()
-	p.remove(evicted)
-	delete(x.jobs, evicted.Key)
+	x.drop(evicted)
 	x.doubt([]byte(evicted.Key), x.Latest)
 	if evicted.Scheduled || evicted.Repeated { // a key that was used once is no loss
 		x.evictions.add(evicted.Key, x.Latest)
 	}
+}
+
+// drop removes a job from the index.
+func (x *Index) drop(j *job) {
+	x.poolOf(j).remove(j)
+	delete(x.jobs, j.Key)
+	x.sorted.remove(j)
 }
 
 // evictionNotice is for how many milliseconds an eviction is reported: long enough for a monthly job to return.

@@ -20,8 +20,7 @@ type tombstone struct {
 // Forget removes a job. A later run lists it again, without its earlier runs.
 func (x *Index) Forget(key string, now int64) {
 	if j := x.jobs[key]; j != nil {
-		x.poolOf(j).remove(j)
-		delete(x.jobs, key)
+		x.drop(j)
 		x.doubt([]byte(key), j.Marker.EndedAt) // a caller that was away may have missed that marker
 	}
 	x.forgotten.merge(tombstones{key: {x.Through, now}})

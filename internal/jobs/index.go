@@ -11,7 +11,8 @@ const maxSkew = 5000
 // Index holds the last run and the last success of each job. It is not safe for concurrent use.
 type Index struct {
 	coverage
-	jobs map[string]*job
+	jobs   map[string]*job
+	sorted byKey // the same jobs
 	// unrecorded stands in for record.UnrecordedAt of all keys that are not jobs, which share its cells. A collision
 	// can only turn a failure into an unknown.
 	unrecorded [cellCount]int64

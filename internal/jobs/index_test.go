@@ -22,7 +22,7 @@ func (e event) apply(x *Index, index uint64) {
 	if !x.Advance(index, e.at) || !x.Notices([]byte(e.key), e.result, true, e.at) {
 		return
 	}
-	run := Run{Result: e.result.Kind.String(), HolderIdentity: e.identity, EndedAt: *timeOf(e.at)}
+	run := Run{Result: e.result.Kind.String(), Holder: Holder{HolderIdentity: e.identity}, EndedAt: *timeOf(e.at)}
 	if run.Result == "" {
 		run.Result = Unknown
 	}
@@ -41,9 +41,7 @@ func check(x *Index, key string, now int64, maxAge time.Duration) Verdict {
 }
 
 func listAll(x *Index, prefix string, now int64) List {
-	keys := x.Keys(prefix, func() {})
-	slices.Sort(keys)
-	return x.List(prefix, keys, now, func() {})
+	return x.List(prefix, "", MaxScheduled+MaxUnscheduled, now)
 }
 
 func TestPack(t *testing.T) {
@@ -130,8 +128,8 @@ func TestFloodEvictsOnlyItsLike(t *testing.T) {
 				t.Fatalf("scheduled %t: the job %q was evicted", scheduled, e.key)
 			}
 		}
-		if len(x.jobs) > MaxScheduled+MaxUnscheduled {
-			t.Errorf("the index has %d jobs", len(x.jobs))
+		if listed := len(listAll(x, "", 5*hour).Jobs); len(x.jobs) > MaxScheduled+MaxUnscheduled || listed != len(x.jobs) {
+			t.Errorf("the index has %d jobs, and lists %d", len(x.jobs), listed)
 		}
 		if got := check(x, "deploy/0", 5*hour, time.Hour); got != Unrecorded || x.jobs["deploy/0"] != nil || x.jobs["deploy/99999"] == nil {
 			t.Errorf("scheduled %t: the oldest key of the flood has verdict %d", scheduled, got)

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"time"
 
@@ -103,9 +102,6 @@ type List struct {
 	Next string `json:"next,omitempty"`
 }
 
-// listChunk is the number of jobs that Keys and List visit between two pauses.
-const listChunk = 256
-
 // Lookup returns a list with the job of a key, if there is one. The caller adds what the index does not know: the node,
 // and whether the job is running.
 func (x *Index) Lookup(key string, now int64) List {
@@ -119,36 +115,21 @@ func (x *Index) Lookup(key string, now int64) List {
 	return l
 }
 
-// Keys returns the keys of the jobs with a prefix, in no order. The caller may change the index during pause, which Keys
-// calls at regular intervals of its work. A job that is then removed and added again may appear twice.
-func (x *Index) Keys(prefix string, pause func()) (keys []string) {
-	visited := 0
-	for key := range x.jobs {
-		if strings.HasPrefix(key, prefix) {
-			keys = append(keys, key)
-		}
-		visited++
-		if visited%listChunk == 0 {
-			pause()
-		}
-	}
-	return keys
-}
-
-// List is Lookup for some of the keys with a prefix, in their order. It calls pause as Keys does.
-func (x *Index) List(prefix string, keys []string, now int64, pause func()) List {
-	rows := make([]Job, 0, len(keys))
-	for chunk := range slices.Chunk(keys, listChunk) {
-		pause()
-		for _, key := range chunk {
-			if j := x.jobs[key]; j != nil {
-				rows = append(rows, j.asOf(now).row())
-			}
-		}
-	}
-
+// List is Lookup for the first limit jobs with a prefix whose keys sort behind after. limit must be positive.
+func (x *Index) List(prefix, after string, limit int, now int64) List {
 	l := x.emptyList(prefix, now)
-	l.Jobs = rows
+	l.Jobs = make([]Job, 0, min(limit, len(x.jobs)))
+	for j := range x.sorted.from(max(prefix, after+"\x00")) { // no string sorts between after and that
+		if !strings.HasPrefix(j.Key, prefix) {
+			break
+		}
+		if len(l.Jobs) == limit {
+			l.Next = l.Jobs[limit-1].Key
+			break
+		}
+		l.Jobs = append(l.Jobs, j.asOf(now).row())
+	}
+
 	lostAt := x.evictions.under(prefix, now)
 	if x.Gap() > 0 { // the log does not begin with a new cluster, so a job may have run only before the records do
 		lostAt = max(lostAt, cmp.Or(x.Since, now))

@@ -109,6 +109,7 @@ func (x *Index) Merge(other *Records) bool {
 
 	// Inserting the jobs again, oldest first, restores the order of eviction.
 	clear(x.jobs)
+	x.sorted = byKey{}
 	x.scheduled = newPool(MaxScheduled)
 	x.unscheduled = newPool(MaxUnscheduled)
 	for _, r := range slices.SortedFunc(maps.Values(merged), func(a, b record) int { return cmp.Compare(a.SeenIndex, b.SeenIndex) }) {
