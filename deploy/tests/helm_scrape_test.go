@@ -16,6 +16,16 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
+// jobRules returns the manual's two rule files for a cluster: that for a prefix, and that for a single job.
+func jobRules(t *testing.T, cluster string) []string {
+	t.Helper()
+	rules := documented(t, "scheduled-jobs.md", "### With Prometheus", "```yaml\n(groups:[^`]*)")
+	for i := range rules {
+		rules[i] = strings.ReplaceAll(rules[i], "prod", cluster)
+	}
+	return rules
+}
+
 // With each kind of credentials, a real Prometheus can scrape both endpoints of the ServiceMonitor, and the manual's
 // JobOverdue follows a job. The nodes run in containers, because they would trust a Prometheus on their own machine.
 func TestChartScrapes(t *testing.T) {
@@ -38,7 +48,7 @@ func TestChartScrapes(t *testing.T) {
 			c.start(0, 1, 2)
 			c.awaitReady(3)
 
-			rule := documented(t, "scheduled-jobs.md", "### With Prometheus", "```yaml\n(groups:[^`]*)")[0]
+			rule := jobRules(t, "locks.prod")[0]
 			config, err := yaml.Marshal(map[string]any{
 				"global":         map[string]string{"scrape_interval": "1s", "evaluation_interval": "200ms"},
 				"rule_files":     []string{tempFile(t, []byte(strings.Replace(rule, "for: 5m", "for: 0s", 1)))},

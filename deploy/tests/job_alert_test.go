@@ -4,6 +4,7 @@ package tests
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,8 +13,19 @@ import (
 	"testing"
 	"time"
 
+	"sigs.k8s.io/yaml"
+
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
+
+// ruleOfRelease19 is the rule in the manual of release 0.19, which names no cluster.
+const ruleOfRelease19 = `
+  - name: release-0.19
+    rules:
+      - alert: EarlierOverdue
+        expr: absent(time() - holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", key="billing/report"} > -60 < 26 * 3600)
+        labels: {key: billing/report, severity: warning}
+`
 
 // TestJobAlert gives the manual's scrape configuration and rules to a real Prometheus, with the credentials from
 // "holdfast setup". It leaves out the rules' "for", so that even a short false alarm shows.
@@ -57,11 +69,12 @@ func TestJobAlert(t *testing.T) {
 	must("ops", ready)
 
 	blocks := documented(t, "scheduled-jobs.md", heading, "```yaml\n([^`]*)")
-	rule := strings.Replace(blocks[2], "for: 5m", "for: 0s", 1)
+	manualRules := jobRules(t, c.Name)
+	rule := strings.Replace(manualRules[1], "for: 5m", "for: 0s", 1)
 	impatient := strings.NewReplacer("groups:\n", "", "name: single-jobs", "name: impatient", "JobOverdue", "Impatient", "26 * 3600", "5").Replace(rule)
-	forPrefix := strings.NewReplacer("groups:\n", "", "for: 5m", "for: 0s", "JobOverdue", "PrefixOverdue").Replace(blocks[1])
+	forPrefix := strings.NewReplacer("groups:\n", "", "for: 5m", "for: 0s", "JobOverdue", "PrefixOverdue").Replace(manualRules[0])
 	rules := filepath.Join(t.TempDir(), "rules.yaml")
-	if err := os.WriteFile(rules, []byte(rule+impatient+forPrefix), 0o600); err != nil {
+	if err := os.WriteFile(rules, []byte(rule+impatient+forPrefix+ruleOfRelease19), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	scrape := strings.NewReplacer("/etc/holdfast", dir, "10.0.0.1:7422, 10.0.0.2:7422, 10.0.0.3:7422", strings.Join(admins, ", ")).Replace(blocks[0])
@@ -77,10 +90,13 @@ func TestJobAlert(t *testing.T) {
 	await(fmt.Sprintf(firing, "PrefixOverdue"), "1")
 	await(`count(holdfast_job_last_run_result{result="failed"})`, "3")
 	await(fmt.Sprintf(firing, "JobOverdue"), "1")
+	await(fmt.Sprintf(firing, "EarlierOverdue"), "1")
 
-	must("billing", "holdfast lock billing/report --once 10m -- true && ! holdfast lock billing/by-hand -- false")
+	must("billing", `holdfast lock billing/report --once 10m -- true && ! holdfast lock 'billing/"by\hand"}' -- false`)
+	await(`count(holdfast_job_last_run_result{key="billing/\"by\\hand\"}"})`, "3")
 	await(`count(ALERTS{alertname="PrefixOverdue"}) or vector(0)`, "0")
 	await(fmt.Sprintf(firing, "JobOverdue"), "0")
+	await(fmt.Sprintf(firing, "EarlierOverdue"), "0")
 	quietSince := time.Now()
 	await(fmt.Sprintf(firing, "Impatient"), "1")
 
@@ -112,46 +128,116 @@ func TestJobAlert(t *testing.T) {
 // is 108,000 s.
 func TestJobAlertForAPrefix(t *testing.T) {
 	t.Parallel()
-	rule := documented(t, "scheduled-jobs.md", "### With Prometheus", "```yaml\n(groups:[^`]*)")[0]
+	rule := jobRules(t, "prod")[0]
 	const tests = `
 rule_files: [%s]
 evaluation_interval: 1h
 tests:
   - interval: 1h
     input_series:
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/recent"}', values: 1x30}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n2", key="billing/recent"}', values: 1x30}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/old"}', values: 1x30}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n2", key="billing/old"}', values: 1x30}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/never"}', values: 1x30}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/new"}', values: 1x30}
-      - {series: 'holdfast_job_first_run_age_seconds{job="scheduled-jobs", instance="n1", key="billing/new"}', values: 0+60x30}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/hung"}', values: 1x30}
-      - {series: 'holdfast_job_first_run_age_seconds{job="scheduled-jobs", instance="n1", key="billing/hung"}', values: 0+3600x30}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/future"}', values: 1x30}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="billing/forgotten"}', values: 1x28 stale}
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="mail/billing/never"}', values: 1x30}
-      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n1", key="billing/recent"}', values: 18000x30}
-      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n2", key="billing/recent"}', values: 1x30}
-      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n1", key="billing/old"}', values: 10800x30}
-      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n1", key="billing/future"}', values: 200000x30}
-      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", instance="n1", key="billing/plain"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/recent"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n2", key="billing/recent"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/old"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n2", key="billing/old"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/never"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/new"}', values: 1x30}
+      - {series: 'holdfast_job_first_run_age_seconds{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/new"}', values: 0+60x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/hung"}', values: 1x30}
+      - {series: 'holdfast_job_first_run_age_seconds{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/hung"}', values: 0+3600x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/future"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/forgotten"}', values: 1x28 stale}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="mail/billing/never"}', values: 1x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/recent"}', values: 18000x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", holdfast_cluster="prod", instance="n2", key="billing/recent"}', values: 1x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/old"}', values: 10800x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/future"}', values: 200000x30}
+      - {series: 'holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="billing/plain"}', values: 1x30}
     alert_rule_test:
       - eval_time: 30h
         alertname: JobOverdue
         exp_alerts:
-          - exp_labels: {key: billing/old, severity: warning}
-          - exp_labels: {key: billing/never, severity: warning}
-          - exp_labels: {key: billing/hung, severity: warning}
-          - exp_labels: {key: billing/future, severity: warning}
+          - exp_labels: {job: scheduled-jobs, holdfast_cluster: prod, key: billing/old, severity: warning}
+          - exp_labels: {job: scheduled-jobs, holdfast_cluster: prod, key: billing/never, severity: warning}
+          - exp_labels: {job: scheduled-jobs, holdfast_cluster: prod, key: billing/hung, severity: warning}
+          - exp_labels: {job: scheduled-jobs, holdfast_cluster: prod, key: billing/future, severity: warning}
   - interval: 1h
     input_series:
-      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", instance="n1", key="mail/digest"}', values: 1x30}
+      - {series: 'holdfast_job_scheduled{job="scheduled-jobs", holdfast_cluster="prod", instance="n1", key="mail/digest"}', values: 1x30}
     alert_rule_test:
       - eval_time: 30h
         alertname: JobOverdue
         exp_alerts:
-          - exp_labels: {job: scheduled-jobs, severity: warning}
+          - exp_labels: {job: scheduled-jobs, holdfast_cluster: prod, severity: warning}
 `
 	promtool(t, "test", "rules", tempFile(t, fmt.Appendf(nil, tests, tempFile(t, []byte(rule)))))
+}
+
+// TestJobAlertsOfSeveralClusters gives promtool both rules for each of several clusters with the same key. They share a job
+// label, as the chart's releases do, except for one that has a job of its own and the name of another.
+func TestJobAlertsOfSeveralClusters(t *testing.T) {
+	t.Parallel()
+	const (
+		always, untilTheOutage = "1x30", "1x28 stale"
+		recent, old            = "100000x30", "1x30" // at 30 h
+	)
+	var series []map[string]string
+	add := func(metric, job, cluster, node, values string) {
+		series = append(series, map[string]string{
+			"series": fmt.Sprintf(`holdfast_job_%s{job=%q, holdfast_cluster=%q, instance=%q, key="billing/report"}`, metric, job, cluster, node),
+			"values": values,
+		})
+	}
+	for _, n := range []struct{ job, cluster, node, scheduled, success string }{
+		{"scheduled-jobs", "healthy", "n1", always, recent},
+		{"scheduled-jobs", "healthy", "n2", untilTheOutage, "100000x28 stale"},
+		{"scheduled-jobs", "healthy", "n3", always, old}, // it lags
+		{"scheduled-jobs", "failing", "n1", always, old},
+		{"scheduled-jobs", "failing", "n2", always, old},
+		{"scheduled-jobs", "down", "n1", untilTheOutage, "100000x28 stale"},
+		{"scheduled-jobs", "new", "n1", always, "_"},
+		{"namesake", "healthy", "n1", always, old},
+	} {
+		add("scheduled", n.job, n.cluster, n.node, n.scheduled)
+		add("last_success_timestamp_seconds", n.job, n.cluster, n.node, n.success)
+	}
+	add("first_run_age_seconds", "scheduled-jobs", "new", "n1", "0+60x30")
+
+	type labels = map[string]string
+	var files []string
+	var alerts []map[string]labels
+	for _, c := range []struct {
+		job, cluster string
+		prefixAlert  labels // beside the job and the cluster; nil for none
+		singleFires  bool
+	}{
+		{"scheduled-jobs", "healthy", nil, false},
+		{"scheduled-jobs", "failing", labels{"key": "billing/report"}, true},
+		{"scheduled-jobs", "down", labels{}, true},
+		{"scheduled-jobs", "new", nil, true},
+		{"scheduled-jobs", "misspelled", labels{}, true},
+		{"namesake", "healthy", labels{"key": "billing/report"}, true},
+	} {
+		for _, rule := range jobRules(t, c.cluster) {
+			files = append(files, tempFile(t, []byte(strings.ReplaceAll(rule, "scheduled-jobs", c.job))))
+		}
+		if c.prefixAlert != nil {
+			maps.Copy(c.prefixAlert, labels{"job": c.job, "holdfast_cluster": c.cluster, "severity": "warning"})
+			alerts = append(alerts, map[string]labels{"exp_labels": c.prefixAlert})
+		}
+		if c.singleFires {
+			alerts = append(alerts, map[string]labels{"exp_labels": {"holdfast_cluster": c.cluster, "key": "billing/report", "severity": "warning"}})
+		}
+	}
+
+	tests, err := yaml.Marshal(map[string]any{
+		"rule_files": files, "evaluation_interval": "1h",
+		"tests": []map[string]any{{
+			"interval": "1h", "input_series": series,
+			"alert_rule_test": []map[string]any{{"eval_time": "30h", "alertname": "JobOverdue", "exp_alerts": alerts}},
+		}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	promtool(t, "test", "rules", tempFile(t, tests))
 }
