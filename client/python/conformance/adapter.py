@@ -42,6 +42,15 @@ def execute(command: Message) -> None:
             case "campaign":
                 endings[number] = queue.Queue()
                 client.campaign(command["key"], lambda term: lead(number, term), **lock_options(command))
+            case "once":
+                endings[number] = queue.Queue()
+                result = client.once(command["key"], command["period_ms"] / 1000, lambda held: lead(number, held),
+                                     cancel=cancels[number], **lock_options(command))
+                reply = {"ran": result.ran}
+            case "run":
+                endings[number] = queue.Queue()
+                with client.lock(command["key"], cancel=cancels[number], **lock_options(command)) as held:
+                    lead(number, held)
             case "finish":
                 endings[command["target"]].put_nowait(command.get("fail", False))
             case "close":

@@ -20,7 +20,7 @@ async def lead(number: int, lock: aio.Lock) -> None:
     write(id=number, token=str(lock.token))
     try:
         fail = await endings[number].get()
-    except asyncio.CancelledError:  # the lock is expiring
+    except asyncio.CancelledError:  # the lock is expiring, or the suite has cancelled the call
         fail = await endings[number].get()
     if fail:
         raise Failed
@@ -45,6 +45,15 @@ async def execute(command: Message) -> None:
             case "campaign":
                 endings[number] = asyncio.Queue()
                 await client.campaign(command["key"], lambda term: lead(number, term), **lock_options(command))
+            case "once":
+                endings[number] = asyncio.Queue()
+                result = await client.once(command["key"], command["period_ms"] / 1000, lambda held: lead(number, held),
+                                           **lock_options(command))
+                reply = {"ran": result.ran}
+            case "run":
+                endings[number] = asyncio.Queue()
+                async with client.lock(command["key"], **lock_options(command)) as held:
+                    await lead(number, held)
             case "finish":
                 endings[command["target"]].put_nowait(command.get("fail", False))
             case "close":

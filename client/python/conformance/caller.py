@@ -4,6 +4,7 @@ import itertools
 import os
 import sys
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "src"))
@@ -30,17 +31,41 @@ def fresh(client: holdfast.Client, prefix: str) -> None:
         time.sleep(0.005)
 
 
-def bench(client: holdfast.Client, callers: int, seconds: float) -> None:
+def pair(client: holdfast.Client, key: str, number: int) -> None:
+    with client.lock(key):
+        pass
+
+
+def function(client: holdfast.Client, key: str, number: int) -> None:
+    client.lock(f"{key}/{number}")(lambda: None)()
+
+
+def once(client: holdfast.Client, key: str, number: int) -> None:
+    if not client.once(f"{key}/{number}", 1, lambda _: None):
+        raise RuntimeError(f"once skipped the new key {key}/{number}")
+
+
+def skip(client: holdfast.Client, key: str, number: int) -> None:
+    result = client.once(key, 600, lambda _: None)
+    if result.ran != (number == 0):
+        raise RuntimeError(f"call {number} of once on {key} returned {result}")
+
+
+FORMS = {"function": function, "once": once, "skip": skip}
+
+
+def bench(client: holdfast.Client, callers: int, seconds: float,
+          call: Callable[[holdfast.Client, str, int], None]) -> None:
     start = time.monotonic() + 1
 
     def run(caller: int) -> int:
         key, pairs = f"bench/python/{os.getpid()}/{caller}", 0
-        while True:
-            with client.lock(key):
-                pass
+        for number in itertools.count():
+            call(client, key, number)
             if (now := time.monotonic()) >= start + seconds:
-                return pairs
+                break
             pairs += now >= start
+        return pairs
 
     with ThreadPoolExecutor(callers) as pool:
         print(sum(pool.map(run, range(callers))) / seconds)
@@ -52,7 +77,9 @@ match sys.argv[1:]:
     case ["fresh", endpoints, name]:
         fresh(holdfast.Client(endpoints), name)
     case ["bench", endpoints, threads, duration]:
-        bench(holdfast.Client(endpoints), int(threads), float(duration))
+        bench(holdfast.Client(endpoints), int(threads), float(duration), pair)
+    case ["bench", endpoints, threads, duration, form] if form in FORMS:
+        bench(holdfast.Client(endpoints), int(threads), float(duration), FORMS[form])
     case _:
         sys.exit("usage: caller count ENDPOINTS KEY | caller fresh ENDPOINTS PREFIX | "
-                 "caller bench ENDPOINTS CALLERS SECONDS")
+                 "caller bench ENDPOINTS CALLERS SECONDS [function|once|skip]")

@@ -14,7 +14,7 @@ import holdfast  # noqa: E402
 
 
 class Failed(Exception):
-    """What a leader's function raises on request."""
+    """What the function of a campaign or a job raises on request."""
 
 
 Message = dict[str, Any]
@@ -22,7 +22,7 @@ KINDS: list[tuple[type[Exception], str]] = [
     (holdfast.Timeout, "timeout"), (holdfast.Busy, "busy"), (holdfast.Indeterminate, "indeterminate"),
     (holdfast.NotHeld, "not_held"), (holdfast.Refused, "refused"), (ValueError, "refused"),
     (holdfast.Unavailable, "unavailable"), (holdfast.Cancelled, "cancelled"), (holdfast.Closed, "closed"),
-    (Failed, "failed"),
+    (holdfast.UnknownRun, "unknown_run"), (holdfast.NotRecorded, "not_recorded"), (Failed, "failed"),
 ]
 _output = threading.Lock()
 events: list[str] = []
@@ -87,7 +87,8 @@ def client_options(command: Message) -> Message:
 
 def lock_options(command: Message) -> holdfast.LockOptions:
     options: holdfast.LockOptions = {
-        "wait": command["wait_ms"] / 1000, "lease": command["lease_ms"] / 1000, "retry": command.get("retry", False),
+        "wait": command["wait_ms"] / 1000, "lease": command["lease_ms"] / 1000,
+        "retry": command.get("retry", command["op"] in ("once", "run")), "listed": command.get("listed", False),
         "limit": command.get("limit", 1), "shared": command.get("shared", False), "value": command.get("value", ""),
         "at_least": command.get("at_least_ms", 0) / 1000, "at_most": command.get("at_most_ms", 0) / 1000,
         "renew": not command.get("no_renew", False),

@@ -1,6 +1,7 @@
 """Real clusters for the tests."""
 
 import errno
+import json
 import os
 import random
 import re
@@ -11,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator, Generator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -75,6 +77,12 @@ class Cluster:
         """Wait until a node leads, and return its index."""
         return until(lambda: [node for node in range(len(self.endpoints)) if self.leads(node)], 60)[0]
 
+    def job(self, key: str) -> dict[str, Any]:
+        """Return what `holdfast jobs` lists for the key, which is empty if it lists nothing."""
+        command = [BINARY, "jobs", "--prefix", key, "--output", "json"]
+        listing = json.loads(subprocess.check_output(command, env=self.environment(), timeout=60))
+        return next((job for job in listing["jobs"] if job["key"] == key), {})
+
     def python(self, source: str, *args: str, before: str = "") -> subprocess.Popen[str]:
         """Start a program in which `client` is a client of this cluster."""
         prelude = f"{before}\nimport holdfast, os, sys, threading, time\nclient = holdfast.Client({self.endpoints})\n"
@@ -83,7 +91,9 @@ class Cluster:
 
     def environment(self) -> dict[str, str]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST_")}
-        return {**inherited, "PYTHONPATH": str(PROJECT / "src"), "HOLDFAST_ENDPOINTS": ",".join(self.endpoints)}
+        admin = [f"127.0.0.1:{self.base + 10 * n + PORTS.index('admin')}" for n in range(len(self.endpoints))]
+        return {**inherited, "PYTHONPATH": str(PROJECT / "src"), "HOLDFAST_ENDPOINTS": ",".join(self.endpoints),
+                "HOLDFAST_ADMIN_ENDPOINTS": ",".join(admin)}
 
 
 def finish(process: subprocess.Popen[str]) -> str:

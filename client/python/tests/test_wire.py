@@ -13,10 +13,10 @@ from holdfast._core import options, wire
 GOLDEN = {path.stem: bytes.fromhex(re.sub("#.*", "", path.read_text()))
           for path in sorted((ROOT / "wire/testdata/golden").glob("*.hex"))}
 # The requests that this client sends.
-NOT_SENT = "query|shorten|abandon|regrant|report|run|success|not_started"
+NOT_SENT = "query|shorten|abandon|regrant|not_started"
 REQUESTS = [name for name in GOLDEN if re.match(f"request_(?!{NOT_SENT})", name)]
-# reply_hello is for version 1, and reply_done answers only request_run.
-REPLIES = [name for name in GOLDEN if re.match("reply_(?!hello$|done$)", name)]
+# reply_hello is for version 1.
+REPLIES = [name for name in GOLDEN if re.match("reply_(?!hello$)", name)]
 
 
 def decode(data: bytes) -> list[wire.Reply]:
@@ -34,6 +34,18 @@ def test_requests_match_the_golden_frames(name: str) -> None:
     assert wire._encode(op[0], *header, text=b"".join(data for data, note in fields if is_text(note))) == GOLDEN[name]
 
 
+def test_the_requests_of_jobs_have_their_fields_in_order() -> None:
+    key, token = "jobs/ä".encode(), 0x0A0B0C0D0E0F10
+    run = wire.encode_run(0x0102030405060708, key, b"v", wait_ms=3600000, lease_ms=60000, period_ms=600000,
+                          call_ms=2570)
+    assert run == GOLDEN["request_run"]
+    # This client sends no delay with a success, and no exit code.
+    success = wire.encode_success(2570, key, token, period_ms=600000, call_ms=300000, age_ms=2570)
+    assert success == GOLDEN["request_success"].replace((15000).to_bytes(4), bytes(4))
+    report = wire.encode_report(2570, key, token, wire.Result.FAILED, delay_ms=300000)
+    assert report == GOLDEN["request_report"].replace(b"\1\x0a\2", b"\1\0\2")
+
+
 def test_replies_decode_however_the_stream_is_split() -> None:
     stream, decoder = b"".join(GOLDEN[name] for name in REPLIES), wire.Decoder()
     whole = decode(stream)
@@ -47,6 +59,8 @@ def test_reply_fields() -> None:
     granted, view = decode(GOLDEN["reply_granted"] + GOLDEN["reply_view"])
     assert (granted.waited_ms, granted.slot) == (2570, 9)
     assert (view.epoch, view.node, view.spread_ms, view.revision, view.role) == (2570, 72623859790382856, 1290, 2, 0)
+    assert decode(GOLDEN["reply_done"]) == [
+        wire.Done(0x0102030405060708, remaining_ms=10000, call_ms=300000, age_ms=2570, label="web1")]
     assert decode(GOLDEN["reply_moved"])[0].address == "n2.example:7430"
     assert decode(GOLDEN["reply_refused_session"]) == [wire.Refused(code=5, owner=0, reason="")]
     assert decode(GOLDEN["reply_holders"])[0].holders == (

@@ -12,12 +12,13 @@ from ._common import CancelToken, LockOptions
 from ._core.holders import Holders
 from ._core.wire import Holder
 from ._hooks import Hooks
+from ._once import OnceResult
 from ._threads import Client, Lock, MultiLock, Signal
-from .errors import (Busy, Cancelled, Closed, Error, Indeterminate, LockLost, NotHeld, Refused, Timeout, Unavailable,
-                     Unsupported, WrongCluster)
+from .errors import (Busy, Cancelled, Closed, Error, Indeterminate, LockLost, NotHeld, NotRecorded, Refused, Timeout,
+                     Unavailable, UnknownRun, Unsupported, WrongCluster)
 
 __all__ = [
     "Busy", "CancelToken", "Cancelled", "Client", "Closed", "Error", "Holder", "Holders", "Hooks", "Indeterminate",
-    "Lock", "LockLost", "LockOptions", "MultiLock", "NotHeld", "Refused", "Signal", "Timeout", "Unavailable",
-    "Unsupported", "WrongCluster", "aio",
+    "Lock", "LockLost", "LockOptions", "MultiLock", "NotHeld", "NotRecorded", "OnceResult", "Refused", "Signal",
+    "Timeout", "Unavailable", "UnknownRun", "Unsupported", "WrongCluster", "aio",
 ]

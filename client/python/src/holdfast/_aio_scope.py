@@ -1,16 +1,17 @@
-"""What lock and lock_all of the client for asyncio return."""
+"""What lock, lock_all and once of the client for asyncio return."""
 
 import inspect
 import sys
 from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack
-from functools import wraps
+from functools import partial, wraps
 from types import TracebackType
 from typing import Any, overload
 
 from . import _lazy as lazy
 from ._blocks import Blocks, Caller
 from ._common import BaseLock, BaseScope
+from ._once import BaseOnceDecorator, OnceResult
 
 
 class ScopedLock(BaseLock):
@@ -81,22 +82,50 @@ class AsyncScope[L: ScopedLock](BaseScope, AbstractAsyncContextManager[L]):
             return wraps(function)(_generator_function(self._acquire, function))
 
         async def call(*args: Any, **kwargs: Any) -> Any:
-            lock = await self._acquire()
-            try:
-                result = function(*args, **kwargs)
-                if inspect.isawaitable(result):
-                    result = await result
-                successor = await _hand_over(lock, result)
-                if successor is not None:
-                    return successor
-                lazy.refuse(result, "the locked function", "await it in the function", awaitable=Coroutine)
-            except BaseException as raised:
-                await lock._leave(raised)
-                raise
-            await lock._leave(None)
-            return result
+            return await call_locked(await self._acquire(), lambda _: function(*args, **kwargs))
 
         return wraps(function)(call)
+
+
+class AsyncOnceDecorator(BaseOnceDecorator):
+    def __init__(self, key: str, once: Callable[[Callable[[Any], Any]], Awaitable[OnceResult[Any]]]) -> None:
+        super().__init__(key)
+        self._once = once
+
+    @overload
+    def __call__[**P, T](self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, OnceResult[T]]]:
+        ...
+
+    @overload
+    def __call__[**P, T](self, function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, OnceResult[T]]]:
+        ...
+
+    def __call__(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Make each call of function a call of once, which has to be awaited."""
+        self._used = True
+        lazy.kind(function)  # refuses what is not a function
+
+        async def call(*args: Any, **kwargs: Any) -> OnceResult[Any]:
+            return await self._once(lambda _: function(*args, **kwargs))
+
+        return wraps(function)(call)
+
+
+async def call_locked[L: ScopedLock](lock: L, function: Callable[[L], Any]) -> Any:
+    """Return the awaited function(lock), and release the lock when any unfinished work in that result has ended."""
+    try:
+        result = function(lock)
+        if inspect.isawaitable(result):
+            result = await result
+        successor = await _hand_over(lock, result)
+        if successor is not None:
+            return successor
+        lazy.refuse(result, "the locked function", "await it in the function", awaitable=Coroutine)
+    except BaseException as raised:
+        await lock._leave(raised)
+        raise
+    await lock._leave(None)
+    return result
 
 
 async def _hand_over(lock: ScopedLock, result: Any) -> object:
@@ -110,6 +139,7 @@ async def _hand_over(lock: ScopedLock, result: Any) -> object:
         return generator
     held = ExitStack()
     held.callback(lock._abandon)
+    held.push(partial(lazy.end_job, lock))
     return lazy.hand_over(held, lock, result)
 
 
@@ -148,7 +178,8 @@ def _generator_function(acquire: Callable[[], Awaitable[ScopedLock]], function: 
                         argument = thrown
             finally:
                 await inner.aclose()
-        except GeneratorExit:  # unlike a coroutine, an async generator can wait while it is closed
+        except GeneratorExit as closed:  # unlike a coroutine, an async generator can wait while it is closed
+            lock._end_job(closed)
             return
         except BaseException as error:
             raised = error

@@ -8,6 +8,7 @@ import weakref
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
+from types import EllipsisType
 from typing import Any, NoReturn, Self, TypedDict, Unpack
 
 from ._clock import now
@@ -18,12 +19,13 @@ from ._core.grant import Grant
 from ._core.holders import own_lease
 from ._core.lease import Lease, release_all
 from ._core.options import Duration
+from ._core.record import not_recorded
 from ._core.scheduler import Steps, log
 from ._enclosing import enclosing_grants
 from ._hooks import Hooks, Observed, ObservedAcquire, running_hook
 from ._network import Network
 from ._settings import ClientOptions, Settings, read_environment
-from .errors import Busy, Error, Indeterminate, LockLost, Timeout, Unavailable
+from .errors import Busy, Error, Indeterminate, LockLost, NotRecorded, Timeout, Unavailable
 
 POLL = 0.25  # how often a wait for a signal reads the clock
 CAMPAIGN_WAIT = 255
@@ -32,14 +34,15 @@ TRANSIENT = (Timeout, Busy, Indeterminate, Unavailable)  # what a campaign outla
 
 
 class LockOptions(TypedDict, total=False):
-    """The keyword arguments of lock, acquire and campaign. Durations are seconds or timedeltas."""
+    """The keyword arguments of lock, acquire, once and campaign. Durations are seconds or timedeltas."""
 
-    wait: Duration  # for the key, 0 to 24 h; 0 is one immediate attempt. Default 30, or less with at_least
+    wait: Duration  # for the key, 0 to 24 h; 0 is one immediate attempt. Default 30; less with at_least, 1 h in once
     lease: Duration  # for which the key stays taken if the holder dies, 1 s to 24 h. Default 15
     limit: int  # the most holders, for a semaphore. Default 1
     shared: bool  # a read lock; a plain lock on the same key is the write lock
     value: str  # listed with the holder
     at_least: Duration  # the key stays taken this long after the grant. The default wait is at most a third of it
+    listed: bool  # with lock and at_least: `holdfast jobs` lists the result. Default False
     at_most: Duration  # the lock is lost this long after the grant, and its renewal ends. Default 0, no limit
     grace: Duration  # by which `expiring` precedes `lost`. Default a fifth of the lease, at most 2
     renew: bool  # automatically. Default True
@@ -110,25 +113,35 @@ class BaseClient:
         return f"<holdfast client of {', '.join(self._settings.endpoints)}>"
 
 
+def validate(given: LockOptions, period: Duration | EllipsisType = ...) -> options.Spec:
+    """Return the options of a call. Only that of once has a period."""
+    given = given.copy()  # a scope passes the same options to every call
+    on_lost = given.pop("on_lost", None)
+    if not LockOptions.__optional_keys__.issuperset(given):
+        unknown = min(given.keys() - LockOptions.__optional_keys__)
+        raise TypeError(f"unknown option {unknown!r}, use {', '.join(LockOptions.__annotations__)}")
+    if on_lost is not None and not callable(on_lost):
+        raise TypeError("on_lost must be a function that takes the error")
+    return options.Spec(**given, period=period)  # type: ignore[misc]
+
+
 class Call(Acquire):
     """An acquire with its driver's state."""
 
     def __init__(self, network: Network, keys: list[bytes], given: LockOptions, job: object = None,
-                 campaigning: bool = False) -> None:
+                 campaigning: bool = False, period: Duration | EllipsisType = ...) -> None:
         self.network = network
         self.given_up = False  # by the holder itself, which is told of a loss once
         self.block_ended = False  # the key stays taken only for work that has outlived its asyncio block
-        self.resign = CancelToken()  # tells a leader to stop, while its lock stays held
+        self.resign = CancelToken()  # tells a leader or the function of once to stop, while its lock stays held
         self._acquired_by = running_hook()
-        given = given.copy()  # a scope passes the same options to every call
-        self.on_lost = given.pop("on_lost", None)
-        if not LockOptions.__optional_keys__.issuperset(given):
-            unknown = min(given.keys() - LockOptions.__optional_keys__)
-            raise TypeError(f"unknown option {unknown!r}, use {', '.join(LockOptions.__annotations__)}")
-        if self.on_lost is not None and not callable(self.on_lost):
-            raise TypeError("on_lost must be a function that takes the error")
+        self.on_lost = given.get("on_lost")
+        spec = validate(given, period)
+        if spec.listed and (not job or campaigning or len(keys) > 1):
+            raise ValueError("listed reports how the job under one key has ended, so use it with lock(key, ...), "
+                             "in a `with` statement or as a decorator")
 
-        super().__init__(network.engine, keys, options.Spec(**given))  # type: ignore[misc]
+        super().__init__(network.engine, keys, spec)
         self.enclosing = enclosing_grants(keys)
         self.group.job = job
         self.group.campaigning = campaigning
@@ -325,7 +338,7 @@ class BaseLock:
 
         call.given_up = True
         error = call.failure()
-        if error:
+        if error and not call.leases[0].must_record():  # a loss after the function's end does not undo its success
             lost_by_closing = any(lease in call.engine.awaited for lease in call.leases)
             if lost_by_closing and not call.engine.closed:
                 return self._release_before_exit(error)
@@ -339,14 +352,22 @@ class BaseLock:
             yield from release_all(self._call.engine, self._call.leases)
         raise loss
 
+    def _end_job(self, raised: BaseException | None) -> Error | None:
+        """See Lease.end_job."""
+        return self._call.leases[0].end_job(raised)
+
     def _abandon(self) -> None:
         """Give the lock up, and release it in the background."""
+        self._end_job(GeneratorExit())  # a job that has no result yet is cut off
         for lease in self._call.leases:
             lease.give_up()
         self._call.network.post(self._call.abandon)
 
     def _failed_to_leave(self, error: Error, raised: BaseException | None) -> None:
         """Report a failed release at the end of a block, without hiding an exception of the block."""
+        lease = self._call.leases[0]
+        if lease.must_record() and not isinstance(error, (NotRecorded, LockLost)):  # the core has stopped
+            raise not_recorded(lease.grant.key, error) from None
         if isinstance(error, (Unavailable, Indeterminate)):  # the work was done under the lock
             log.warning("failed to release %r, retrying in the background: %s", self, error)
         elif raised:

@@ -87,8 +87,21 @@ def _batch(result: Any, matches: Callable[[Any], bool]) -> list[Any]:
 
 def pending(result: object) -> list[Future]:
     """Return the unfinished futures or tasks that result consists of."""
-    futures = _batch(result, lambda item: hasattr(type(item), "add_done_callback"))
-    return [future for future in futures if not future.done()]
+    return [future for future in _futures(result) if not future.done()]
+
+
+def _futures(result: object) -> list[Any]:
+    return _batch(result, lambda item: hasattr(type(item), "add_done_callback"))
+
+
+def _end_job_if_failed(lock: BaseLock, futures: list[Any]) -> None:
+    """Give a listed job the failure of one of the finished futures that its function has returned."""
+    if not lock._call.spec.listed:  # asyncio no longer logs an exception that has been read
+        return
+    for future in futures:
+        failure = GeneratorExit() if future.cancelled() else future.exception()
+        if failure is not None:
+            lock._end_job(failure)
 
 
 def _is_observable(result: object) -> bool:
@@ -153,16 +166,22 @@ def delegate(lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:
 
 def hand_over(held: ExitStack, lock: BaseLock, result: Any) -> object:
     """If result has work left to do, take over held until that is done, and return what replaces result."""
-    futures = pending(result)
-    if futures:
-        _hold_for_futures(held.pop_all(), futures)
+    futures = _futures(result)
+    if not all(future.done() for future in futures):
+        _hold_for_futures(held.pop_all(), lock, futures)
         return result
+    _end_job_if_failed(lock, futures)
     if is_iterator(result):
         return _hold_for_iterator(held.pop_all(), lock, result)
 
     response = result[0] if type(result) is tuple and result else result  # a Flask view may add a status and headers
     taken_over = _hold_for_response(held, lock, response)
     return result if taken_over else None
+
+
+def end_job(lock: BaseLock, kind: object, raised: BaseException | None, traceback: object) -> None:
+    """An exit callback that gives a listed job the result of the work that it has left."""
+    lock._end_job(raised)
 
 
 def _hold_for_response(held: ExitStack, lock: BaseLock, response: Any) -> bool:
@@ -188,11 +207,12 @@ def _hold_for_response(held: ExitStack, lock: BaseLock, response: Any) -> bool:
     return True
 
 
-def _hold_for_futures(held: ExitStack, futures: list[Future]) -> None:
+def _hold_for_futures(held: ExitStack, lock: BaseLock, futures: list[Future]) -> None:
     finished = itertools.count(1)  # atomic, because the callbacks may run on several threads
 
     def count(_: Future) -> None:
         if next(finished) == len(futures):
+            _end_job_if_failed(lock, futures)
             held.close()
 
     for future in futures:
@@ -204,6 +224,7 @@ def _hold_for_async_body(held: ExitStack, lock: BaseLock, body: AsyncGenerator[A
         if_unsent.detach()
         try:
             async with AsyncExitStack() as cleanup:
+                cleanup.push(partial(end_job, lock))
                 cleanup.push_async_callback(_close_threaded, starlette.content(body))
                 cleanup.push_async_callback(body.aclose)
                 lock.check()

@@ -1,4 +1,4 @@
-"""What lock and lock_all of the client for threads return."""
+"""What lock, lock_all and once of the client for threads return."""
 
 import sys
 from collections.abc import Callable, Generator
@@ -10,6 +10,7 @@ from typing import Any, cast
 from . import _lazy as lazy
 from ._blocks import Blocks, Caller
 from ._common import BaseLock, BaseScope
+from ._once import BaseOnceDecorator, OnceResult
 
 USE_AIO = "use holdfast.aio.Client for async code"
 
@@ -49,22 +50,47 @@ class Scope[L: BaseLock](BaseScope, AbstractContextManager[L]):
     def __call__[F: Callable[..., Any]](self, function: F) -> F:
         """Hold the lock during each call of function, or from a generator's first step to its end."""
         self._used = True
-        kind = lazy.kind(function)
-        if kind in ("coroutine", "async generator"):
-            raise TypeError(f"this lock would block the event loop of {function!r}; {USE_AIO}")
+        refuse_async(function)
 
         def generate(*args: Any, **kwargs: Any) -> Generator[Any, Any, Any]:
             with self._hold() as lock:
                 return (yield from lazy.delegate(lock, function(*args, **kwargs)))
 
         def call(*args: Any, **kwargs: Any) -> Any:
-            with ExitStack() as stack:
-                lock = stack.enter_context(self._hold())
-                result = function(*args, **kwargs)
-                successor = lazy.hand_over(stack, lock, result)
-                if successor is not None:
-                    return successor
-                lazy.refuse(result, "the locked function", USE_AIO)
-                return result
+            return call_locked(self._hold(), lambda _: function(*args, **kwargs))
 
-        return cast(F, wraps(function)(generate if kind == "generator" else call))
+        return cast(F, wraps(function)(generate if lazy.kind(function) == "generator" else call))
+
+
+class OnceDecorator(BaseOnceDecorator):
+    def __init__(self, key: str, once: Callable[[Callable[[Any], Any]], OnceResult[Any]]) -> None:
+        super().__init__(key)
+        self._once = once
+
+    def __call__[**P, T](self, function: Callable[P, T]) -> Callable[P, OnceResult[T]]:
+        """Make each call of function a call of once."""
+        self._used = True
+        refuse_async(function)
+
+        @wraps(function)
+        def call(*args: P.args, **kwargs: P.kwargs) -> OnceResult[T]:
+            return self._once(lambda _: function(*args, **kwargs))
+
+        return call
+
+
+def refuse_async(function: object) -> None:
+    if lazy.kind(function) in ("coroutine", "async generator"):
+        raise TypeError(f"this lock would block the event loop of {function!r}; {USE_AIO}")
+
+
+def call_locked[L: BaseLock](hold: AbstractContextManager[L], function: Callable[[L], Any]) -> Any:
+    """Return function(lock), and hold the lock until any unfinished work in that result has ended."""
+    with ExitStack() as stack:
+        lock = stack.enter_context(hold)
+        result = function(lock)
+        successor = lazy.hand_over(stack, lock, result)
+        if successor is not None:
+            return successor
+        lazy.refuse(result, "the locked function", USE_AIO)
+        return result

@@ -7,7 +7,8 @@ import weakref
 from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager, suppress
 from functools import partial, wraps
-from typing import Any, Self, Unpack, cast
+from types import EllipsisType
+from typing import Any, Self, Unpack, cast, overload
 
 from . import _common as common
 from . import _lazy as lazy
@@ -15,10 +16,12 @@ from . import _runtime as runtime
 from ._common import CancelToken, LockOptions
 from ._core import options as valid
 from ._core.holders import Holders, list_holders, next_change
+from ._core.listing import Skipped
 from ._core.options import Duration
 from ._core.scheduler import Task, log
 from ._driver import ThreadNetwork, shut_down, warn_if_blocking_loop
-from ._scope import USE_AIO, Scope
+from ._once import OnceResult
+from ._scope import USE_AIO, OnceDecorator, Scope, call_locked, refuse_async
 from .errors import Cancelled, Closed, Error, LockLost
 
 
@@ -71,7 +74,7 @@ class _Lock(common.BaseLock):
 
     @property
     def expiring(self) -> Signal:
-        """Set when the work has to stop: `grace` before a loss, at a loss, or when its campaign is cancelled."""
+        """Set when the work has to stop: `grace` before a loss, at a loss, or when campaign or once is cancelled."""
         return Signal(self._call, early=True)
 
     def renew(self, lease: Duration | None = None) -> None:
@@ -96,13 +99,17 @@ class _Lock(common.BaseLock):
             raise
 
     def _leave(self, raised: BaseException | None) -> None:
+        no_success = self._end_job(raised)
         try:
             self.release()
         except Error as error:
             self._failed_to_leave(error, raised)
+        if no_success:
+            raise no_success
 
     def _leave_generator(self) -> None:
         """Release for a generator that is being closed, possibly by the garbage collector."""
+        self._end_job(GeneratorExit())
         with suppress(Error), self._observe_release():
             steps = self._release(0)
             if steps:
@@ -234,9 +241,13 @@ class Client(common.BaseClient):
 
     @contextmanager
     def _hold[L: _Lock](self, kind: type[L], keys: list[bytes], options: LockOptions, cancel: CancelToken | None,
-                        campaigning: bool = False) -> Generator[L]:
+                        campaigning: bool = False, period: Duration | EllipsisType = ...) -> Generator[L]:
         # If an interrupt keeps __exit__ from running, the generator is closed when it is discarded.
-        call = Call(self._network(), keys, options, threading.get_ident(), campaigning)
+        call = Call(self._network(), keys, options, threading.get_ident(), campaigning, period)
+        if cancel and call.group.listing:
+            call.group.listing.is_cancelled = lambda: cancel.cancelled
+        if cancel and call.spec.period:
+            call.resign = cancel
         # Once the interpreter exits, the core's thread no longer runs, and the globals of any module may be None.
         exiting = sys.is_finalizing
 
@@ -256,6 +267,39 @@ class Client(common.BaseClient):
             if not exiting():
                 call.network.post(call.abandon)
             raise
+
+    @overload
+    def once(self, key: str, period: Duration, *, cancel: CancelToken | None = None,
+             **options: Unpack[LockOptions]) -> OnceDecorator:
+        ...
+
+    @overload
+    def once[T](self, key: str, period: Duration, function: Callable[[Lock], T], *, cancel: CancelToken | None = None,
+                **options: Unpack[LockOptions]) -> OnceResult[T]:
+        ...
+
+    def once(self, key: str, period: Duration, function: Callable[[Lock], Any] | EllipsisType = ..., *,
+             cancel: CancelToken | None = None, **options: Unpack[LockOptions]) -> OnceResult[Any] | OnceDecorator:
+        """Call function(lock), unless the job has succeeded within the period. Without a function, return a decorator.
+
+        While another machine runs the job, the call waits, by default for an hour, and takes over if that run fails.
+        A run that raises, is cancelled or loses its lock is no success, and the call raises.
+        cancel also sets lock.expiring.
+        """
+        keys = [valid.once_key(key)]
+
+        def run(job: Callable[[Lock], Any]) -> OnceResult[Any]:
+            try:
+                value = call_locked(self._hold(Lock, keys, options, cancel, period=period), job)
+            except Skipped:
+                return OnceResult(False)
+            return OnceResult(True, value)
+
+        if function is ...:
+            common.validate(options, period)  # now, and not when the job is first due
+            return OnceDecorator(key, run)
+        refuse_async(function)
+        return run(function)
 
     def campaign[T](self, key: str, lead: Callable[[Lock], T], *, cancel: CancelToken | None = None,
                     **options: Unpack[LockOptions]) -> T:

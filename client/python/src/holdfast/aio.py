@@ -7,23 +7,26 @@ import asyncio
 import inspect
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
 from functools import partial, wraps
-from typing import Any, Self, Unpack, cast
+from types import EllipsisType
+from typing import Any, Self, Unpack, cast, overload
 
 from . import _aio_timer as real_time
 from . import _common as common
 from . import _lazy as lazy
-from ._aio_scope import AsyncScope, ScopedLock
+from ._aio_scope import AsyncOnceDecorator, AsyncScope, ScopedLock, call_locked
 from ._aio_select import SelectThread
 from ._aio_work import BlockWork, ExecutorCall, Work
 from ._common import LockOptions
 from ._core import options as valid
 from ._core.holders import Holders, list_holders, next_change
+from ._core.listing import Skipped
 from ._core.options import Duration
 from ._core.scheduler import Steps, Task, log
 from ._network import Network, Timer
+from ._once import OnceResult
 from ._runtime import Action, real_lock
 from ._settings import Settings
-from .errors import Closed, Error, LockLost
+from .errors import Cancelled, Closed, Error, LockLost
 
 __all__ = ["Client", "Lock", "MultiLock", "Signal"]
 
@@ -188,6 +191,14 @@ class _Lock(ScopedLock):
         super()._abandon()
 
     async def _leave(self, raised: BaseException | None) -> None:
+        no_success = self._end_job(raised)
+        await self._end_block(raised)
+        if isinstance(no_success, Cancelled):  # the function has swallowed the cancellation of its task
+            raise asyncio.CancelledError(str(no_success))
+        if no_success:
+            raise no_success
+
+    async def _end_block(self, raised: BaseException | None) -> None:
         unfinished = self._work.close(failed=raised is not None)
         if unfinished and not self._call.given_up:
             self._keep_key_for(unfinished)
@@ -344,9 +355,12 @@ class Client(common.BaseClient):
         return await self._acquire(MultiLock, valid.keys(keys), options)
 
     async def _acquire[L: _Lock](self, kind: type[L], keys: list[bytes], options: LockOptions, scoped: bool = False,
-                                 campaigning: bool = False) -> L:
-        job = id(asyncio.current_task()) if scoped else None
-        call = Call(self._network(), keys, options, job, campaigning)
+                                 campaigning: bool = False, period: Duration | EllipsisType = ...) -> L:
+        task = asyncio.current_task()
+        call = Call(self._network(), keys, options, id(task) if scoped else None, campaigning, period)
+        if task and call.group.listing:
+            earlier_requests = task.cancelling()  # a job may be part of the clean-up after a cancellation
+            call.group.listing.is_cancelled = lambda: task.cancelling() > earlier_requests
         if call.on_lost and "generator" in lazy.kind(call.on_lost):
             raise TypeError("on_lost must not be a generator function, whose body would never run")
 
@@ -365,6 +379,37 @@ class Client(common.BaseClient):
             lock._work = BlockWork()
         call.attach_hooks(lock)
         return lock
+
+    @overload
+    def once(self, key: str, period: Duration, **options: Unpack[LockOptions]) -> AsyncOnceDecorator:
+        ...
+
+    @overload
+    def once[T](self, key: str, period: Duration, function: Callable[[Lock], Awaitable[T]],
+                **options: Unpack[LockOptions]) -> Coroutine[Any, Any, OnceResult[T]]:
+        ...
+
+    def once(self, key: str, period: Duration, function: Callable[[Lock], Any] | EllipsisType = ...,
+             **options: Unpack[LockOptions]) -> Coroutine[Any, Any, OnceResult[Any]] | AsyncOnceDecorator:
+        """Await function(lock), unless the job has succeeded within the period. Without a function, return a decorator.
+
+        While another machine runs the job, the call waits, by default for an hour, and takes over if that run fails.
+        A run that raises, is cancelled or loses its lock is no success, and the call raises.
+        """
+        keys = [valid.once_key(key)]
+
+        async def once(job: Callable[[Lock], Any]) -> OnceResult[Any]:
+            try:
+                lock = await self._acquire(Lock, keys, options, scoped=True, period=period)
+            except Skipped:
+                return OnceResult(False)
+            return OnceResult(True, await call_locked(lock, job))
+
+        if function is ...:
+            common.validate(options, period)  # now, and not when the job is first due
+            return AsyncOnceDecorator(key, once)
+        lazy.kind(function)  # refuses what is not a function
+        return once(function)
 
     async def campaign[T](self, key: str, lead: Callable[[Lock], Awaitable[T]], **options: Unpack[LockOptions]) -> T:
         """Wait, however long it takes, to be elected, and return the result of `await lead(lock)`.

@@ -37,7 +37,7 @@ class Refused(Error):
 
 
 class Unsupported(Refused):
-    """The nodes are too old for this client."""
+    """The nodes are too old for this client, or for this call."""
 
 
 class Unavailable(Error):
@@ -49,8 +49,16 @@ class WrongCluster(Unavailable):
 
 
 class Cancelled(Error):
-    """The call's CancelToken was cancelled. The lock was not granted."""
+    """The call's CancelToken was cancelled. The lock was not granted, or `once` has recorded no success."""
 
 
 class Closed(Error):
     """The client is closed."""
+
+
+class UnknownRun(Error):
+    """The leader cannot tell whether the job is complete, so `once` has not run it. Check the job yourself."""
+
+
+class NotRecorded(Error):
+    """The function of `once` has succeeded, but the job may run again, because that was not recorded."""

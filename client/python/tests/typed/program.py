@@ -199,3 +199,23 @@ def a_reassigned_watch_needs_an_annotation() -> Iterator[holdfast.Holders]:
 
 def watches_are_iterators() -> tuple[Iterator[holdfast.Holders], AsyncIterator[holdfast.Holders]]:
     return threaded.watch("primary"), client.watch("primary")
+
+
+@threaded.once("report", 600, at_most=900)
+def scheduled(day: int) -> str:
+    return str(day)
+
+
+@client.once("report", 600)
+async def scheduled_coroutine(day: int) -> str:
+    return str(day)
+
+
+async def once_keeps_the_types() -> None:
+    assert_type(scheduled(1), holdfast.OnceResult[str])
+    assert_type(await scheduled_coroutine(1), holdfast.OnceResult[str])
+    assert_type(threaded.once("report", 600, lambda lock: lock.token).value, int | None)
+    assert_type(await client.once("report", 600, lambda lock: coroutine(lock.token)), holdfast.OnceResult[str])
+    scheduled("monday")  # rejected
+    await client.once("report", 600)  # rejected
+    print(threaded.once("report", 600).ran)  # rejected

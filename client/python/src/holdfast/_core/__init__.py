@@ -18,6 +18,8 @@ A job is the block or function that runs under a lock. Concepts and rules have t
     background_releases  releases that got no reply in time
     engine               retries and closing
     grant                the requests that renew and release a token
+    listing              a job whose result the cluster lists
+    record               the recording of its success
     still_renewed        warnings about a job that does not stop
     lease                whether a lock is held, and how it ends
     maximum              its maximum hold
@@ -28,5 +30,5 @@ A job is the block or function that runs under a lock. Concepts and rules have t
     holders              listing and watching
 
 The core has no mutex: one thread calls it, and it reaches the network only through a session.Network. Other
-threads may only use Lease.failure, Lease.expiring and Lease.give_up, and clear Group.unaware.
+threads may only use Lease.failure, Lease.expiring, Lease.end_job and Lease.give_up, and clear Group.unaware.
 """

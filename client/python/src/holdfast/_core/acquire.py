@@ -3,13 +3,14 @@
 import math
 import random
 from functools import partial
-from logging import DEBUG
+from logging import DEBUG, INFO
 
-from ..errors import Busy, Error, Indeterminate, LockLost, Refused, Timeout, Unavailable
+from ..errors import Busy, Error, Indeterminate, LockLost, Refused, Timeout, Unavailable, UnknownRun, Unsupported
 from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine
 from .grant import Grant
 from .lease import Group, Lease
+from .listing import Listing, Skipped, require_runs
 from .maximum import start_maximum_hold
 from .options import Spec
 from .orphans import Orphans
@@ -45,6 +46,7 @@ class Acquire:
 
         self.enclosing: dict[bytes, dict[int, int]] = {}  # by key, the tokens and owners of parent processes
         self.group = Group()
+        self.group.listing = Listing(spec, self.began) if spec.listed else None
         self.leases = self.group.leases
         self.renewers: list[Renewer] = []  # one for each lease
         self.current_key = keys[0]  # the latest that the call has asked for
@@ -169,7 +171,9 @@ class Acquire:
                     yield from self._back_off(retries)
                     retries += 1
         except Error as error:
-            if orphans.owners and not isinstance(error, Indeterminate):
+            # These answer a call of once, whatever has become of its earlier attempts.
+            ends_run = self.spec.period > 0 and isinstance(error, (Skipped, UnknownRun, Unsupported))
+            if orphans.owners and not ends_run and not isinstance(error, Indeterminate):
                 error = yield from self._account_for_orphans(error, orphans)
             error.args = (f"{self._name(key)}: {error}",)
             raise error from None
@@ -258,7 +262,7 @@ class Acquire:
                 continue
 
             owner = owner or new_owner()  # only now, or a memory image of a waiting call would repeat it
-            frame, wait_sent = self._encode(key, owner, again)
+            frame, wait_sent = self._encode(session, key, owner, again)
             request = session.send(owner, frame, droppable=True, tolerates_delay=not urgent)
             if request is None:  # definitely unsent
                 continue
@@ -285,6 +289,13 @@ class Acquire:
     def _not_granted(self, key: bytes, reply: wire.Reply) -> Error:
         if isinstance(reply, wire.Busy):
             return Busy(reply.cause or "the key's queue or the server is full, try again later")
+        if isinstance(reply, wire.Done):
+            completed = f"{reply.label or 'another client'!r} completed it {reply.age_ms / 1000:.0f} s ago"
+            self.engine.log(INFO, "skipped the job %r, because %s", key.decode(), completed)
+            return Skipped(completed)
+        if isinstance(reply, wire.Refused) and reply.code == wire.CODE_UNKNOWN_RUN:
+            return UnknownRun(f"the job was not started: {reply.reason!r}; "
+                              "check whether it is complete, and run it again if not")
         if isinstance(reply, wire.Refused):
             refused = refusal(reply)
             if reply.code == wire.CODE_BAD_LEASE and self._first_lease(key) > self.spec.lease:
@@ -294,7 +305,7 @@ class Acquire:
             return self.engine.interruption()
         return self._timeout()
 
-    def _encode(self, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
+    def _encode(self, session: Session, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
         """Return the frame to write now, and the wait in it."""
         spec = self.spec
         lease = self._first_lease(key)
@@ -304,6 +315,14 @@ class Acquire:
         now = self.engine.now()
         left = min(max(self.send_until - now, 0.001), self.wait)
         whole_seconds = math.ceil(left)
+
+        listing = self.group.listing
+        if spec.period:
+            require_runs(session)
+        if listing and session.revision >= wire.REVISION_RUNS:
+            frame = wire.encode_run(owner, key, spec.value, wait_ms=math.ceil(left * 1000), lease_ms=lease * 1000,
+                                    period_ms=listing.period_ms, call_ms=int((now - listing.called_at) * 1000))
+            return frame, left
 
         # A late request says how long its call has waited, to keep its place in the queue.
         late = self.wait > 0 and (again or now - self.began >= NEGLIGIBLE)

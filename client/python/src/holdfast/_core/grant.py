@@ -24,6 +24,7 @@ class Grant:
     key: bytes
     token: int
     generation: int  # of the cluster that issued the token
+    result: wire.Result | None = None  # of a listed job, which the release reports
 
     def keep(self, lease: int, until: float, tolerated_delay: float = 0) -> Steps[float]:
         """Renew the grant, and return the time from which the new lease counts."""
@@ -35,24 +36,26 @@ class Grant:
         outcome = yield from self.engine.call(build, until, attempt_timeout=attempt_timeout_for(lease),
                                               generation=self.generation, tolerated_delay=tolerated_delay)
         if isinstance(outcome.reply, wire.NotHeld):
-            raise self._not_held()
+            raise self.not_held()
         return outcome.sent_at
 
     def release(self, hold_until: float) -> Steps[None]:
         """Release the grant, but keep the key taken until the given time."""
         engine = self.engine
 
-        def build(_: Session, owner: int) -> bytes:
-            delay = hold_until - engine.now()  # each attempt sends what is left of it
-            if delay <= 0:
-                return wire.encode_release(owner, self.key, self.token)
-            return wire.encode_release_after(owner, self.key, self.token, delay_ms=math.ceil(delay * 1000))
+        def build(session: Session, owner: int) -> bytes:
+            delay_ms = math.ceil(max(hold_until - engine.now(), 0) * 1000)  # each attempt sends what is left of it
+            if self.result and session.revision >= wire.REVISION_REPORTS:
+                return wire.encode_report(owner, self.key, self.token, self.result, delay_ms)
+            if delay_ms:
+                return wire.encode_release_after(owner, self.key, self.token, delay_ms)
+            return wire.encode_release(owner, self.key, self.token)
 
         engine.task.finishes = True
         outcome = yield from engine.call(build, engine.now() + TRANSPORT_TIMEOUT, generation=self.generation)
         # After a retry, it may be another attempt of this release that has ended the grant.
         if isinstance(outcome.reply, wire.NotHeld) and not outcome.retried:
-            raise self._not_held()
+            raise self.not_held()
 
     def release_eventually(self, hold_until: float = -math.inf) -> Steps[None]:
         """Like release, but go on in the background after raising for lack of a reply."""
@@ -62,5 +65,5 @@ class Grant:
             self.engine.background_releases.add(partial(self.release, hold_until))
             raise
 
-    def _not_held(self) -> NotHeld:
+    def not_held(self) -> NotHeld:
         return NotHeld(f"token {self.token} does not hold {self.key.decode()!r}")

@@ -102,6 +102,7 @@ class Handshake:
                 raise _too_old()
             if isinstance(reply, wire.Welcome):
                 session.peer = Identity(reply.cluster_name, int.from_bytes(reply.cluster_id))
+                session.revision = reply.revision
                 self._check(session.peer)
 
     def _await_reply(self, request: Request) -> Steps[wire.Reply]:

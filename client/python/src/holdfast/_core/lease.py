@@ -4,13 +4,17 @@ import math
 from collections.abc import Callable
 from logging import DEBUG, WARNING
 
-from ..errors import Error, LockLost, NotHeld, Refused
+from ..errors import Cancelled, Error, LockLost, NotHeld, NotRecorded, Refused
 from . import wire
-from .engine import Engine
+from .engine import TRANSPORT_TIMEOUT, Engine
 from .grant import Grant
+from .listing import Listing
 from .options import Spec
+from .record import not_recorded, record_success
 from .scheduler import Steps, Task
 from .still_renewed import warn_while_renewed
+
+MAX_RENEWAL_INTERVAL = 85  # a holder learns only from a renewal that its lock was broken
 
 
 def lease_deadline(start: float, lease: int) -> float:
@@ -27,6 +31,7 @@ class Group:
         self.leases: list[Lease] = []
         self.job: object = None  # the thread or task whose block or function releases them, if there is one
         self.campaigning = False  # that function is a campaign's
+        self.listing: Listing | None = None  # set if the cluster lists the job's result
         self.unaware = False  # the caller has to release them, and has not been told of a loss
         self.handle: Callable[[], object] | None = None  # a weak reference to the lock that the caller has to release
         self.loss_signaled = False  # every lease has been marked as lost
@@ -123,6 +128,38 @@ class Lease:
             self.told_to_stop = True
         return self.told_to_stop
 
+    def end_job(self, raised: BaseException | None) -> Error | None:
+        """Decide the result that the release of a listed job reports (rule once-result). The first call counts.
+
+        Return the error with which `once` has to end if its function has raised none, and yet it is no success.
+        """
+        listing = self.group.listing
+        if listing is None or listing.ended_at is not None:
+            return None
+        listing.ended_at = self.engine.now()
+
+        key = self.grant.key
+        error: Error | None = self.failure()
+        interrupted = raised is not None and not isinstance(raised, Exception)
+        if self.released:
+            error = error or not_recorded(key, "its function has released the lock")
+        elif listing.ended_at >= self.maximum_at:
+            self.grant.result = wire.Result.OVERRAN
+        elif error or self.told_to_stop:
+            self.grant.result = wire.Result.LOST
+            error = error or LockLost(f"the job {key.decode()!r} was told to stop, because its lease was about to "
+                                      "expire, so its run does not count as a success")
+        elif interrupted or listing.is_cancelled():
+            self.grant.result = wire.Result.STOPPED
+            error = Cancelled(f"the job {key.decode()!r} was cancelled, so its run does not count as a success")
+        else:
+            self.grant.result = wire.Result.SUCCEEDED if raised is None else wire.Result.FAILED
+        return error if self.spec.period and raised is None else None
+
+    def must_record(self) -> bool:
+        """Report whether the release has to record the success of a job under `once`."""
+        return self.spec.period > 0 and self.grant.result is wire.Result.SUCCEEDED
+
     def give_up(self, hold_until: float = -math.inf) -> None:
         """Stop considering the lock held, because its release was requested."""
         self.hold_until = max(self.hold_until, hold_until)
@@ -134,6 +171,26 @@ class Lease:
         self._must_report_end = True
         self.engine.leases.add(self)
         self._renewals = self.engine.start(renewals)
+
+    def next_renewal(self) -> float:
+        return self.renewed_at + min(self.renewal_length / 3, MAX_RENEWAL_INTERVAL)
+
+    def keep_key(self, ends_at: float, is_needed: Callable[[], bool]) -> Steps[None]:
+        """Renew the grant of a lock that is no longer held, through any outage. That does not make it valid again."""
+        engine = self.engine
+        while is_needed() and not engine.task.cancelled and engine.now() < ends_at:
+            if engine.now() < self.next_renewal():
+                yield self.next_renewal()
+                continue
+
+            until = min(engine.now() + TRANSPORT_TIMEOUT, ends_at)
+            try:
+                self.renewed_at = yield from self.grant.keep(self.renewal_length, until)
+            except NotHeld:
+                self.forget()
+                return
+            except Error:
+                yield from engine.sleep(min(engine.now() + self.renewal_length / 6, until))
 
     def lose(self, reason: str) -> None:
         """End a grant that cannot be renewed any more."""
@@ -206,20 +263,46 @@ class Lease:
         self.give_up()
         self.forget()
         self._report_end()
+        if self.release_sent and self.must_record():  # closing has overtaken the caller, who cannot see the outcome
+            raise not_recorded(self.grant.key, "the client was closed")
         if self.release_sent:
             return
 
         self.release_sent = True
         try:
-            yield from self.grant.release_eventually(hold_until)
+            if self.group.listing and self.must_record():
+                yield from self._record(self.group.listing)
+            else:
+                yield from self.grant.release_eventually(hold_until)
         except NotHeld as error:
             self.told_to_stop = True  # a campaign goes on, as if a renewal had found the loss
             if self.on_lost_at_release:
                 self.on_lost_at_release(_lost_before_release(error))
             raise
 
+    def _record(self, listing: Listing) -> Steps[None]:
+        """Release by recording the success. Until then, the key has to keep the waiters from repeating the job."""
+        engine = self.engine
+        renewals = engine.start(Task(self.keep_key(math.inf, is_needed=lambda: True), daemon=True))
+        try:
+            was_gone = yield from record_success(self.grant, listing)
+        except NotRecorded as error:
+            engine.log(WARNING, "%s", error)  # the caller may have left
+            release = engine.start(Task(self.grant.release_eventually()))
+            release.finishes = True
+            raise
+        finally:
+            engine.cancel(renewals)
+
+        if was_gone and engine.now() < self.valid_until:  # so it has not expired, but was broken
+            raise NotHeld(f"{self.grant.not_held()}; the job's success is recorded, but another run may have begun")
+
     def discard(self, used: bool = False) -> None:
         """Release in the background. For a grant that no caller used, do so without delay."""
+        if self.spec.listed and not used:
+            self.grant.result = wire.Result.NOT_STARTED
+        else:
+            self.end_job(GeneratorExit())  # a job that has no result yet is cut off
         self.give_up()
         task = Task(self.release(self.hold_until if used else -math.inf))
         task.finishes = True

@@ -14,6 +14,8 @@ Duration = float | timedelta
 DEFAULT_PORT = 7420
 DAY = 86400
 DEFAULT_WAIT = 30
+ONCE_WAIT = 3600  # the shortest default wait of once
+EARLIER_RUNS = 3  # that default outlasts this many runs that hang until their maximum hold
 DEFAULT_LEASE = 15
 CONNECT_TIMEOUT = 1.0  # for each step: connecting, TLS, the hello, and the rest of the handshake
 _HOST = re.compile(r"(\w[\w-]{0,62}\.)*\w[\w-]{0,62}\.?", re.ASCII)
@@ -39,15 +41,17 @@ class Config:
 class Spec:
     """The validated options of an acquire."""
 
-    __slots__ = ("wait", "lease", "limit", "value", "at_least", "at_most", "grace", "renew", "retry")
+    __slots__ = ("wait", "lease", "limit", "value", "at_least", "at_most", "grace", "renew", "retry", "listed",
+                 "period")
 
     def __init__(self, *, wait: Duration | EllipsisType = ..., lease: Duration = DEFAULT_LEASE, limit: int = 1,
                  shared: bool = False, value: str = "", at_least: Duration = 0, at_most: Duration = 0,
-                 grace: Duration | None = None, renew: bool = True, retry: bool = True) -> None:
+                 grace: Duration | None = None, renew: bool = True, retry: bool = True, listed: bool = False,
+                 period: Duration | EllipsisType = ...) -> None:
         if not isinstance(limit, int) or not 1 <= limit <= 65535:
             raise ValueError(f"limit {limit!r} is out of range, use a whole number from 1 to 65535")
 
-        for name, flag in ("shared", shared), ("renew", renew), ("retry", retry):
+        for name, flag in ("shared", shared), ("renew", renew), ("retry", retry), ("listed", listed):
             if flag not in (True, False):  # the string "false" is true, and would make a write lock a read lock
                 raise TypeError(f"{name} must be True or False, not {flag!r}")
 
@@ -58,7 +62,6 @@ class Spec:
         self.limit = wire.UNLIMITED if shared else limit
         self.value = text("value", value, 0, 1024)
         self.at_least = seconds("at_least", at_least)
-        self.wait = default_wait(self.at_least) if wait is ... else seconds("wait", wait)
         self.at_most = seconds("at_most", at_most, 0, math.inf)
         if 0 < self.at_most < self.at_least:
             raise ValueError(f"at_most {self.at_most:g} is less than at_least {self.at_least:g}, "
@@ -67,6 +70,31 @@ class Spec:
         self.grace = min(self.lease / 5, 2) if grace is None else seconds("grace", grace, 0, self.lease / 2)
         self.renew = renew
         self.retry = retry
+
+        self.period = 0 if period is ... else seconds("period", period, 1)  # of once
+        self.listed = listed or self.period > 0  # the release reports the job's result
+        self.wait = self._default_wait() if wait is ... else seconds("wait", wait)
+        if self.listed:
+            self._check_job()
+
+    def _default_wait(self) -> float:
+        if not self.period:
+            return default_wait(self.at_least)
+        hung_runs = EARLIER_RUNS * (self.at_most + self.lease) if self.at_most else 0
+        return min(max(hung_runs, ONCE_WAIT), DAY)
+
+    def _check_job(self) -> None:
+        """Refuse the options that contradict the rules once-request and listed-job."""
+        name = "once" if self.period else "listed"
+        if self.limit != 1:
+            raise ValueError(f"{name} is for a job that runs on one machine at a time, remove shared or limit")
+        if self.period and self.at_least:
+            raise ValueError("once repeats a failed run, and at_least prevents that; remove at_least, "
+                             "or use lock(key, at_least=..., listed=True)")
+        if self.period and not self.renew:
+            raise ValueError("once has to keep its key until the success is recorded, remove renew=False")
+        if not self.period and not self.at_least:
+            raise ValueError("listed is for a scheduled job with a minimum hold; add at_least, or use once")
 
     @property
     def covering_lease(self) -> int:
@@ -121,6 +149,11 @@ def text(name: str, value: str, shortest: int, longest: int) -> bytes:
 
 def key(value: str) -> bytes:
     return text("key", value, 1, 512)
+
+
+def once_key(value: str) -> bytes:
+    """Return a key that leaves room for the suffix of its marker."""
+    return text("key", value, 1, 512 - len(wire.MARKER_SUFFIX))
 
 
 def keys(values: Iterable[str]) -> list[bytes]:

@@ -145,7 +145,8 @@ class Orphans:
 
         if state.token and state.holder == orphan:
             engine.log(DEBUG, "releasing the orphaned grant of %r with token %d", self.key.decode(), state.token)
-            yield from Grant(engine, self.key, state.token, engine.generation).release_eventually()
+            result = wire.Result.NOT_STARTED if self.spec.listed else None
+            yield from Grant(engine, self.key, state.token, engine.generation, result).release_eventually()
             return True
 
         absent_at_later_leader = orphan in self._queued and all(term.supersedes(self._queued[orphan]) for term in asked)

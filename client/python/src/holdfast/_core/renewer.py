@@ -3,13 +3,11 @@
 import math
 
 from ..errors import Error, NotHeld, Refused
-from .engine import TRANSPORT_TIMEOUT
 from .grant import attempt_timeout_for
 from .jeopardy import Jeopardy
 from .lease import Lease, lease_deadline
 from .scheduler import Steps, Task
 
-MAX_RENEWAL_INTERVAL = 85  # a holder learns only from a renewal that its lock was broken
 HOLDER_POLL = 1.0  # between the checks for a lock that was dropped or told to stop, neither of which wakes a task
 
 
@@ -57,14 +55,11 @@ class Renewer:
         self._engine.wake(self.task)  # the next renewal is due at another time
         self.jeopardy.renewed()
 
-    def _next_renewal(self) -> float:
-        return self.lease.renewed_at + min(self.lease.renewal_length / 3, MAX_RENEWAL_INTERVAL)
-
     def _run(self) -> Steps[None]:
         lease = self.lease
         while not self.task.cancelled and lease.is_held():
             now = self._engine.now()
-            renew_at = self._next_renewal() if lease.renews else math.inf
+            renew_at = lease.next_renewal() if lease.renews else math.inf
             if now >= renew_at or self.minimum_waiter:
                 yield from self._renew_in_background()
                 continue
@@ -76,7 +71,8 @@ class Renewer:
 
         if lease.lost_reason:
             lease.signal_loss(lease.lost_reason)  # cancels this task unless a job may run under the lock
-            yield from self._renew_after_loss()
+            # Keep others out while the job still runs, after an outage or a close.
+            yield from lease.keep_key(lease.maximum_at, is_needed=lambda: not lease.released)
 
     def _renew_in_background(self) -> Steps[None]:
         engine = self._engine
@@ -107,20 +103,3 @@ class Renewer:
 
         self.minimum_waiter = None
         self._engine.wake(waiter)
-
-    def _renew_after_loss(self) -> Steps[None]:
-        """Keep others out while the job still runs, after an outage or a close. The lock stays lost."""
-        engine = self._engine
-        lease = self.lease
-        while not lease.released and not self.task.cancelled and engine.now() < lease.maximum_at:
-            if engine.now() < self._next_renewal():
-                yield self._next_renewal()
-                continue
-
-            until = min(engine.now() + TRANSPORT_TIMEOUT, lease.maximum_at)
-            try:
-                lease.renewed_at = yield from lease.grant.keep(lease.renewal_length, until)
-            except NotHeld:
-                lease.forget()
-            except Error:
-                yield from engine.sleep(min(engine.now() + lease.renewal_length / 6, until))

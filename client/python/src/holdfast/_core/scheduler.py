@@ -16,7 +16,8 @@ log = logging.getLogger("holdfast")
 class Task[T]:
     """One operation. Cancellation only sets a flag: the operation decides how to wind down."""
 
-    __slots__ = ("steps", "on_done", "daemon", "finishes", "wake_at", "cancelled", "done", "result", "error")
+    __slots__ = ("steps", "on_done", "daemon", "finishes", "wake_at", "cancelled", "interrupted", "done", "result",
+                 "error")
     result: T
 
     def __init__(self, steps: Steps[T], on_done: Callable[[], object] | None = None, daemon: bool = False) -> None:
@@ -26,6 +27,7 @@ class Task[T]:
         self.finishes = False  # neither its caller's departure nor closing the client cancels it
         self.wake_at = math.inf
         self.cancelled = False
+        self.interrupted = False  # its caller has left
         self.done = False
         self.error: Exception | None = None
 
@@ -60,6 +62,7 @@ class Scheduler:
 
     def interrupt(self, task: Task[Any]) -> None:
         """Cancel a task whose caller has left, unless it has to finish."""
+        task.interrupted = True
         if not task.finishes:
             self.cancel(task)
 

@@ -4,12 +4,18 @@ import json
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
+from enum import IntEnum
 from typing import Any, ClassVar, NamedTuple
 
 VERSION = 2  # of the protocol
 UNLIMITED = 0xFFFFFFFF  # the limit of a shared lock
 MAX_SECONDS_V1 = 255
+MAX_MILLISECONDS = 0xFFFFFFFF
 ROLE_LEADER = 1
+REVISION_REPORTS = 3  # from which a node knows OP_REPORT
+REVISION_RUNS = 4  # from which it knows OP_RUN and OP_SUCCESS
+MARKER_SUFFIX = b".holdfast-once"  # of the key under which the leader records a success
+FLAG_SCHEDULED = 1 << 16  # in the result of a job
 
 SESSION_OWNER = 0  # of a refusal that ends the session
 PROBE_OWNER = int.from_bytes(b"leader\0\0")  # of a ping that asks the leader to identify itself
@@ -20,6 +26,7 @@ CODE_BAD_LEASE = 2
 CODE_BAD_VERSION = 6
 CODE_UNSUPPORTED = 15
 CODE_SESSION_LIMIT = 16
+CODE_UNKNOWN_RUN = 17
 
 # The opcodes of requests.
 OP_ACQUIRE = b"A"
@@ -28,6 +35,9 @@ OP_KEEP = b"K"
 OP_KEEP_EXT = b"L"
 OP_RELEASE = b"R"
 OP_RELEASE_AFTER = b"D"
+OP_REPORT = b"J"
+OP_RUN = b"Y"
+OP_SUCCESS = b"Z"
 OP_CANCEL = b"C"
 OP_FIND = b"F"
 OP_HOLDERS = b"W"
@@ -35,8 +45,19 @@ OP_PING = b"P"
 OP_HELLO = b"H"
 OP_SECRET = b"U"
 
-MAY_WAIT = {OP_ACQUIRE, OP_ACQUIRE_EXT, OP_HOLDERS}
-CHANGES_GRANT = {OP_KEEP, OP_KEEP_EXT, OP_RELEASE, OP_RELEASE_AFTER}
+MAY_WAIT = {OP_ACQUIRE, OP_ACQUIRE_EXT, OP_RUN, OP_HOLDERS}
+CHANGES_GRANT = {OP_KEEP, OP_KEEP_EXT, OP_RELEASE, OP_RELEASE_AFTER, OP_REPORT, OP_SUCCESS}
+
+
+class Result(IntEnum):
+    """How a job has ended."""
+
+    SUCCEEDED = 1
+    FAILED = 2
+    STOPPED = 3
+    OVERRAN = 4
+    LOST = 5
+    NOT_STARTED = 7
 
 
 class ProtocolError(Exception):
@@ -91,6 +112,18 @@ class Granted(Acquired):
     """The key was granted to an extended acquire, with a slot."""
 
     op = "G"
+
+
+@dataclass(slots=True)
+class Done(Reply):
+    """The job has a recorded success."""
+
+    op = "D"
+    owner: int
+    remaining_ms: int  # of the record
+    call_ms: int  # since the call that succeeded began, or 0
+    age_ms: int  # of the success
+    label: str  # of the client that succeeded, or empty
 
 
 @dataclass(slots=True)
@@ -251,6 +284,7 @@ class _Layout(NamedTuple):
 _REPLIES = {ord(layout.kind.op): layout for layout in [
     _Layout(struct.Struct(">QQI"), Acquired),
     _Layout(struct.Struct(">QQII"), Granted),
+    _Layout(struct.Struct(">QIII"), Done, max_text=255),
     _Layout(struct.Struct(">Q"), Timeout),
     _Layout(struct.Struct(">Q"), Busy),
     _Layout(struct.Struct(">Q"), Released),
@@ -274,6 +308,9 @@ _REQUESTS = {
     OP_KEEP_EXT: struct.Struct(">cIQQ"),
     OP_RELEASE: struct.Struct(">cQQ"),
     OP_RELEASE_AFTER: struct.Struct(">cIQQ"),
+    OP_REPORT: struct.Struct(">cIQQI"),
+    OP_RUN: struct.Struct(">cIIIIQH"),
+    OP_SUCCESS: struct.Struct(">cIQQIIII"),
     OP_CANCEL: struct.Struct(">cQ"),
     OP_FIND: struct.Struct(">cQQ"),
     OP_HOLDERS: struct.Struct(">cIQQQ"),
@@ -290,6 +327,9 @@ ANSWERS: dict[bytes, set[type[Reply]]] = {
     OP_KEEP_EXT: {Kept, NotHeld, Moved, Refused},
     OP_RELEASE: {Released, NotHeld, Moved, Refused},
     OP_RELEASE_AFTER: {Released, NotHeld, Moved, Refused},
+    OP_REPORT: {Released, NotHeld, Moved, Refused},
+    OP_RUN: {Granted, Done, Timeout, Busy, Moved, Refused},
+    OP_SUCCESS: {Released, Done, NotHeld, Busy, Moved, Refused},
     OP_FIND: {State, Moved, Refused},
     OP_HOLDERS: {Page, Timeout, Busy, Moved, Refused},
     OP_PING: {Pong, Leader, View, Moved},
@@ -326,6 +366,23 @@ def encode_release(owner: int, key: bytes, token: int) -> bytes:
 
 def encode_release_after(owner: int, key: bytes, token: int, delay_ms: int) -> bytes:
     return _encode(OP_RELEASE_AFTER, delay_ms, owner, token, text=key)
+
+
+def encode_report(owner: int, key: bytes, token: int, result: Result, delay_ms: int) -> bytes:
+    return _encode(OP_REPORT, delay_ms, owner, token, FLAG_SCHEDULED | result, text=key)
+
+
+def encode_run(owner: int, key: bytes, value: bytes, *, wait_ms: int, lease_ms: int, period_ms: int,
+               call_ms: int) -> bytes:
+    return _encode(OP_RUN, wait_ms, lease_ms, period_ms, call_ms, owner, len(key), text=key + value)
+
+
+def encode_success(owner: int, key: bytes, token: int, *, period_ms: int, call_ms: int, age_ms: int) -> bytes:
+    delay_ms = 0
+    result = FLAG_SCHEDULED | Result.SUCCEEDED
+    call_ms = min(call_ms, MAX_MILLISECONDS)  # a job may run for more than 49 days
+    age_ms = min(age_ms, MAX_MILLISECONDS)
+    return _encode(OP_SUCCESS, delay_ms, owner, token, result, period_ms, call_ms, age_ms, text=key)
 
 
 def encode_cancel(owner: int) -> bytes:

@@ -1,0 +1,250 @@
+"""once and listed jobs as a program uses them, with threads and with asyncio."""
+
+import asyncio
+import inspect
+import json
+import subprocess
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+from conftest import BINARY, Cluster, until
+
+import holdfast
+from holdfast import aio
+
+NOWHERE = "127.0.0.1:1"
+
+
+def await_result(cluster: Cluster, key: str, result: str) -> None:
+    """Wait until the cluster lists that as the job's last result."""
+    until(lambda: (cluster.job(key).get("last_run") or {}).get("result") == result)
+
+
+def fail(_: object = None) -> None:
+    raise OSError("disk full")
+
+
+def with_aio[T](cluster: Cluster, main: Callable[[aio.Client], T]) -> T:
+    async def run() -> T:
+        async with aio.Client(cluster.endpoints) as locks:
+            return await main(locks)
+
+    return asyncio.run(run())
+
+
+def test_a_failure_is_taken_over_and_a_success_is_skipped(cluster: Cluster, client: holdfast.Client, key: str) -> None:
+    def first(lock: holdfast.Lock) -> None:
+        others.extend(pool.submit(client.once, key, 600, lambda lock: lock.key) for _ in range(2))
+        until(lambda: client.holders(key).waiters == 2)
+        fail()
+
+    others: list[Future] = []
+    with ThreadPoolExecutor() as pool, pytest.raises(OSError, match="disk full"):
+        client.once(key, 600, first)
+    skipped, ran = sorted(other.result() for other in others)
+    assert ran and not skipped
+    assert json.dumps([ran, skipped]) == f'[[true, "{key}"], [false, null]]'
+    await_result(cluster, key, "succeeded")
+
+
+def test_the_command_shares_the_job(cluster: Cluster, client: holdfast.Client, key: str) -> None:
+    subprocess.run([BINARY, "lock", key, "--once", "10m", "--", "true"], env=cluster.environment(), check=True)
+    assert not client.once(key, 600, fail)
+
+
+def test_the_decorators(cluster: Cluster, client: holdfast.Client, key: str) -> None:
+    def double(number: int) -> int:
+        return 2 * number
+
+    async def double_later(number: int) -> int:
+        return 2 * number
+
+    async def main(locks: aio.Client) -> None:
+        for function in double, double_later:
+            job = locks.once(f"{key}/{function.__name__}", 600)(function)
+            assert inspect.iscoroutinefunction(job) and job.__qualname__ == function.__qualname__
+            assert [await job(2), await job(number=3)] == [(True, 4), (False, None)]
+
+    job = client.once(key, 600)(double)
+    assert job.__qualname__ == double.__qualname__
+    assert [job(2), job(number=3)] == [(True, 4), (False, None)]
+    with_aio(cluster, main)
+    with pytest.raises(TypeError, match="holdfast.aio"):
+        client.once(key, 600)(double_later)
+    with pytest.raises(TypeError, match="holdfast.aio"):
+        client.once(key, 600, double_later)
+
+
+@pytest.mark.parametrize("kind", [holdfast.Client, aio.Client])
+def test_a_missing_function_is_reported(kind: type, caplog: pytest.LogCaptureFixture) -> None:
+    with pytest.raises(TypeError, match="got no function"):
+        bool(kind(NOWHERE).once("k", 600))
+    with pytest.raises(TypeError, match="expected a function"):
+        kind(NOWHERE).once("k", 600, None)  # as from once(key, period, job())
+    kind(NOWHERE).once("k", 600)(fail)
+    assert not caplog.messages
+
+    kind(NOWHERE).once("k", 600)
+    assert "once('k', ...) got no function" in caplog.text
+
+
+@pytest.mark.parametrize("kind", [holdfast.Client, aio.Client])
+@pytest.mark.parametrize("given", [
+    {"period": 0}, {"period": 0.9}, {"period": 86401}, {"period": "10m"}, {"period": fail}, {"key": "k" * 499},
+    {"limit": 2}, {"shared": True}, {"at_least": 60}, {"renew": False}, {"timeout": 1},
+], ids=lambda given: next(iter(given)))
+def test_a_decorator_refuses_invalid_options_at_once(kind: type, given: dict[str, object]) -> None:
+    with pytest.raises((ValueError, TypeError), match=next(iter(given))):
+        kind(NOWHERE).once(**{"key": "k" * 498, "period": 600, **given})
+
+
+@pytest.mark.parametrize("use, remedy", [
+    (lambda client: client.lock("k", listed=True).__enter__(), "add at_least"),
+    (lambda client: client.lock("k", listed=True, at_least=9, limit=2).__enter__(), "remove shared or limit"),
+    (lambda client: client.lock_all(["a", "b"], listed=True, at_least=9).__enter__(), "use it with lock"),
+    (lambda client: client.acquire("k", listed=True, at_least=9), "use it with lock"),
+    (lambda client: client.campaign("k", fail, listed=True, at_least=9), "use it with lock"),
+    (lambda client: client.acquire("k", period=600), "unknown option 'period'"),
+])
+def test_a_misplaced_option_is_refused(client: holdfast.Client, use: Callable, remedy: str) -> None:
+    with pytest.raises((ValueError, TypeError), match=remedy):
+        use(client)
+
+
+def test_a_cancelled_function_is_told_and_is_no_success(cluster: Cluster, client: holdfast.Client, key: str) -> None:
+    def job(lock: holdfast.Lock) -> None:
+        stop.cancel()
+        assert lock.expiring.is_set() and lock.held
+
+    stop = holdfast.CancelToken()
+    with pytest.raises(holdfast.Cancelled):
+        client.once(key, 600, job, cancel=stop)
+    await_result(cluster, key, "stopped")
+
+
+def test_a_swallowed_cancellation_of_the_task_is_no_success(cluster: Cluster, key: str) -> None:
+    async def main(locks: aio.Client) -> None:
+        async def job(_: aio.Lock) -> None:
+            limit.reschedule(0)
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(None) as limit:
+                await locks.once(key, 600, job)
+
+    with_aio(cluster, main)
+    await_result(cluster, key, "stopped")
+
+
+def test_other_cancellations_do_not_stop_a_job(cluster: Cluster, key: str) -> None:
+    async def job(_: aio.Lock) -> None:
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.Event().wait(), 0.001)
+
+    async def main(locks: aio.Client) -> holdfast.OnceResult:
+        asyncio.current_task().cancel()
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(0)
+        return await locks.once(key, 600, job)
+
+    assert with_aio(cluster, main)
+
+
+def test_a_function_that_releases_its_lock_has_no_recorded_success(client: holdfast.Client, key: str) -> None:
+    with pytest.raises(holdfast.NotRecorded, match="released the lock"):
+        client.once(key, 600, lambda lock: lock.release())
+
+
+def test_a_broken_lock_is_reported_beside_the_success(client: holdfast.Client, cluster: Cluster, key: str) -> None:
+    with holdfast.Client(cluster.endpoints) as operator, pytest.raises(holdfast.LockLost, match="success is recorded"):
+        client.once(key, 600, lambda lock: operator.release(key, lock.token), lease=3600)
+    assert not client.once(key, 600, fail)
+
+
+def rows(result: str):
+    yield 1
+    if result == "failed":
+        fail()
+
+
+async def async_rows(result: str):
+    for row in rows(result):
+        yield row
+
+
+def end_future(future: Future, result: str) -> Future:
+    match result:
+        case "succeeded":
+            future.set_result(1)
+        case "failed":
+            future.set_exception(OSError())
+        case "stopped":
+            future.cancel()
+    return future
+
+
+@pytest.mark.parametrize("result", ["succeeded", "failed", "stopped"])
+@pytest.mark.parametrize("work", ["generator", "future", "finished future"])
+@pytest.mark.parametrize("use_aio", [False, True])
+def test_unfinished_work_decides_the_result(cluster: Cluster, client: holdfast.Client, key: str, use_aio: bool,
+                                            work: str, result: str) -> None:
+    def job(_: object) -> object:
+        if work == "generator":
+            return rows(result)
+        return [Future() if work == "future" else end_future(Future(), result)]
+
+    def finish(value) -> None:
+        if work != "finished future":
+            assert client.holders(key) and not client.holders(key + ".holdfast-once")
+        if work == "future":
+            end_future(value[0], result)
+        elif work == "generator":
+            with suppress(OSError):
+                value.close() if result == "stopped" else list(value)
+        await_result(cluster, key, result)
+
+    async def main(locks: aio.Client) -> None:
+        await asyncio.to_thread(finish, (await locks.once(key, 600, job)).value)
+
+    with_aio(cluster, main) if use_aio else finish(client.once(key, 600, job).value)
+    assert bool(client.holders(key + ".holdfast-once")) == (result == "succeeded")
+
+
+@pytest.mark.parametrize("result", ["succeeded", "failed", "stopped"])
+def test_an_async_generator_decides_the_result(cluster: Cluster, key: str, result: str) -> None:
+    async def main(locks: aio.Client) -> None:
+        _, generator = await locks.once(key, 600)(async_rows)(result)
+        with suppress(OSError):
+            await generator.aclose() if result == "stopped" else [row async for row in generator]
+
+    with_aio(cluster, main)
+    await_result(cluster, key, result)
+
+
+def test_a_result_that_cannot_be_held_is_a_failure(cluster: Cluster, client: holdfast.Client, key: str) -> None:
+    with pytest.raises(TypeError, match="coroutine"):
+        client.once(key, 600, lambda _: asyncio.sleep(0))
+    await_result(cluster, key, "failed")
+
+
+@pytest.mark.parametrize("raised, result", [(None, "succeeded"), (OSError, "failed"), (KeyboardInterrupt, "stopped")])
+@pytest.mark.parametrize("use_aio", [False, True])
+def test_a_listed_block_reports_its_result_and_keeps_its_hold(cluster: Cluster, client: holdfast.Client, key: str,
+                                                              use_aio: bool, raised: type | None, result: str) -> None:
+    async def main(locks: aio.Client) -> None:
+        with suppress(raised or ()):
+            async with locks.lock(key, at_least=600, listed=True):
+                if raised:
+                    raise raised
+
+    if use_aio:
+        with_aio(cluster, main)
+    else:
+        with suppress(raised or ()), client.lock(key, at_least=600, listed=True):
+            if raised:
+                raise raised
+    await_result(cluster, key, result)
+    assert client.holders(key)[0].released

@@ -1,0 +1,261 @@
+"""The requests of once and of listed jobs, on the fake clock and network."""
+
+import struct
+from datetime import timedelta
+
+import pytest
+from test_orphans import Leader
+
+import holdfast
+from holdfast._core import wire
+from holdfast._core.acquire import Acquire
+from holdfast._core.lease import Lease, release_all
+from holdfast._core.listing import Skipped
+from holdfast._core.options import Spec
+from holdfast._core.scheduler import Task
+from holdfast._core.wire import Result
+
+
+class JobLeader(Leader):
+    """A leader whose revision applies to each new session, with one call of a job."""
+
+    def __init__(self, revision: int = 4, **options: float) -> None:
+        super().__init__()
+        self.revision = revision
+        self.call = Acquire(self.engine, [b"k"], Spec(**({"period": 600, "lease": 3} if not options else options)))
+        self.call.group.job = "a function"
+        self.engine.start(self.call.task)
+        self.advance()
+
+    def answer_at_once(self, op: bytes, owner: int) -> bytes:
+        if op == wire.OP_HELLO:
+            return struct.pack(">cQQQB", b"I", owner, 0, 1, self.revision) + b"prod\n"
+        return super().answer_at_once(op, owner)
+
+    def start_job(self) -> Lease:
+        self.reply("A", 7, 0) if self.ops == "A" else self.reply("G", 7, 0, 0)
+        self.call.deliver()
+        return self.call.leases[0]
+
+    def end_job(self, raised: BaseException | None = None) -> Task[None]:
+        self.call.leases[0].end_job(raised)
+        task = self.engine.start(Task(release_all(self.engine, self.call.leases)))
+        self.advance()
+        return task
+
+    def latest(self, op: str) -> tuple[int, ...]:
+        return [header for each, header in self.requests if each == op][-1]
+
+    def respond(self, seconds: float, **replies: str) -> None:
+        """Answer each request of those kinds with a reply that has no fields but zeros."""
+        end = self.time + seconds
+        while self.time < end:
+            self.advance(0.05)
+            for request in list(self.session.pending.values()):
+                if reply := replies.get(request.op.decode()):
+                    fields = {"D": 3, "S": 4}.get(reply, 0)
+                    self.answer(request.owner, reply, *[0] * fields)
+        self.advance()
+
+    def refuse(self, code: int) -> None:
+        self.session.received(struct.pack(">cBQ", b"E", code, list(self.session.pending)[-1]) + b"the reason\n")
+        self.advance()
+
+    def replace(self, revision: int) -> None:
+        self.revision = revision
+        self.hang_up()
+
+    def reported(self) -> Result:
+        return Result(self.latest("J")[3] - wire.FLAG_SCHEDULED)
+
+
+@pytest.mark.parametrize("options, wait", [
+    ({}, 3600), ({"lease": 7200}, 3600), ({"at_most": 900}, 3600), ({"at_most": 3600, "lease": 60}, 10980),
+    ({"at_most": float("inf")}, 86400), ({"wait": 0}, 0),
+])
+def test_the_default_wait(options: dict[str, float], wait: float) -> None:
+    assert Spec(period=600, **options).wait == wait
+
+
+@pytest.mark.parametrize("period, sent", [(1.0001, 1001), (4.03, 4030), (timedelta(days=1), 86_400_000)])
+def test_the_period_is_rounded_up(period: float, sent: int) -> None:
+    assert JobLeader(period=period).latest("Y")[2] == sent
+
+
+@pytest.mark.parametrize("answer, error", [("done", Skipped), ("unknown", holdfast.UnknownRun),
+                                           ("busy", holdfast.Indeterminate)])
+def test_an_answer_after_an_indeterminate_attempt(answer: str, error: type) -> None:
+    leader = JobLeader()
+    orphan = leader.latest("Y")[4]
+    leader.advance(2)
+    leader.hang_up()
+    leader.respond(0.5, F="S")
+    wait_ms, _, _, call_ms, owner, _ = leader.latest("Y")
+    assert call_ms >= 2000 and wait_ms + call_ms == pytest.approx(3600_000, abs=1) and owner != orphan
+
+    match answer:
+        case "done":
+            leader.reply("D", 1, 1, 1)
+        case "unknown":
+            leader.refuse(17)
+        case "busy":
+            leader.reply("B")
+    assert type(leader.call.task.error) is error
+
+    leader.advance(0.1)
+    leader.reply("S", 9, orphan, 1000, 0)
+    assert leader.latest("J")[2] == 9 and leader.reported() is Result.NOT_STARTED
+
+
+def test_a_grant_that_no_function_used_is_reported_as_not_started() -> None:
+    leader = JobLeader()
+    leader.engine.cancel(leader.call.task)
+    leader.advance()
+    leader.reply("G", 7, 0, 0)
+    assert leader.ops == "YCJ" and leader.reported() is Result.NOT_STARTED
+
+
+@pytest.mark.parametrize("after_failover", [False, True])
+def test_an_old_leader_is_sent_no_acquire(after_failover: bool) -> None:
+    leader = JobLeader(revision=4 if after_failover else 3)
+    if after_failover:
+        leader.replace(3)
+        leader.respond(0.5, F="S")
+    error = leader.call.task.error
+    assert isinstance(error, holdfast.Unsupported) and "0.19" in str(error) and "upgrade" in str(error)
+    assert leader.ops.replace("F", "") == "Y" * after_failover
+
+
+@pytest.mark.parametrize("revision, ops", [(2, "AD"), (3, "AJ"), (4, "YJ")])
+def test_a_listed_job_uses_what_the_leader_knows(revision: int, ops: str) -> None:
+    leader = JobLeader(revision, at_least=60, listed=True)
+    leader.start_job()
+    leader.advance(1)
+    leader.end_job()
+    assert leader.ops == ops and leader.requests[1][1][0] == 59000
+    if revision == 4:
+        assert leader.latest("Y")[1:3] == (60000, 0) and leader.reported() is Result.SUCCEEDED
+
+
+@pytest.mark.parametrize("events, result, error", [
+    ("maximum cancel", Result.OVERRAN, "maximum hold"), ("outage maximum", Result.OVERRAN, "not renewed"),
+    ("outage cancel", Result.LOST, "not renewed"), ("told", Result.LOST, "told to stop"),
+    ("cancel", Result.STOPPED, "cancelled"), ("cancel raise", Result.STOPPED, None),
+    ("interrupt", Result.STOPPED, None), ("outage raise", Result.LOST, None), ("raise", Result.FAILED, None),
+    ("untold", Result.SUCCEEDED, None),
+])
+def test_the_first_result_that_applies(events: str, result: Result, error: str | None) -> None:
+    leader = JobLeader(period=600, lease=3, at_most=20)
+    lease = leader.start_job()
+    raised = None
+    for event in events.split():
+        match event:
+            case "maximum":
+                leader.respond(20, K="K")
+            case "outage":
+                leader.advance(4)
+            case "told" | "untold":
+                leader.advance(2.5)
+                assert event == "untold" or lease.expiring()
+                leader.respond(0.1, K="K")
+            case "cancel":
+                leader.call.group.listing.is_cancelled = lambda: True
+            case "interrupt":
+                raised = KeyboardInterrupt()
+            case "raise":
+                raised = ValueError()
+
+    no_success = lease.end_job(raised)
+    assert lease.grant.result is result
+    assert error in str(no_success) if error else no_success is None
+
+
+def test_a_success_outlasts_an_outage_the_lease_and_the_maximum_hold(caplog: pytest.LogCaptureFixture) -> None:
+    leader = JobLeader(period=600, lease=3, at_most=5)
+    leader.start_job()
+    leader.advance(0.5)
+    leader.fail()
+    recording = leader.end_job()
+    leader.advance(100)
+    leader.down = False
+    leader.respond(10, K="K", Z="B")
+    assert 9 <= leader.ops.count("K") <= 11 and 25 <= leader.ops.count("Z") <= 40 and not recording.done
+
+    leader.respond(0.4, K="K", Z="D")
+    assert recording.done and recording.error is None
+    *_, period_ms, call_ms, age_ms = leader.latest("Z")
+    assert period_ms == 600_000 and age_ms == pytest.approx(110_000, abs=600)
+    assert call_ms - age_ms == pytest.approx(500, abs=1)
+    warning, = caplog.messages
+    assert "trying for up to 3600 s" in warning
+
+    leader.requests.clear()
+    leader.advance(10)
+    assert not leader.requests
+
+
+@pytest.mark.parametrize("before, lost", [("nothing", True), ("retry", False), ("deadline", False)])
+def test_only_a_prompt_done_shows_a_broken_lock(before: str, lost: bool) -> None:
+    leader = JobLeader()
+    leader.start_job()
+    if before == "deadline":
+        leader.fail()
+    recording = leader.end_job()
+    if before == "retry":
+        leader.hang_up()
+    elif before == "deadline":
+        leader.advance(3)
+        leader.down = False
+    leader.respond(2, Z="D", K="N")
+    assert recording.done
+    assert "success is recorded" in str(recording.error) if lost else recording.error is None
+    assert isinstance(recording.error, holdfast.LockLost) == lost
+
+
+@pytest.mark.parametrize("fault, cause", [
+    ("not held", "both ended"), ("refused", "the reason"), ("old leader", "upgrade"), ("busy", "gave up after 60 s"),
+    ("interrupt", "cancelled"), ("token", "cancelled"), ("close", "closed"),
+])
+def test_a_success_that_is_not_recorded_is_an_error_and_releases_the_key(fault: str, cause: str) -> None:
+    leader = JobLeader(period=600, wait=1)
+    leader.start_job()
+    recording = leader.end_job()
+    match fault:
+        case "not held":
+            leader.reply("N")
+        case "refused":
+            leader.refuse(1)
+        case "old leader":
+            leader.replace(3)
+        case "busy":
+            leader.respond(59.5, K="K", Z="B")
+            assert not recording.done
+        case "interrupt":
+            leader.engine.interrupt(recording)
+        case "token":
+            leader.call.group.listing.is_cancelled = lambda: True
+        case "close":
+            leader.close_client()
+    leader.respond(1, K="K", Z="B", J="R")
+    assert type(recording.error) is holdfast.NotRecorded
+    assert "succeeded but may run again" in str(recording.error) and cause in str(recording.error)
+    assert leader.reported() is Result.SUCCEEDED
+
+
+def test_the_attempt_in_progress_survives_a_cancellation() -> None:
+    leader = JobLeader()
+    leader.start_job()
+    recording = leader.end_job()
+    leader.engine.interrupt(recording)
+    leader.advance(0.5)
+    leader.reply("R")
+    assert recording.done and recording.error is None and leader.ops == "YZ"
+
+
+def test_a_release_by_closing_does_not_pass_for_a_recording() -> None:
+    leader = JobLeader()
+    lease = leader.start_job()
+    lease.end_job(None)
+    leader.engine.start(Task(leader.engine.close(release=True)))
+    leader.advance()
+    assert type(leader.end_job().error) is holdfast.NotRecorded
