@@ -56,7 +56,7 @@ def test_wheel_runs_the_manual(tmp_path: Path, cluster: Cluster) -> None:
     output = run(tmp_path, install(tmp_path, wheel), "-W", "error", "-c", program)
     assert output.count("writing with token") == 2 and "the primary is at 10.0.0.5:5432" in output
     assert "exported ['row 1', 'row 2']" in output and output.count("sending") == 2
-    assert "measured acquire report" in output
+    assert "measured acquire report" in output and "sent 12 invoices" in output
 
 
 def install_as_the_readme_says(directory: Path, source: str, offline: bool) -> Path:

@@ -13,7 +13,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import accumulate
 from pathlib import Path
 
-from conftest import BINARY, PROJECT, ROOT, start_node, until
+from conftest import BINARY, PROJECT, ROOT, reserved_ports, start_node, until
 
 README = PROJECT / "README.md"
 FRAMEWORKS = PROJECT / "frameworks.md"
@@ -129,6 +129,15 @@ def answer(connection):
     """Return the body of a successful response, or else its status."""
     with closing(connection), connection.getresponse() as response:
         return response.read().decode() if response.status == 200 else str(response.status)
+
+
+@contextmanager
+def broker(project):
+    """Run Redis for the project's Celery application."""
+    with reserved_ports(1) as port, project.started(f"redis-server --bind 127.0.0.1 --port {port}"):
+        project.env["CELERY_BROKER_URL"] = f"redis://127.0.0.1:{port}"
+        project.await_log("Ready to accept connections")
+        yield
 
 
 def await_release(client, key):

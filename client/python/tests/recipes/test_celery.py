@@ -4,8 +4,8 @@ import re
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from conftest import reserved_ports, start_cluster, until
-from harness import Project, await_release, frozen_leader, paused_node
+from conftest import start_cluster, until
+from harness import Project, await_release, broker, frozen_leader, paused_node
 
 import holdfast
 
@@ -36,9 +36,7 @@ def record(**_):
 def application(directory, cluster):
     project = Project(directory, cluster)
     project.insert("tasks.py", "work.run()", before='return f"synced')
-    with reserved_ports(1) as port, project.started(f"redis-server --bind 127.0.0.1 --port {port}"):
-        project.env["CELERY_BROKER_URL"] = f"redis://127.0.0.1:{port}"
-        project.await_log("Ready to accept connections")
+    with broker(project):
         yield project
 
 
