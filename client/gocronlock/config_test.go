@@ -16,7 +16,7 @@ func TestInvalidConfigIsRefusedAtStartUp(t *testing.T) {
 		"locker: the client":  errorOf(NewLocker(nil, LockerConfig{MinHold: time.Second})),
 		"MinHold 0s":          errorOf(NewLocker(cl, LockerConfig{})),
 		"MinHold 30ns":        errorOf(NewLocker(cl, LockerConfig{MinHold: 30})),
-		"MinHold 4m16s":       errorOf(NewLocker(cl, LockerConfig{MinHold: client.MaxLease + time.Second})),
+		"MinHold 10m1s":       errorOf(NewLocker(cl, LockerConfig{MinHold: 601 * time.Second})),
 		"MinHold 84h":         errorOf(NewLocker(cl, LockerConfig{MinHold: 84 * time.Hour})),
 		`Prefix "a\n"`:        errorOf(NewLocker(cl, LockerConfig{Prefix: "a\n", MinHold: time.Second})),
 		"elector: the client": errorOf(NewElector(nil, ElectorConfig{Key: "k", ClockSkew: time.Second})),

@@ -17,9 +17,8 @@ import (
 const (
 	// Half of MinHold is the time limit of all attempts for a tick, which includes a commit.
 	shortestHold = 100 * time.Millisecond
-	// Below client.MaxLease, a hold is within every cluster's --max-lease, and does not lengthen the wait after
-	// a lost quorum.
-	longestHold = 4 * time.Minute
+	// A longer hold is of no use against clock skew, and lengthens the wait after a lost quorum.
+	longestHold = 10 * time.Minute
 	// orphanWait is the longest wait for the client to release the grant of an indeterminate attempt.
 	orphanWait = time.Second
 )
@@ -30,9 +29,9 @@ type LockerConfig struct {
 	Prefix string
 
 	// MinHold keeps the key taken after a short run, so that a scheduler whose clock is behind does not repeat
-	// the tick. It is required, from 100 ms to 4 minutes. Use 30 s, however rarely a job runs, or half the shortest
-	// period if that is less. The clocks must agree within half of MinHold, and a failover at a tick must end within
-	// the other half. Outages and stalls of the cluster prolong the hold, so one that is close to the period can skip
+	// the tick. It is required, from 100 ms to 10 minutes. Use half the shortest interval between two ticks, up to that
+	// limit. The clocks must agree within half of MinHold, and a failover at a tick must end within
+	// the other half. Outages and stalls of the cluster prolong the hold, so one that is close to the interval can skip
 	// a tick.
 	MinHold time.Duration
 
@@ -42,8 +41,9 @@ type LockerConfig struct {
 
 // Locker is a [gocron.Locker]: of the schedulers that have a job of the same name, one runs each tick.
 type Locker struct {
-	client *client.Client
-	config LockerConfig
+	client  *client.Client
+	config  LockerConfig
+	monitor monitor
 }
 
 // NewLocker returns a locker for [gocron.WithDistributedLocker], or an error if the configuration is invalid.
@@ -54,7 +54,7 @@ func NewLocker(cl *client.Client, config LockerConfig) (*Locker, error) {
 	}
 	if config.MinHold < shortestHold || config.MinHold > longestHold {
 		return nil, fmt.Errorf("create gocron locker: MinHold %s is not between %s and %s; it only has to cover "+
-			"clock skew, so use 30s, or half the period if that is less", config.MinHold, shortestHold, longestHold)
+			"clock skew, so use half the job's interval, at most 10m", config.MinHold, shortestHold, longestHold)
 	}
 	if err := wire.ValidKey(config.Prefix + "x"); err != nil { // with the shortest name of a job
 		return nil, fmt.Errorf("create gocron locker: Prefix %q: %w", config.Prefix, err)
@@ -67,7 +67,7 @@ func NewLocker(cl *client.Client, config LockerConfig) (*Locker, error) {
 // attempt, Lock waits up to 5 s for the next leader and tries again, within half of MinHold.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	log := l.config.Log.With("job", job)
-	lock, err := l.acquire(ctx, l.config.Prefix+job)
+	release, err := l.acquire(ctx, job)
 	switch {
 	case errors.Is(err, client.ErrTimeout):
 		log.Info("skipped a tick: another run has the lock")
@@ -76,46 +76,58 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 		log.Error("skipped a tick: cannot acquire the lock", "err", err)
 		return nil, err
 	}
-	return jobLock{lock, log}, nil
+	return jobLock{release, log}, nil
 }
 
 // acquire makes one attempt, and up to two more if a failover has left the first indeterminate. Without those, no
 // scheduler might run the tick: the others' attempts are indeterminate too, or find the key taken by an unseen grant.
-func (l *Locker) acquire(ctx context.Context, key string) (*client.Lock, error) {
+func (l *Locker) acquire(stop context.Context, job string) (release, error) {
 	// A grant that a failover has delayed could come after another scheduler's MinHold, and repeat its tick.
-	ctx, cancel := context.WithTimeout(ctx, l.config.MinHold/2)
+	ctx, cancel := context.WithTimeout(stop, l.config.MinHold/2)
 	defer cancel()
 
-	lock, err := l.attempt(ctx, key, 0)
+	release, err := l.attempt(stop, ctx, job, 0)
 	if !errors.Is(err, client.ErrIndeterminate) || ctx.Err() != nil {
-		return lock, err
+		return release, err
 	}
 
 	// A wait of 0 allows 5 s for the election, whereas a short wait would end during it.
-	lock, err = l.attempt(ctx, key, 0)
+	release, err = l.attempt(stop, ctx, job, 0)
 	if !errors.Is(err, client.ErrTimeout) {
-		return lock, err
+		return release, err
 	}
 
 	// The holder may be the first attempt, whose grant the client is releasing.
-	return l.attempt(ctx, key, min(orphanWait, l.config.MinHold/4))
+	return l.attempt(stop, ctx, job, min(orphanWait, l.config.MinHold/4))
 }
 
-func (l *Locker) attempt(ctx context.Context, key string, wait time.Duration) (*client.Lock, error) {
+// attempt acquires the job's key. stop is the job's context, and ctx also has the time limit of all attempts.
+func (l *Locker) attempt(stop, ctx context.Context, job string, wait time.Duration) (release, error) {
 	// A locker cannot stop a job. So it takes the longest lease that costs no tick after a crash, and the key stays taken
 	// through an outage that outlasts even that.
 	lease := max(client.DefaultLease, l.config.MinHold)
-	return l.client.Acquire(ctx, key, client.WithWait(wait), client.WithLease(lease),
-		client.WithAtLeast(l.config.MinHold), client.WithRenewalUntilRelease())
+	opts := []client.AcquireOption{client.WithWait(wait), client.WithLease(lease), client.WithAtLeast(l.config.MinHold)}
+	if l.monitor.inUse.Load() {
+		return l.acquireListed(stop, ctx, job, opts)
+	}
+
+	lock, err := l.client.Acquire(ctx, l.config.Prefix+job, append(opts, client.WithRenewalUntilRelease())...)
+	if err != nil {
+		return nil, err
+	}
+	return lock.Release, nil
 }
 
+// A release ends the lock of one run.
+type release func(context.Context) error
+
 type jobLock struct {
-	lock *client.Lock
-	log  *slog.Logger
+	release release
+	log     *slog.Logger
 }
 
 func (j jobLock) Unlock(ctx context.Context) error {
-	err := j.lock.Release(ctx)
+	err := j.release(ctx)
 	if err != nil {
 		j.log.Error("the lock was lost during the run, or is not released yet", "err", err)
 	}

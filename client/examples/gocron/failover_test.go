@@ -19,8 +19,9 @@ import (
 // A tick is one scheduled time of a job, for which each machine calls its locker as gocron does.
 type tick struct {
 	*testing.T
-	cluster *virtual.Cluster
-	minHold time.Duration
+	cluster   *virtual.Cluster
+	minHold   time.Duration
+	monitored bool // the lockers report results
 
 	calls sync.WaitGroup
 	runs  atomic.Int64
@@ -37,14 +38,16 @@ type machine struct {
 
 // runTick runs a test, waits until all its machines are done, and checks how many of them have run the job.
 func runTick(t *testing.T, minHold time.Duration, wantRuns int64, test func(*tick)) {
-	virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
-		k := &tick{T: t, cluster: c, minHold: minHold}
-		test(k)
-		k.calls.Wait()
-		if got := k.runs.Load(); got != wantRuns {
-			t.Errorf("the tick ran %d times, want %d", got, wantRuns)
-		}
-	})
+	for _, monitored := range []bool{false, true} {
+		virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+			k := &tick{T: t, cluster: c, minHold: minHold, monitored: monitored}
+			test(k)
+			k.calls.Wait()
+			if got := k.runs.Load(); got != wantRuns {
+				t.Errorf("the tick ran %d times, want %d; monitored: %t", got, wantRuns, monitored)
+			}
+		})
+	}
 }
 
 func (k *tick) machine(host string, options ...client.Option) *machine {
@@ -55,6 +58,9 @@ func (k *tick) machine(host string, options ...client.Option) *machine {
 	m.locker, err = gocronlock.NewLocker(m.client, gocronlock.LockerConfig{MinHold: k.minHold, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		k.Fatal(err)
+	}
+	if k.monitored {
+		m.locker.Monitor()
 	}
 	return m
 }

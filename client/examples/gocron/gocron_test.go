@@ -132,10 +132,9 @@ func TestOncePerTick(t *testing.T) {
 	})
 }
 
-// The longest MinHold ends within client.MaxLease, so it cannot lengthen a disaster recovery.
 func TestLongestMinHold(t *testing.T) {
-	virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
-		const minHold = 4 * time.Minute
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		const minHold = 10 * time.Minute
 		cl := c.Client()
 		locker, err := gocronlock.NewLocker(cl, gocronlock.LockerConfig{MinHold: minHold})
 		if err != nil {
@@ -153,7 +152,7 @@ func TestLongestMinHold(t *testing.T) {
 			if _, err := locker.Lock(t.Context(), "weekly"); !errors.Is(err, client.ErrTimeout) {
 				t.Fatalf("got %v within MinHold, want ErrTimeout", err)
 			}
-			time.Sleep(client.MaxLease - minHold)
+			time.Sleep(2 * time.Second)
 		}
 	})
 }
@@ -210,5 +209,49 @@ func TestSlowRequestDoesNotRepeatTick(t *testing.T) {
 		late.Thaw()
 		time.Sleep(period)
 		s.wantRuns(3)
+	})
+}
+
+func TestLockerReportsResults(t *testing.T) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		next := make(chan func(context.Context) error, 1)
+		var workers []*trial.Worker
+		for i := range 3 {
+			workers = append(workers, trial.Start(t, c, fmt.Sprint("worker", i), func(ctx context.Context, w *trial.Worker) error {
+				return runWithLocker(ctx, w.Client, w.Log, func(ctx context.Context) error { return (<-next)(ctx) })
+			}))
+		}
+		want := func(result string) {
+			t.Helper()
+			if got := trial.LastResult(c, "cron/report"); got != result {
+				t.Errorf("the result is %q, want %q", got, result)
+			}
+		}
+
+		next <- func(context.Context) error { return errors.New("no space left") }
+		sleepUntil(time.Second)
+		want("failed")
+
+		next <- func(context.Context) error { time.Sleep(period / 2); return nil } // longer than the time limit of Lock
+		time.Sleep(period + period/2)
+		want("succeeded")
+
+		next <- func(ctx context.Context) error { <-ctx.Done(); return nil }
+		sleepUntil(time.Second)
+		for _, w := range workers {
+			w.Stop()
+		}
+		want("stopped")
+	})
+}
+
+// A locker without a monitor lists nothing, and one whose monitor gocron lacks reports no success.
+func TestRunWithoutAStatus(t *testing.T) {
+	runTick(t, time.Second, 1, func(k *tick) {
+		k.begin(k.machine("a"), 0)
+		time.Sleep(period)
+		if got := trial.LastResult(k.cluster, "job"); (got == "failed") != k.monitored || (got == "") == k.monitored {
+			k.Errorf("the result is %q", got)
+		}
 	})
 }

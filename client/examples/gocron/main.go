@@ -54,7 +54,8 @@ func runWithLocker(ctx context.Context, cl *client.Client, log *slog.Logger, rep
 	if err != nil {
 		return err
 	}
-	scheduler, err := gocron.NewScheduler(append(opts, gocron.WithDistributedLocker(locker))...)
+	opts = append(opts, gocron.WithDistributedLocker(locker), gocron.WithMonitorStatus(locker.Monitor()))
+	scheduler, err := gocron.NewScheduler(opts...)
 	if err != nil {
 		return err
 	}
