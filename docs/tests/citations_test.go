@@ -147,9 +147,10 @@ func TestUnsupportedPackagesSaySo(t *testing.T) {
 	}
 }
 
-// TestGoExamplesAreCopies checks that the manual's Go code is the code that examples_test.go runs.
+// TestGoExamplesAreCopies checks that the manual's Go code is the code that examples_test.go runs. The recipe for gocron
+// is tested in a module that may import it.
 func TestGoExamplesAreCopies(t *testing.T) {
-	source := read(t, "docs/tests/examples_test.go")
+	source := read(t, "docs/tests/examples_test.go") + strings.ReplaceAll(read(t, "client/examples/once/main.go"), "\n\t", "\n")
 	for _, page := range []string{"client/README.md", "docs/fencing.md"} {
 		blocks := codeBlocks(read(t, page), "go")
 		if len(blocks) == 0 {
@@ -160,16 +161,6 @@ func TestGoExamplesAreCopies(t *testing.T) {
 				t.Errorf("%s: this example is not in examples_test.go:\n%s", page, b.code)
 			}
 		}
-	}
-}
-
-// TestOnceExampleIsACopy checks that users copy the function that TestRecipes runs against "holdfast lock --once".
-func TestOnceExampleIsACopy(t *testing.T) {
-	const function = `(?ms)^(func (?:runOnce|watchAbsence)\(.*?^})`
-	example := matches(function, read(t, "client/examples/once/main.go"))
-	tested := matches(function, read(t, "docs/tests/examples_test.go"))
-	if len(example) != 2 || !slices.Equal(example, tested) {
-		t.Errorf("runOnce in client/examples/once differs from the one in examples_test.go:\n%s", example)
 	}
 }
 

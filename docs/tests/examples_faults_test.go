@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -121,9 +120,9 @@ var contendedRecipes = []contendedRecipe{
 		[...]string{"3 indeterminate", "1 indeterminate, 2 skipped", "1 done, 2 skipped", "3 busy", "3 busy"},
 	},
 	{
-		"runOnce", []string{"backup"}, 1,
+		"Once", []string{"backup"}, 1,
 		func(ctx context.Context, cl *client.Client) error {
-			_, err := runOnce(ctx, cl, "backup", time.Hour, userCode)
+			_, err := cl.Once(ctx, "backup", time.Hour, userCode)
 			return err
 		},
 		[...]string{"1 done, 2 skipped", "1 done, 2 skipped", "1 done, 2 skipped", "1 done, 2 skipped", "1 done, 2 skipped"},
@@ -355,76 +354,5 @@ func startNightlyReports(t *testing.T, c *clustertest.Cluster, program string, n
 		if c.Query(nightlyReportKey).Token != 0 {
 			t.Error("the key is still taken")
 		}
-	}
-}
-
-// A waiter queues behind a run, which ends while the waiter has no leader.
-func TestRunOnceAfterAnAbsence(t *testing.T) {
-	const period = time.Minute
-	for name, c := range map[string]struct {
-		first        error         // the result of the first run
-		away, outage time.Duration // of the waiter alone, and of the whole cluster
-		runs, fails  bool
-	}{
-		"cut off beyond the period":        {away: 3 * period, fails: true},
-		"cut off within the period":        {away: period / 2},
-		"cut off briefly, after a failure": {first: io.EOF, away: period / 2, runs: true},
-		"the cluster was away":             {first: io.EOF, outage: 3 * period, runs: true},
-		"a long wait":                      {first: io.EOF, runs: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, cluster *virtual.Cluster) {
-				var waiter sync.WaitGroup
-				wait := func() {
-					cl := cluster.Client(client.WithDialer(cluster.Net.Host("waiter").Dial))
-					ran, err := runOnce(t.Context(), cl, "job", period, func(context.Context) error { return nil })
-					if ran != c.runs || (err != nil) != c.fails {
-						t.Errorf("the waiter returned %v, %v", ran, err)
-					}
-				}
-				_, _ = runOnce(t.Context(), cluster.Client(), "job", period, func(context.Context) error {
-					waiter.Go(wait)
-					time.Sleep(3 * period)
-					if c.away > 0 {
-						cluster.Net.Isolate("waiter")
-					}
-					if c.outage > 0 {
-						cluster.Nodes[0].Stop()
-					}
-					return c.first
-				})
-
-				time.Sleep(c.away + c.outage)
-				cluster.Net.Heal()
-				if c.outage > 0 {
-					cluster.Nodes[0].Start()
-				}
-				waiter.Wait()
-			})
-		})
-	}
-}
-
-// A machine starts during a pause of grants that outlasts the marker.
-func TestRunOnceDuringAPause(t *testing.T) {
-	const period = time.Minute
-	for value, runs := range map[string]bool{"once: done": false, "once: checking": true, "": true} {
-		virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, cluster *virtual.Cluster) {
-			cl := cluster.Client()
-			if value != "" {
-				_, err := cl.Acquire(t.Context(), "job.holdfast-once", client.WithValue(value), client.WithLease(period), client.WithoutRenewal())
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-			if err := cluster.Leader().Change("/v1/pause", adminapi.Change{PauseMS: new((10 * period).Milliseconds())}); err != nil {
-				t.Fatal(err)
-			}
-
-			ran, err := runOnce(t.Context(), cl, "job", period, func(context.Context) error { return nil })
-			if ran != runs || err != nil {
-				t.Errorf("with the marker %q, runOnce returned %v, %v", value, ran, err)
-			}
-		})
 	}
 }

@@ -157,9 +157,9 @@ var recipes = map[string]func(r recipe){
 	"Hold a lock between CI stages":  testCIStages,
 	"Scheduled jobs": func(r recipe) {
 		const key = "billing/report"
-		// The command takes over from the Go recipe, which then skips the job.
+		// The command takes over from the Go library, which then skips the job.
 		var waiter script
-		ran, err := runOnce(r.Context(), r.cl, key, time.Hour, func(context.Context) error {
+		ran, err := r.cl.Once(r.Context(), key, time.Hour, func(context.Context) error {
 			waiter = r.start(r.blocks[0])
 			r.await(key, 1, 1)
 			return io.ErrUnexpectedEOF
@@ -172,15 +172,15 @@ var recipes = map[string]func(r recipe){
 		mustSkip := func() {
 			r.Helper()
 			repeated := func(context.Context) error { return errors.New("the job ran again") }
-			if ran, err := runOnce(r.Context(), r.cl, key, time.Hour, repeated); ran || err != nil {
+			if ran, err := r.cl.Once(r.Context(), key, time.Hour, repeated); ran || err != nil {
 				r.Fatalf("the completed job returned %t, %v", ran, err)
 			}
 		}
 		mustSkip()
 
-		// After a forced rerun by the Go recipe, both skip it.
+		// After a forced rerun by the Go library, both skip it.
 		r.start("holdfast break billing/report.holdfast-once").finish()
-		ran, err = runOnce(r.Context(), r.cl, key, time.Hour, func(context.Context) error {
+		ran, err = r.cl.Once(r.Context(), key, time.Hour, func(context.Context) error {
 			waiter = r.start(r.blocks[0])
 			r.await(key, 1, 1)
 			return nil

@@ -90,6 +90,14 @@ var scheduledMutants = []mutant{
 	{"Done does not end the call", "client/retry.go",
 		" || endsRun(cause)", "",
 		"./cmd/holdfast/internal/lockcmd", "TestOnceThroughFaults"},
+	// A job that returns early at a shutdown counts as complete, and no machine finishes it.
+	{"a stopped function is a success", "client/function.go",
+		"case ctx.Err() != nil:", "case false:",
+		"./internal/tests/systemtest", "TestOnceMapsEachEndingToItsResult"},
+	// After an outage that outlasts the maximum hold, a waiter repeats a job that has succeeded.
+	{"the maximum hold ends the renewals of a success", "client/record.go",
+		"if l.maximum != nil {", "if false {",
+		"./internal/tests/systemtest", "TestOnceKeepsItsKeyUntilTheRecord"},
 	// Under a leader of 0.19, a completed job runs again when the key is granted after its marker has expired.
 	{"a waiter ignores a success under 0.19", "cmd/holdfast/internal/lockcmd/oldleader.go",
 		"l.marker.awaitSuccess(waiting, l.calledAt)", "successIn(client.Holders{})",
