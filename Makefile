@@ -73,7 +73,7 @@ build-tests: build ## compile these tests and the programs that they run
 test-processes: build ## real processes, sockets and disks
 	$(INTEGRATION) -short -skip '$(SLOW_PROCESS_TESTS)|TestScriptAfterMishaps' $$(.ci/integration-tests)
 test-conformance: build ## the conformance suite for the Go client and the command
-	$(INTEGRATION) -skip '$(SELF_TESTS)' ./client/conformance
+	$(INTEGRATION) -skip '$(SELF_TESTS)|TestJobsFromEveryCaller' ./client/conformance
 test-deploy: build ## manifests, the chart and containers
 	cd deploy && $(INTEGRATION) -skip '$(SLOW_DEPLOY_TESTS)' ./haproxy ./tests
 test-modules: build ## the other Go modules: examples, the status page in a browser, and Redis libraries

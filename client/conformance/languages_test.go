@@ -219,8 +219,8 @@ func BenchmarkClients(b *testing.B) {
 	}
 }
 
-func (l language) rate(b *testing.B, callers int) float64 {
-	cmd := shell(fmt.Sprintf("%s bench %s %d 2", l.caller, l.endpoints, callers))
+func (l language) rate(b *testing.B, callers int, form ...string) float64 {
+	cmd := shell(fmt.Sprintf("%s bench %s %d 2 %s", l.caller, l.endpoints, callers, quote(form...)))
 	cmd.Stderr = os.Stderr
 	out, err1 := cmd.Output()
 	rate, err2 := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)

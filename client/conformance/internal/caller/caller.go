@@ -20,6 +20,9 @@
 // and unlocks a key of its own, with the default options. After one second of warm-up it counts the
 // completed pairs for "SECONDS" seconds, prints the pairs per second as one number, and exits. Any
 // error is fatal.
+//
+// A further argument of "bench" replaces the pair with another call. "function" is the function form, and "once" is a once
+// with a period of 1 s, both with a new key each time. "skip" is a once with a period of 10 minutes on the caller's own key.
 package caller
 
 import (
@@ -38,43 +41,74 @@ import (
 // A Locker calls f with the token of a lock on key, and releases the lock. It waits up to 30 s.
 type Locker func(key string, lease time.Duration, f func(token uint64)) error
 
-// Native returns a Locker that uses the Go client.
-func Native(endpoints []string) (Locker, error) {
+// A Client has the calls of one interface.
+type Client struct {
+	WithLock Locker
+	// Once completes a job that does nothing, unless it has succeeded within the period.
+	Once func(key string, period time.Duration) (ran bool, err error)
+}
+
+// Native returns a Client that uses the Go client.
+func Native(endpoints []string) (Client, error) {
 	cl, err := client.Open(context.Background(), endpoints)
-	return func(key string, lease time.Duration, f func(uint64)) error {
-		return cl.Do(context.Background(), key, func(ctx context.Context) error {
-			f(client.Token(ctx))
-			return nil
-		}, client.WithLease(lease))
+	return Client{
+		WithLock: func(key string, lease time.Duration, f func(uint64)) error {
+			return cl.Do(context.Background(), key, func(ctx context.Context) error {
+				f(client.Token(ctx))
+				return nil
+			}, client.WithLease(lease))
+		},
+		Once: func(key string, period time.Duration) (bool, error) {
+			return cl.Once(context.Background(), key, period, func(context.Context) error { return nil })
+		},
 	}, err
 }
 
 // Main runs the caller program with the given arguments.
-func Main(args []string, open func(endpoints []string) (Locker, error)) error {
-	usage := errors.New("usage: caller count ENDPOINTS KEY | caller fresh ENDPOINTS PREFIX | caller bench ENDPOINTS CALLERS SECONDS")
+func Main(args []string, open func(endpoints []string) (Client, error)) error {
+	usage := errors.New("usage: caller count ENDPOINTS KEY | caller fresh ENDPOINTS PREFIX | caller bench ENDPOINTS CALLERS SECONDS [FORM]")
 	if len(args) < 3 {
 		return usage
 	}
-	withLock, err := open(strings.Split(args[1], ","))
+	cl, err := open(strings.Split(args[1], ","))
 	if err != nil {
 		return err
 	}
 	if args[0] == "count" && len(args) == 3 {
-		count(withLock, args[2])
+		count(cl.WithLock, args[2])
 		return nil
 	}
 	if args[0] == "fresh" && len(args) == 3 {
-		return fresh(withLock, args[2])
+		return fresh(cl.WithLock, args[2])
 	}
-	if args[0] != "bench" || len(args) != 4 {
+	if args[0] != "bench" || len(args) < 4 {
 		return usage
 	}
 	callers, err1 := strconv.Atoi(args[2])
 	length, err2 := time.ParseDuration(args[3] + "s")
-	if err1 != nil || err2 != nil {
+	call := cl.forms()[strings.Join(args[4:], " ")]
+	if err1 != nil || err2 != nil || call == nil {
 		return usage
 	}
-	return bench(withLock, callers, length)
+	return bench(call, callers, length)
+}
+
+// forms returns the calls of bench by name. Each gets its caller's key, and the number of its call.
+func (c Client) forms() map[string]func(key string, n int) error {
+	lock := func(key string) error { return c.WithLock(key, client.DefaultLease, func(uint64) {}) }
+	once := func(key string, period time.Duration, due bool) error {
+		ran, err := c.Once(key, period)
+		if err == nil && ran != due {
+			return fmt.Errorf("once %q: ran is %t", key, ran)
+		}
+		return err
+	}
+	return map[string]func(string, int) error{
+		"":         func(key string, _ int) error { return lock(key) },
+		"function": func(key string, n int) error { return lock(fmt.Sprint(key, "/", n)) },
+		"once":     func(key string, n int) error { return once(fmt.Sprint(key, "/", n), time.Second, true) },
+		"skip":     func(key string, n int) error { return once(key, 10*time.Minute, n == 0) },
+	}
 }
 
 func fresh(withLock Locker, prefix string) error {
@@ -107,15 +141,15 @@ func count(withLock Locker, key string) {
 	}
 }
 
-func bench(withLock Locker, callers int, length time.Duration) error {
+func bench(call func(key string, n int) error, callers int, length time.Duration) error {
 	var pairs atomic.Int64
 	start := time.Now().Add(time.Second)
 	results := make(chan error, callers)
 	for i := range callers {
 		go func() {
 			key := fmt.Sprintf("bench/%d/%d", os.Getpid(), i)
-			for {
-				err := withLock(key, client.DefaultLease, func(uint64) {})
+			for n := 0; ; n++ {
+				err := call(key, n)
 				if since := time.Since(start); err != nil || since >= length {
 					results <- err
 					return

@@ -12,37 +12,33 @@ import (
 	"time"
 )
 
-// HTTP returns a Locker that uses the HTTP API at the given addresses. It does not renew its locks.
-func HTTP(endpoints []string) (Locker, error) {
+// HTTP returns a Client that uses the HTTP API at the given addresses. It neither renews its locks nor repeats a request.
+func HTTP(endpoints []string) (Client, error) {
 	api := newHTTPAPI(endpoints)
-	return func(key string, lease time.Duration, f func(uint64)) error {
-		var grant httpGrant
-		if err := api.post("acquire", map[string]any{"key": key, "lease": lease.Seconds()}, &grant); err != nil {
-			return err
-		}
-		f(grant.Token)
-		return api.post("release", map[string]any{"key": key, "token": fmt.Sprint(grant.Token)}, &struct{}{})
-	}, nil
+	return Client{api.withLock, api.once}, nil
 }
 
-// HTTPOnce returns a function that calls f as a job's successful run, unless the job has succeeded within the period.
-// It uses the HTTP API at the given addresses, and neither renews its lock nor repeats a request.
-func HTTPOnce(endpoints []string) func(key string, period time.Duration, f func(token uint64)) (ran bool, err error) {
-	api := newHTTPAPI(endpoints)
-	return func(key string, period time.Duration, f func(uint64)) (bool, error) {
-		var grant httpGrant
-		err := api.post("acquire", map[string]any{"key": key, "once": period.Seconds()}, &grant)
-		if errors.Is(err, errCompleted) {
-			return false, nil
-		}
-		if err != nil {
-			return false, err
-		}
-
-		f(grant.Token)
-		report := map[string]any{"key": key, "token": fmt.Sprint(grant.Token), "once": period.Seconds(), "result": "succeeded"}
-		return true, api.post("release", report, &struct{}{})
+func (a *httpAPI) withLock(key string, lease time.Duration, f func(uint64)) error {
+	var grant httpGrant
+	if err := a.post("acquire", map[string]any{"key": key, "lease": lease.Seconds()}, &grant); err != nil {
+		return err
 	}
+	f(grant.Token)
+	return a.post("release", map[string]any{"key": key, "token": fmt.Sprint(grant.Token)}, &struct{}{})
+}
+
+func (a *httpAPI) once(key string, period time.Duration) (ran bool, err error) {
+	var grant httpGrant
+	err = a.post("acquire", map[string]any{"key": key, "once": period.Seconds()}, &grant)
+	if errors.Is(err, errCompleted) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+
+	report := map[string]any{"key": key, "token": fmt.Sprint(grant.Token), "once": period.Seconds(), "result": "succeeded"}
+	return true, a.post("release", report, &struct{}{})
 }
 
 var errCompleted = errors.New("the job is complete")
