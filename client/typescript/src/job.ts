@@ -2,7 +2,7 @@
 
 import { LockLostError } from "./errors";
 import type { Job } from "./input";
-import { finishWork } from "./lazy";
+import { type Finished, finishWork } from "./lazy";
 import { HeldLock, releaseAfterWork } from "./lock";
 import type { HeldLockSet } from "./lockset";
 import type { Observer } from "./observer";
@@ -16,7 +16,7 @@ type Locks = HeldLock | HeldLockSet;
 
 /** How a job has ended. */
 interface Ending<T> {
-  outcome: PromiseSettledResult<() => T>;
+  outcome: PromiseSettledResult<Finished<T>>;
   result: JobResult;
 }
 
@@ -38,7 +38,7 @@ export class JobRunner {
     const lockError = await this.#release(lock);
     if (outcome.status === "rejected") throw combine(outcome.reason, lockError);
     if (lockError) throw lockError;
-    return outcome.value();
+    return outcome.value.result();
   }
 
   async #runAndRecord<T>(
@@ -51,11 +51,12 @@ export class JobRunner {
     const { outcome, result } = await this.#execute(lock, job, signal);
     if (outcome.status === "fulfilled" && result === JobResult.Succeeded) {
       await lock.releaseBy((grant) => recordSuccess(runtime, grant, settings, runtime.signals(signal)));
-      return outcome.value();
+      return outcome.value.result();
     }
 
     const lockError = await this.#release(lock);
-    if (outcome.status === "rejected") throw outcome.reason;
+    const failure = failureOf(outcome);
+    if (failure) throw failure.reason;
     throw lockError ?? signal?.reason;
   }
 
@@ -92,14 +93,18 @@ export class JobRunner {
 }
 
 /** Classifies a job that has just ended (rule once-result). */
-function resultOf(lock: Locks, outcome: PromiseSettledResult<unknown>, signal?: AbortSignal): JobResult {
+function resultOf(lock: Locks, outcome: Ending<unknown>["outcome"], signal?: AbortSignal): JobResult {
   if (lock.lost) return lock instanceof HeldLock && lock.overran ? JobResult.Overran : JobResult.Lost;
   if (signal?.aborted) return JobResult.Stopped;
-  return outcome.status === "rejected" ? JobResult.Failed : JobResult.Succeeded;
+  return failureOf(outcome) ? JobResult.Failed : JobResult.Succeeded;
+}
+
+function failureOf(outcome: Ending<unknown>["outcome"]): PromiseRejectedResult | undefined {
+  return outcome.status === "rejected" ? outcome : outcome.value.rejection;
 }
 
 /** Calls the job and waits for the work that it returns. A synchronous exception becomes a rejection. */
-async function runToEnd<L, T>(job: Job<L, T>, lock: L, observer: Observer): Promise<() => T> {
+async function runToEnd<L, T>(job: Job<L, T>, lock: L, observer: Observer): Promise<Finished<T>> {
   const result = await job(lock);
   return finishWork(result, (message) => observer.warn(message));
 }

@@ -11,6 +11,14 @@ const DATA_ITERATOR = /^(Array|Map|Set|String|RegExp String|URLSearchParams|Head
 
 type Inspected = Partial<Record<string | symbol, unknown>>;
 
+/** The result of a function whose work has ended. */
+export interface Finished<T> {
+  /** Returns the result for the caller. */
+  result(): T;
+  /** The first promise in an array that was rejected. A job with one has failed. */
+  rejection?: PromiseRejectedResult;
+}
+
 export function refuseGeneratorFunction(fn: unknown): void {
   if (String((fn as Inspected)[Symbol.toStringTag]).endsWith("GeneratorFunction")) {
     throw new TypeError(`the function is a generator, whose body would run without the lock; ${REMEDY}`);
@@ -54,31 +62,33 @@ function withNewPromises(promises: Promise<unknown>[]): unknown[] {
  * Waits for the promises in an array, such as the result of `items.map(async ...)`. That marks their rejections as
  * handled, and nothing shows whether the program handles them too. So a rejection is reported in one of two ways.
  */
-async function finishPromises(items: unknown[], warn: (message: string) => void): Promise<() => unknown[]> {
+async function finishPromises(items: unknown[], warn: (message: string) => void): Promise<Finished<unknown[]>> {
   // The methods of an array visit every hole, which blocks the renewals for seconds if its indexes are IDs.
   const values = Object.values(items);
   const promises = values.filter(isPromise);
   const outcomes = await Promise.allSettled(promises);
   const failures = outcomes.filter((outcome) => outcome.status === "rejected");
-  const [first] = failures;
-  if (!first) return () => items;
+  const [rejection] = failures;
+  if (!rejection) return { result: () => items };
 
   // The promises are the whole result. With new ones, Node still reports the rejections that the caller ignores.
-  if (promises.length === values.length) return () => withNewPromises(items as Promise<unknown>[]);
+  if (promises.length === values.length) {
+    return { result: () => withNewPromises(items as Promise<unknown>[]), rejection };
+  }
 
   // In a result such as `[id, mail]`, the promise may have its own `catch`, and a new one would end the process.
   const others = failures.length > 1 ? `, and ${failures.length - 1} more` : "";
-  const rejected = `a promise was rejected (${messageOf(first.reason)})${others}`;
+  const rejected = `a promise was rejected (${messageOf(rejection.reason)})${others}`;
   warn(`the function under a lock returned an array in which ${rejected}; `
     + "if that is handled, return the promise that `catch` returns");
-  return () => items;
+  return { result: () => items, rejection };
 }
 
 /**
  * Waits for the work that the result of a function under a lock has started, and throws if it is a lazy iterator or
- * an observable. It resolves to a function that returns the result for the caller.
+ * an observable.
  */
-export async function finishWork<T>(result: T, warn: (message: string) => void): Promise<() => T> {
+export async function finishWork<T>(result: T, warn: (message: string) => void): Promise<Finished<T>> {
   if (isLazyIterator(result)) {
     const { return: end } = result as Inspected;
     if (typeof end === "function") await end.call(result);
@@ -90,6 +100,6 @@ export async function finishWork<T>(result: T, warn: (message: string) => void):
       + "return lastValueFrom(observable), or await the work in the function");
   }
 
-  if (Array.isArray(result)) return await finishPromises(result, warn) as () => T;
-  return () => result;
+  if (Array.isArray(result)) return await finishPromises(result, warn) as Finished<T>;
+  return { result: () => result };
 }

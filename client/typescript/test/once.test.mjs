@@ -163,6 +163,8 @@ describe("the result of a job", { concurrency: true }, () => {
   const endings = [
     ["throws", fail, "failed", failure],
     ["returns a generator", () => (function* rows() {})(), "failed", TypeError],
+    ["returns promises of which one is rejected", () => [Promise.resolve(), fail()], "failed", failure],
+    ["returns a rejected promise among other values", () => ["id", fail()], "failed", failure],
     ["returns after a cancel", stop, "stopped", reason],
     ["throws after a cancel", inTurn(stop, fail), "stopped", failure],
     ["returns after a loss", lose, "lost", LockLostError],
