@@ -36,7 +36,7 @@ class JavaTest {
             new Example("inventory", Manual.CLIENT.block("client.asLock"), "\"counting\"", "work.run()")));
     /** With its full wait, the callers that skip the job would occupy their threads for over a minute. */
     private final Example hourly = new Example("backup",
-            Manual.replace("defaults()", "waiting(Duration.ofMillis(100))", Manual.CLIENT.block("var hourly")),
+            Manual.replace("defaults()", "noWait()", Manual.CLIENT.block("var hourly")),
             "\"backing up\"", "work.run()");
 
     /** Code that locks the key, and the expression in it that the work replaces. */
