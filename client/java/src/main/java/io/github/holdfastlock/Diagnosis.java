@@ -61,7 +61,7 @@ final class Diagnosis {
                 .allMatch(dialer -> rejected.contains(dialer.name) && (dialer.rejected() || dialer.unreachable));
     }
 
-    /** Reports whether a node seems to have more handshakes than it can serve, or this JVM too little CPU for its own. */
+    /** Reports whether a node seems to have more handshakes than it can serve, or this JVM too little CPU. */
     boolean suggestsOverload() {
         return withoutMembers().anyMatch(dialer -> dialer.overloaded || dialer.inFirstHandshake());
     }
