@@ -74,7 +74,8 @@ func TestCitationsExist(t *testing.T) {
 		check("metric", matches(`\b(holdfast_[a-z_]+)`, code), func(s string) bool {
 			isRoutine := strings.Contains(read(t, "docs/fencing/mariadb.sql"), "PROCEDURE "+s+"(")
 			isWheel := s == "holdfast_client" || s == "holdfast_tooz"
-			return strings.Contains(metrics, "| `"+s+"` |") || isRoutine || isWheel
+			isLabel := s == "holdfast_cluster"
+			return strings.Contains(metrics, "| `"+s+"` |") || isRoutine || isWheel || isLabel
 		})
 		check("path", matches(`(?m)(?:^|\s)(?:\./)?((?:client|cluster|cmd|deploy|docs|fsm|wire|\.ci)/[\w./-]*\w)`, code), func(s string) bool {
 			project, _, _ := strings.Cut(s, "/target/") // Maven's output is not in a fresh clone
