@@ -28,8 +28,9 @@ type jobsTable struct {
 // newJobsTable returns the page that follows offset jobs. The failing jobs come first, and then the running ones.
 func newJobsTable(list jobs.List, offset int) jobsTable {
 	t := jobsTable{List: list, Total: len(list.Jobs)}
-	var failing, running, others []jobs.Job
-	for _, j := range list.Jobs {
+	var failing, running, others []*jobs.Job // pointers, because only one page of the jobs is needed
+	for i := range list.Jobs {
+		j := &list.Jobs[i]
 		if j.IsRunning() {
 			t.Running++
 		}
@@ -48,7 +49,10 @@ func newJobsTable(list jobs.List, offset int) jobsTable {
 	skipped := min(offset, t.Total)
 	t.First = skipped + 1
 	t.Last = min(skipped+jobRows, t.Total)
-	t.Jobs = slices.Concat(failing, running, others)[skipped:t.Last]
+	t.Jobs = nil
+	for _, j := range slices.Concat(failing, running, others)[skipped:t.Last] {
+		t.Jobs = append(t.Jobs, *j)
+	}
 	return t
 }
 

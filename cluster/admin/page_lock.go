@@ -39,7 +39,7 @@ func (l lockRow) Sharing() string {
 // recordsSuccess reports whether a grant is a marker that makes the callers of --once skip their job.
 func recordsSuccess(key, value string) bool {
 	_, isMarker := jobs.OfMarker(key)
-	return isMarker && strings.HasPrefix(value, jobs.MarkerDone)
+	return isMarker && jobs.IsDone(value)
 }
 
 // MarkedJob returns the key of the job whose success the grant records, or "". If the value is hidden, the key decides.
