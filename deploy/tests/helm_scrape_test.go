@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -43,7 +42,7 @@ func TestChartScrapes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newHelmCluster(t, helmRelease{name: "locks", namespace: "prod", values: values + "serviceMonitor: {enabled: true}"})
-			c.secrets["ops"] = map[string][]byte{"secret": bytes.TrimSpace(secret)} // as the README says
+			c.secrets["ops"] = map[string][]byte{"secret": secret}
 			c.issueCertificates()
 			c.start(0, 1, 2)
 			c.awaitReady(3)
@@ -91,6 +90,14 @@ func TestChartKeepsTheNodesKeyFromPrometheus(t *testing.T) {
 		if got := oneOf[*monitoringv1.ServiceMonitor](t, out.objects).Spec.Endpoints; len(got) != 1 || got[0].TLSConfig != nil {
 			t.Errorf("%s: the endpoints are %+v", values, got)
 		}
+	}
+}
+
+// The Prometheus Operator passes a Secret's value on as it is, and Prometheus cannot send white space at its end.
+func TestSecretNeedsNoTrimming(t *testing.T) {
+	t.Parallel()
+	if secret, _ := newSecret(t); !regexp.MustCompile(`\A\S+\z`).Match(secret) {
+		t.Errorf("holdfast secret wrote %q", secret)
 	}
 }
 

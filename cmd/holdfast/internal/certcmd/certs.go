@@ -238,7 +238,11 @@ stderr. That entry is a hash and does not contain the secret.`,
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			secret := secure.NewSecret()
-			if _, err := fmt.Fprintln(env.Out, secret); err != nil {
+			text := secret
+			if env.Terminal(env.Out) != nil { // a file's newline would end up in the HTTP header of a tool such as Prometheus
+				text += "\n"
+			}
+			if _, err := fmt.Fprint(env.Out, text); err != nil {
 				return exit.Errorf(exit.Failed, "write the secret: %v", err)
 			}
 			fmt.Fprintf(env.Err, "for --access-file: secrets: [\"%s\"]\n", secure.ProofOf([]byte(secret)))
