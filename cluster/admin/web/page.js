@@ -59,22 +59,43 @@ function patchAroundFocus(page) {
   (moved ?? fallback)?.focus({preventScroll: true});
 }
 
+// standIn returns a row for a job that has moved to another page, or was forgotten. Its old cells may be out of date.
+function standIn(row) {
+  const copy = row.cloneNode(true);
+  copy.replaceChildren(copy.cells[0]);
+  Object.assign(copy.insertCell(), {colSpan: 6, className: 'quiet', textContent: 'no longer on this page'});
+  return copy;
+}
+
+// scrollRowTo puts a row at a height in the window. If the page cannot scroll that far, it is extended at that end.
+function scrollRowTo(row, top) {
+  const distance = () => row.getBoundingClientRect().top - top;
+  const target = scrollY + distance();
+  const root = document.documentElement.style;
+  if (target < 0) root.paddingTop = `${-target}px`;
+  if (target > 0) root.minHeight = `${target + innerHeight}px`;
+  scrollBy(0, distance());
+}
+
 // patchAroundPointer is patchAroundFocus, but keeps the job under the pointer in its place. Jobs change places when they
 // start or fail, and a click must not open another job than the one that the user has pointed at.
 function patchAroundPointer(page) {
   const pointed = document.querySelector('#jobs tbody tr:hover');
-  const rows = [...page.querySelectorAll('#jobs tbody tr')];
-  const same = rows.find(row => row.dataset.row === pointed?.dataset.row);
-  if (!same) {
+  const top = pointed?.getBoundingClientRect().top;
+  Object.assign(document.documentElement.style, {paddingTop: '', minHeight: ''}); // undoes scrollRowTo
+
+  const body = page.querySelector('#jobs tbody');
+  const searchOf = root => root.getElementById('prefix').defaultValue;
+  if (!pointed || !body || searchOf(page) !== searchOf(document)) {
     patchAroundFocus(page);
     return;
   }
 
-  const others = rows.filter(row => row !== same);
-  same.parentNode.replaceChildren(...others.toSpliced(pointed.sectionRowIndex, 0, same));
-  const before = pointed.getBoundingClientRect().top;
+  const same = [...body.rows].find(row => row.dataset.row === pointed.dataset.row) ?? standIn(pointed);
+  const others = [...body.rows].filter(row => row !== same);
+  body.replaceChildren(...others.toSpliced(pointed.sectionRowIndex, 0, same));
   patchAroundFocus(page);
-  if (pointed.isConnected) scrollBy(0, pointed.getBoundingClientRect().top - before); // what is above it can change its height
+  scrollRowTo(document.querySelector('#jobs tbody').rows[same.sectionRowIndex], top); // what is above it can change its height
 }
 
 // showState writes what only this script knows into a page: that updates are paused, or that the node is silent.

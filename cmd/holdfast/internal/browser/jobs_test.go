@@ -22,6 +22,23 @@ func runJob(t *testing.T, c *clustertest.Cluster, want int, args ...string) {
 	}
 }
 
+// pointAt moves the pointer onto the link of a job. It returns a function that fails the test if that job has moved away.
+func (b *browser) pointAt(key string) (checkStays func(after string)) {
+	b.t.Helper()
+	const corner = `(box => [box.x + 5, box.y + 5])(document.querySelector('[data-row=%q] a').getBoundingClientRect())`
+	at := get(b, chromedp.Evaluate[[2]float64](fmt.Sprintf(corner, key)))
+	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
+	b.shows("#jobs tr:hover", key)
+
+	return func(after string) {
+		b.t.Helper()
+		got := get(b, chromedp.Evaluate[string](fmt.Sprintf(`document.elementFromPoint(%f, %f).innerText`, at[0], at[1])))
+		if got != key {
+			b.t.Errorf("after %s, the pointer is on %.40q instead of %q", after, got, key)
+		}
+	}
+}
+
 func TestJobStaysUnderThePointer(t *testing.T) {
 	c := clustertest.Start(t, 1)
 	node := c.WaitLeader()
@@ -31,23 +48,69 @@ func TestJobStaysUnderThePointer(t *testing.T) {
 
 	b := openBrowser(t)
 	b.do(chromedp.Navigate("http://" + node.Admin + "/jobs"))
-	at := get(b, chromedp.Evaluate[[2]float64](`(box => [box.x + 5, box.y + 5])(document.querySelector('a[href$="job-b"]').getBoundingClientRect())`))
-	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
+	checkStays := b.pointAt("job-b")
 
 	// First another job moves to the top, and then the one under the pointer would.
 	for i, key := range []string{"job-d", "job-b"} {
 		code := i + 1
 		runJob(t, c, code, key, "--", "sh", "-c", fmt.Sprint("exit ", code))
 		b.shows("#jobs", fmt.Sprint("exit code ", code))
-		if got := get(b, chromedp.Evaluate[string](fmt.Sprintf(`document.elementFromPoint(%f, %f).innerText`, at[0], at[1]))); got != "job-b" {
-			t.Fatalf("after a failure of %s, the pointer is on %q", key, got)
-		}
+		checkStays("a failure of " + key)
 	}
 
 	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, 0, 0))
 	b.shows("#jobs tbody tr", "job-b")
 	b.checkAccessibleNames()
 	b.checkWidths(t, "jobs")
+	b.checkClean()
+}
+
+// The page is shorter than the window, so it has no room to scroll in either direction.
+func TestJobStaysUnderThePointerWhileARowAboveChangesItsHeight(t *testing.T) {
+	c := clustertest.Start(t, 1)
+	node := c.WaitLeader()
+	severalLines := strings.Repeat("long ", 50)
+	runJob(t, c, 0, "job-a", "--label", severalLines, "--", "true")
+	runJob(t, c, 0, "job-b", "--", "true")
+	runJob(t, c, 0, "job-c", "--", "true")
+
+	b := openBrowser(t)
+	for _, label := range []string{"short", severalLines} {
+		b.do(chromedp.Navigate("http://" + node.Admin + "/jobs"))
+		checkStays := b.pointAt("job-b")
+		runJob(t, c, 0, "job-a", "--label", label, "--", "true")
+		b.shows("#jobs", label[:4])
+		checkStays("a run with the label " + label[:4])
+	}
+	b.checkClean()
+}
+
+// A forgotten job leaves the page in the same way as one that moves to another page of a long list.
+func TestJobThatLeavesThePageStaysUnderThePointer(t *testing.T) {
+	c := clustertest.Start(t, 1)
+	node := c.WaitLeader()
+	for _, key := range []string{"job-a", "job-b", "other"} {
+		runJob(t, c, 0, key, "--", "true")
+	}
+
+	b := openBrowser(t)
+	b.do(chromedp.Navigate("http://" + node.Admin + "/jobs"))
+	checkStays := b.pointAt("job-b")
+	if code := c.CLI("jobs", "job-b", "--forget").Wait(patience); code != 0 {
+		t.Fatalf("jobs --forget: exit code %d", code)
+	}
+	b.shows("#jobs-title", "2")
+	checkStays("the job has left the page")
+	if row := b.text("[data-row=job-b]"); strings.Contains(row, "succeeded") {
+		t.Errorf("the row still shows a result that may be out of date: %q", row)
+	}
+
+	// A search shows only its matches, wherever the pointer rests.
+	b.do(chromedp.SendKeys(chromedp.CSS("#prefix"), "o"))
+	b.shows("#jobs-title", "under o")
+	if rows := b.text("#jobs tbody"); strings.Contains(rows, "job-") {
+		t.Errorf("the search shows %q", rows)
+	}
 	b.checkClean()
 }
 
