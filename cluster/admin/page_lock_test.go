@@ -136,6 +136,20 @@ func TestMarkersAreNotShownAsStuck(t *testing.T) {
 	}
 }
 
+func TestBreakOfAMinimumHoldWarnsOfARerun(t *testing.T) {
+	const warning = "lets that job run again"
+	s := newSite(t)
+	s.share("digest", 1, "")
+	if page := s.get("/history?key=digest", http.StatusOK); strings.Contains(page, warning) {
+		t.Errorf("the page of a renewable grant is\n%s", page)
+	}
+
+	s.release(s.list("/v1/locks").Locks[0], time.Minute)
+	if page := s.get("/history?key=digest", http.StatusOK); !strings.Contains(page, warning) {
+		t.Errorf("the page of a hold is\n%s", page)
+	}
+}
+
 func TestContentionDoesNotReadAsFailedRuns(t *testing.T) {
 	s := newSite(t)
 	s.clients.queued = []activity.Waiter{{Key: "job"}}
