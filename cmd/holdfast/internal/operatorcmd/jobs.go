@@ -24,16 +24,18 @@ func newJobs(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "jobs [KEY]",
 		Short: "Show each job's last run and last success, or check them",
-		Long: `Show each key under which "holdfast lock" has run a job: whether it runs now, how
-its last run ended, and when it last succeeded. A skip is no run. Times are local.
+		Long: `Show each key under which "holdfast lock" or a program has run a job: whether it
+runs now, how its last run ended, and when it last succeeded. A skip is no run.
+Times are local.
 
 With --max-age, print one line about KEY, or about all jobs with the --prefix
-that run under --once or --at-least. Exit with:
+that run under --once or --at-least, or their counterparts in a program.
+Exit with:
 
    0  each job has succeeded within that time
    1  a job has reported no success in that time, or no job matches
-  76  unknown: the records do not reach back so far, or a release in that time
-      had no result
+  76  unknown: the records do not reach back so far, a release in that time had
+      no result, or there is no leader
   69  no node answered
 
 --forget removes a retired job, which would otherwise fail that check for ever.
@@ -82,14 +84,19 @@ It needs the break permission for KEY. A later run lists the job again.`,
 		}
 
 		ctx := cmd.Context()
-		var list jobs.List
-		err := o.Retry(ctx, func() (err error) {
-			list, err = o.Jobs(ctx, q)
-			return err
-		})
+		fetch := func() (list jobs.List, err error) {
+			err = o.Retry(ctx, func() (err error) {
+				list, err = o.Jobs(ctx, q)
+				return err
+			})
+			return list, err
+		}
 		if checks {
+			list, err := fetchCurrent(ctx, fetch)
 			return printCheck(out, q, maxAge, list, err)
 		}
+
+		list, err := fetch()
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package operatorcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -33,6 +34,21 @@ func checkStatus(code int) string {
 		return "overdue"
 	}
 	return "unknown"
+}
+
+// fetchCurrent repeats fetch for a short time while no leader answers, so that an election raises no alert.
+func fetchCurrent(ctx context.Context, fetch func() (jobs.List, error)) (jobs.List, error) {
+	const electionTime, pause = 3 * time.Second, 250 * time.Millisecond
+	deadline := time.Now().Add(electionTime)
+	for {
+		list, err := fetch()
+		if err != nil || !list.Stale || time.Now().After(deadline) {
+			return list, err
+		}
+		if !cli.Sleep(ctx, pause) {
+			return list, nil
+		}
+	}
 }
 
 // printCheck prints one line about the jobs that q selects, and returns the check's exit code. fetchErr says why there is
@@ -100,7 +116,7 @@ func describeDoubt(verdict jobs.Verdict, list jobs.List) string {
 	case verdict == jobs.NotCurrent:
 		return list.Node + " is not the leader, and may lack the latest runs"
 	case verdict == jobs.Unrecorded:
-		return "a result may be missing up to " + localTime(*list.UnrecordedAt) + ", as after a run through a client library, or an eviction"
+		return "a result may be missing up to " + localTime(*list.UnrecordedAt) + ", as after a plain lock of a client library, or an eviction"
 	case list.CompleteSince == nil:
 		return list.Node + " has no complete records"
 	}

@@ -75,13 +75,16 @@ func (c *prefixCheck) judge(list jobs.List, maxAge time.Duration) (code int, det
 		parts = append(parts, "jobs that last ran before "+localTime(*list.UnrecordedAt)+" may be missing, as after a recovery or an eviction")
 	}
 
+	if list.Stale {
+		parts = append(parts, list.Node+" is not the leader, and may lack the latest jobs")
+	}
 	detail = strings.Join(parts, "; ")
 	switch {
 	case len(c.Overdue) > 0:
 		return exitNoSuccess, detail
-	case len(c.Unknown) > 0 || mayLackJobs:
+	case len(c.Unknown) > 0 || mayLackJobs || list.Stale:
 		return exit.Indeterminate, detail
-	case c.Jobs == 0:
+	case c.Jobs == 0 && len(starting) == 0:
 		return exitNoSuccess, detail
 	}
 	return exit.OK, detail

@@ -119,7 +119,7 @@ func TestCheckOfAllJobsAwaitsAFirstRun(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 
 		start("billing/hangs", time.Hour)
-		all.exits(1, check, `\Aoverdue: prefix "billing/": the first run has not ended for "billing/hangs"\n\z`)
+		all.exits(0, check, `\Aok: prefix "billing/": the first run has not ended for "billing/hangs"\n\z`)
 		healthy()
 		start("billing/crashes", 10*time.Second)
 		all.exits(0, check, `1 of 1 job succeeded within 1m; the first run has not ended for "billing/crashes", "billing/hangs"`)
@@ -134,6 +134,22 @@ func TestCheckOfAllJobsAwaitsAFirstRun(t *testing.T) {
 		time.Sleep(time.Minute)
 		healthy()
 		all.exits(1, check, `no success within 1m for "billing/crashes", "billing/hangs"; 1 of 3 jobs succeeded within 1m\n`)
+	})
+}
+
+// A node that was down may lack a failing job. An election is no reason for an alert, but the lack of a leader is.
+func TestCheckOfAllJobsNeedsALeader(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		const check = "jobs --prefix billing/ --max-age 1h"
+		all.runJob("billing/report", jobs.Result{Kind: jobs.Succeeded, Scheduled: true}, 0)
+		time.Sleep(time.Second)
+
+		first := c.WaitReady()
+		first.Kill()
+		all.exits(0, check, `\Aok: `)
+
+		c.WaitLeader(first).Kill()
+		all.exits(exit.Indeterminate, check, `\Aunknown: .* is not the leader, and may lack the latest jobs`)
 	})
 }
 
