@@ -152,6 +152,7 @@ public final class HoldfastClient implements AutoCloseable {
      *
      * @param period how long a success is remembered, from 1 s to 24 h. Keep it well below the job's interval
      * @throws InterruptedException also if the work has returned on an interrupted thread, which is no success
+     * @throws java.util.concurrent.CompletionException if the work has returned a future that had failed
      * @throws LockLostException if the lock was lost, or was {@link HeldLock#isExpiring expiring} when the work ended
      * @throws LockTimeoutException if other runs kept the key for the whole wait. This is no skip
      * @throws UnknownRunException if the cluster cannot tell whether the job has succeeded

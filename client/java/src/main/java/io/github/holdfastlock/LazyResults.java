@@ -4,6 +4,8 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
 
@@ -80,8 +82,7 @@ final class LazyResults {
 
     /** Returns the result, unless its work may be still to come. It looks into no collection, which may load lazily. */
     static <T> T check(T result) {
-        // A minimal stage is a Future whose isDone throws.
-        Object work = result instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : result;
+        Object work = inspectable(result);
         if (work == null) {
             return result;
         }
@@ -93,6 +94,24 @@ final class LazyResults {
                     + "finish it first, or give withLockAsync a stage that completes when it has finished");
         }
         return result;
+    }
+
+    /** Returns what joining the result would throw if it is a future that has failed, and otherwise null. */
+    static RuntimeException failureOf(Object result) {
+        if (!(inspectable(result) instanceof Future<?> future)) {
+            return null;
+        }
+
+        return switch (future.state()) {
+            case FAILED -> new CompletionException(future.exceptionNow());
+            case CANCELLED -> new CancellationException("the function returned a future that was cancelled");
+            case RUNNING, SUCCESS -> null;
+        };
+    }
+
+    /** A minimal stage is a Future whose isDone throws. */
+    private static Object inspectable(Object result) {
+        return result instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : result;
     }
 
     private static boolean isCold(Object work) {

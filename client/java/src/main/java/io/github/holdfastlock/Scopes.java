@@ -28,6 +28,10 @@ final class Scopes {
         }
 
         lock.close(); // it throws if the lock was lost
+        if (outcome == Outcome.FAILED) {
+            throw LazyResults.failureOf(result);
+        }
+
         String noSuccess = ", so its run does not count as a success";
         if (outcome == Outcome.STOPPED) {
             Thread.interrupted(); // the exception takes the place of the flag
@@ -48,7 +52,7 @@ final class Scopes {
             noteStart(lock);
             result = work.run(lock);
             LazyResults.check(result);
-            noteEnd(lock, Thread.currentThread().isInterrupted(), false);
+            noteEnd(lock, Thread.currentThread().isInterrupted(), returnedFailure(lock, result));
         } catch (Throwable failure) {
             try {
                 noteEnd(lock, failure instanceof InterruptedException || Thread.currentThread().isInterrupted(), true);
@@ -59,6 +63,11 @@ final class Scopes {
             throw failure;
         }
         return result;
+    }
+
+    /** Reports whether the function of a job has returned a future that had already failed. */
+    private static boolean returnedFailure(HeldLock lock, Object result) {
+        return lock.hold.options.isJob() && LazyResults.failureOf(result) != null;
     }
 
     private static void noteStart(HeldLock lock) {
@@ -118,14 +127,16 @@ final class Scopes {
         }
 
         private void ended(T value, Throwable error) {
+            boolean failed = true;
             try {
                 failure = error;
                 result = LazyResults.check(value);
+                failed = error != null || returnedFailure(lock, value);
             } catch (RuntimeException | Error e) {
                 failure = e;
             }
 
-            noteEnd(lock, future.isDone(), failure != null); // only the caller can have completed the future
+            noteEnd(lock, future.isDone(), failed); // only the caller can have completed the future
             Shortage.outlast(release);
         }
 

@@ -12,7 +12,9 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.regex.MatchResult;
@@ -85,6 +87,31 @@ class OnceTest {
         }));
         Node.fails(IllegalArgumentException.class, "finish it first", () -> client.once("b", PERIOD, _ -> Stream.of()));
         assertResults("b", "failed", "failed", "failed");
+    }
+
+    @Test
+    void aReturnedFutureThatHasFailedIsAFailure() throws Exception {
+        var cause = new IOException("disk full");
+        var task = new FutureTask<>(() -> {
+            throw cause;
+        });
+        task.run();
+        var futures = List.of(task, CompletableFuture.failedFuture(cause), CompletableFuture.failedStage(cause));
+        for (Object future : futures) {
+            var thrown = assertThrows(CompletionException.class, () -> client.once("future", PERIOD, _ -> future));
+            assertSame(cause, thrown.getCause());
+        }
+
+        var cancelled = new CompletableFuture<>();
+        cancelled.cancel(false);
+        assertThrows(CancellationException.class, () -> client.once("future", PERIOD, _ -> cancelled));
+        assertTrue(client.once("future", PERIOD, _ -> CompletableFuture.completedStage(1)).ran());
+        assertResults("future", "succeeded", "failed", "failed", "failed", "failed");
+
+        assertSame(task, client.withLock("blocking", LISTED, _ -> task));
+        assertResults("blocking", "failed");
+        assertSame(task, client.withLockAsync("async", LISTED, _ -> CompletableFuture.completedStage(task)).get());
+        assertResults("async", "failed");
     }
 
     @Test
