@@ -224,6 +224,9 @@ public final class LockOptions {
         if (values.wait >= 0) {
             return values.wait;
         }
+        if (isOnce() && values.atMost == 0) {
+            return ONCE_WAIT;
+        }
         if (isOnce()) {
             long longestRun = Math.min(values.atMost, Text.MAX_DURATION) + values.leaseSeconds * SECOND;
             return Math.clamp(EARLIER_RUNS * longestRun, ONCE_WAIT, Text.MAX_DURATION);

@@ -97,7 +97,8 @@ class InputTest {
     void theDefaultWaitOfOnceOutlastsThreeRunsThatHang() {
         var options = LockOptions.defaults().withLease(Duration.ofMinutes(1));
         Map.of(options, 60, options.atMost(Duration.ofMinutes(15)), 60, options.atMost(Duration.ofHours(1)), 183,
-                options.atMost(Duration.ofSeconds(Long.MAX_VALUE)), 24 * 60, options.withWait(Duration.ZERO), 0)
+                options.atMost(Duration.ofSeconds(Long.MAX_VALUE)), 24 * 60, options.withWait(Duration.ZERO), 0,
+                options.withLease(Duration.ofHours(2)), 60)
                 .forEach((given, minutes) -> assertEquals(Duration.ofMinutes(minutes).toNanos(),
                         given.forOnce(Duration.ofSeconds(1)).waitNanos()));
     }
