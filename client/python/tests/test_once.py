@@ -153,9 +153,23 @@ def test_other_cancellations_do_not_stop_a_job(cluster: Cluster, key: str) -> No
     assert with_aio(cluster, main)
 
 
-def test_a_function_that_releases_its_lock_has_no_recorded_success(client: holdfast.Client, key: str) -> None:
-    with pytest.raises(holdfast.NotRecorded, match="released the lock"):
-        client.once(key, 600, lambda lock: lock.release())
+@pytest.mark.parametrize("use_aio", [False, True])
+def test_a_function_that_releases_its_lock_keeps_the_key(cluster: Cluster, client: holdfast.Client, key: str,
+                                                         use_aio: bool) -> None:
+    def job(lock: holdfast.Lock) -> bool:
+        lock.release()
+        return lock.held and bool(client.holders(key))
+
+    async def async_job(lock: aio.Lock) -> bool:
+        await lock.release()
+        return lock.held and bool(await asyncio.to_thread(client.holders, key))
+
+    if use_aio:
+        result = with_aio(cluster, lambda locks: locks.once(key, 600, async_job))
+    else:
+        result = client.once(key, 600, job)
+    assert result == (True, True)
+    assert not client.once(key, 600, fail)
 
 
 def test_a_broken_lock_is_reported_beside_the_success(client: holdfast.Client, cluster: Cluster, key: str) -> None:

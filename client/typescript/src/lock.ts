@@ -118,11 +118,9 @@ export class HeldLock implements Lock {
   }
 
   async release(options: ReleaseOptions = {}): Promise<void> {
+    // A waiter would repeat the job, so once keeps its lock until the function has ended.
     const awaitsResult = isOnce(this.#settings) && this.#grant.result === undefined;
-    if (awaitsResult) {
-      throw new RefusedError(`release ${quote(this.key)}: another machine would repeat the job; `
-        + "return from the function, and once releases the lock");
-    }
+    if (awaitsResult) return;
 
     let delayMs: number;
     try {

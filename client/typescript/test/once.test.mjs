@@ -170,7 +170,7 @@ describe("the result of a job", { concurrency: true }, () => {
     ["returns after a loss", lose, "lost", LockLostError],
     ["throws after a cancel and a loss", inTurn(stop, lose, fail), "lost", failure],
     ["returns after the client was closed", (_, { client }) => void client.close(), "lost", LockLostError],
-    ["releases its lock", (lock) => lock.release(), "failed", /once releases the lock/],
+    ["throws after releasing its lock", inTurn((lock) => lock.release(), fail), "failed", failure],
   ];
   for (const [name, job, result, error] of endings) {
     it(`is "${result}" if it ${name}`, async (t) => {
@@ -187,6 +187,16 @@ describe("the result of a job", { concurrency: true }, () => {
     await assert.rejects(client.once("k", PERIOD, whenAborted, { ...LONG, atMostMs: 4000 }), /maximum hold/);
     await eventually(() => endings.length > 0);
     assert.deepEqual(endings, ["overran"]);
+  });
+
+  it("is a success if it releases its lock, which stays held until it returns", async (t) => {
+    const { client, endings } = await start(t);
+    const result = await client.once("k", PERIOD, async (lock) => {
+      await lock.release();
+      await lock[Symbol.asyncDispose]();
+      return lock.held;
+    }, LONG);
+    assert.deepEqual([result, endings], [{ ran: true, value: true }, ["Z"]]);
   });
 
   it("is a success if it returns, and a later release sends nothing", async (t) => {

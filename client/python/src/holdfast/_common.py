@@ -324,13 +324,17 @@ class BaseLock:
 
     def _observe_release(self) -> Observed:
         """Report only the first release, as the others do nothing."""
-        return Observed(self._call.network.hooks, "release", () if self._call.given_up else self._call.keys)
+        return Observed(self._call.network.hooks, "release", () if self._ignores_release() else self._call.keys)
+
+    def _ignores_release(self) -> bool:
+        """A second release does nothing. Nor does one by the function of once, since a waiter would repeat the job."""
+        return self._call.given_up or self._call.leases[0].awaits_result()
 
     def _release(self, delay: Duration) -> Steps[None] | None:
         """Give the lock up. Return the steps of its release, or None if there is nothing to wait for."""
         call = self._call
         hold_until = call.engine.now() + options.delay_seconds(delay)
-        if call.engine.forked or call.given_up:
+        if call.engine.forked or self._ignores_release():
             return None
 
         for lease in call.leases:

@@ -30,5 +30,6 @@ A job is the block or function that runs under a lock. Concepts and rules have t
     holders              listing and watching
 
 The core has no mutex: one thread calls it, and it reaches the network only through a session.Network. Other
-threads may only use Lease.failure, Lease.expiring, Lease.end_job and Lease.give_up, and clear Group.unaware.
+threads may only use Lease.failure, Lease.expiring, Lease.awaits_result, Lease.end_job and Lease.give_up, and clear
+Group.unaware.
 """

@@ -134,16 +134,14 @@ class Lease:
         Return the error with which `once` has to end if its function has raised none, and yet it is no success.
         """
         listing = self.group.listing
-        if listing is None or listing.ended_at is not None:
+        if listing is None or listing.ended_at is not None or self.released:
             return None
         listing.ended_at = self.engine.now()
 
         key = self.grant.key
         error: Error | None = self.failure()
         interrupted = raised is not None and not isinstance(raised, Exception)
-        if self.released:
-            error = error or not_recorded(key, "its function has released the lock")
-        elif listing.ended_at >= self.maximum_at:
+        if listing.ended_at >= self.maximum_at:
             self.grant.result = wire.Result.OVERRAN
         elif error or self.told_to_stop:
             self.grant.result = wire.Result.LOST
@@ -155,6 +153,11 @@ class Lease:
         else:
             self.grant.result = wire.Result.SUCCEEDED if raised is None else wire.Result.FAILED
         return error if self.spec.period and raised is None else None
+
+    def awaits_result(self) -> bool:
+        """Report whether the job of `once` is running under it."""
+        listing = self.group.listing
+        return self.spec.period > 0 and listing is not None and listing.ended_at is None
 
     def must_record(self) -> bool:
         """Report whether the release has to record the success of a job under `once`."""

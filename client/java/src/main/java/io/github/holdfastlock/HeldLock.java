@@ -22,6 +22,8 @@ import java.util.function.Function;
  * loss. The program has been told once a check or a renewal has reported the loss or {@link #isExpiring}, or if it has
  * set {@link #onLost} or {@link #onExpiring}. It must then stop its work; see also
  * {@link LockOptions#withRenewalUntilRelease}. The calls that {@link Hooks} make tell it nothing.
+ *
+ * <p>The lock of {@link HoldfastClient#once} stays held until its function ends, even if the function releases it.
  */
 public final class HeldLock implements AutoCloseable {
     private static final long POLL = 100 * MILLI;
@@ -318,8 +320,13 @@ public final class HeldLock implements AutoCloseable {
                 throw e;
             }
 
-            first = !hold.releaseRequested.getAndSet(true);
             cleanup = true;
+            if (hold.awaitsOutcome()) { // a waiter would repeat the job, so only once itself releases the lock
+                first = false;
+                return;
+            }
+
+            first = !hold.releaseRequested.getAndSet(true);
             if (first) {
                 hold.delayedUntil = notBefore;
                 reportedAs("release", keys());

@@ -18,7 +18,7 @@ import java.util.stream.Collectors;
  * Keeps and releases the grants of one call. The loss of one is the loss of all, and an end is final.
  *
  * <p>Once the call has returned, its list of grants is fixed, and any thread may use held, expiring, loss, giveUp,
- * markTold, letExpire, reachedMaximum and settleCallbacks.
+ * markTold, letExpire, awaitsOutcome, reachedMaximum and settleCallbacks.
  */
 final class Hold extends Task {
     private static final String RELEASED = "it was released";
@@ -111,6 +111,11 @@ final class Hold extends Task {
             maximumReason = "it reached its maximum hold time of " + Text.duration(options.atMostNanos());
             maximumAt = now + options.atMostNanos();
         }
+    }
+
+    /** Reports whether the function of once is running under it. */
+    boolean awaitsOutcome() {
+        return options.isOnce() && grants.getFirst().outcome == Outcome.UNKNOWN;
     }
 
     boolean reachedMaximum() {

@@ -22,8 +22,6 @@ final class Recording extends Job<Void> {
     private final Grant grant;
     private final long succeededAt = Clock.now();
     private final long limit;
-    /** Whether the function has left the release to once, as nearly all do. */
-    private final boolean releases;
 
     private long until;
     private long warnAt = succeededAt + Engine.TRANSPORT_TIMEOUT;
@@ -47,8 +45,8 @@ final class Recording extends Job<Void> {
         until = succeededAt + limit;
 
         // The program's lock ends here, so that no callback, such as one that interrupts, follows the function.
-        releases = !hold.releaseRequested.getAndSet(true);
-        hold.recording = releases;
+        hold.releaseRequested.set(true);
+        hold.recording = true;
         hold.giveUp();
     }
 
@@ -149,7 +147,7 @@ final class Recording extends Job<Void> {
     private void recorded() {
         // The leader no longer had the grant, although neither its lease nor a request of this client had ended it.
         boolean grantWasGone = attempt.result.reply instanceof Reply.Completed;
-        boolean onlyRequest = releases && obstacle == null && attempt.wasSentOnce();
+        boolean onlyRequest = obstacle == null && attempt.wasSentOnce();
         boolean broken = grantWasGone && onlyRequest && Clock.now() < grant.validUntil;
 
         grant.release = attempt; // it has released the key, so the hold sends nothing more

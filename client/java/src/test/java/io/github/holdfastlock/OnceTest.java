@@ -153,9 +153,13 @@ class OnceTest {
     }
 
     @Test
-    void workThatReleasesItsOwnLockStillRecordsItsSuccess() throws Exception {
-        assertTrue(client.once("e", PERIOD, lock -> {
-            lock.release();
+    void workThatReleasesItsOwnLockKeepsTheKeyUntilItEnds() throws Exception {
+        assertTrue(client.once("e", PERIOD, LONG, lock -> {
+            try (lock) {
+                lock.releaseAsync().get();
+            }
+            lock.check();
+            assertThrows(LockTimeoutException.class, () -> client.once("e", PERIOD, LockOptions.noWait(), _ -> null));
             return null;
         }).ran());
         assertFalse(client.once("e", PERIOD, _ -> null).ran());
