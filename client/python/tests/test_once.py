@@ -204,7 +204,7 @@ def end_future(future: Future, result: str) -> Future:
 @pytest.mark.parametrize("work", ["generator", "future", "finished future"])
 @pytest.mark.parametrize("use_aio", [False, True])
 def test_unfinished_work_decides_the_result(cluster: Cluster, client: holdfast.Client, key: str, use_aio: bool,
-                                            work: str, result: str) -> None:
+                                            work: str, result: str, caplog: pytest.LogCaptureFixture) -> None:
     def job(_: object) -> object:
         if work == "generator":
             return rows(result)
@@ -225,6 +225,10 @@ def test_unfinished_work_decides_the_result(cluster: Cluster, client: holdfast.C
 
     with_aio(cluster, main) if use_aio else finish(client.once(key, 600, job).value)
     assert bool(client.holders(key + ".holdfast-once")) == (result == "succeeded")
+
+    # once has returned, so only the log shows these endings. A generator's exception reaches its consumer.
+    assert caplog.text.count("was not completed") == (result == "stopped")
+    assert caplog.text.count("has failed in a future") == (result == "failed" and work != "generator")
 
 
 @pytest.mark.parametrize("result", ["succeeded", "failed", "stopped"])

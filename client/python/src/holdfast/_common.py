@@ -358,7 +358,11 @@ class BaseLock:
 
     def _end_job(self, raised: BaseException | None) -> Error | None:
         """See Lease.end_job."""
-        return self._call.leases[0].end_job(raised)
+        lease = self._call.leases[0]
+        if isinstance(raised, GeneratorExit) and lease.awaits_result():  # once has returned, so no caller learns of it
+            log.warning("the job %r was not completed, because the generator or future that its function returned was "
+                        "dropped or cancelled; finish that work in the function", lease.grant.key.decode())
+        return lease.end_job(raised)
 
     def _abandon(self) -> None:
         """Give the lock up, and release it in the background."""

@@ -17,6 +17,7 @@ from typing import Any, Literal, Protocol
 from . import _starlette as starlette
 lazy from ._aio_timer import sleep  # programs with threads should not have to load asyncio
 from ._common import BaseLock
+from ._core.scheduler import log
 
 Kind = Literal["plain", "coroutine", "generator", "async generator"]
 _CALLING_ITERATORS = (Generator, map, filter, itertools.starmap, itertools.filterfalse, itertools.takewhile,
@@ -99,9 +100,13 @@ def _end_job_if_failed(lock: BaseLock, futures: list[Any]) -> None:
     if not lock._call.spec.listed:  # asyncio no longer logs an exception that has been read
         return
     for future in futures:
-        failure = GeneratorExit() if future.cancelled() else future.exception()
-        if failure is not None:
-            lock._end_job(failure)
+        if future.cancelled():
+            lock._end_job(GeneratorExit())
+        elif future.exception() is not None:
+            # A scheduler ignores what a job returns, and asyncio no longer logs this exception.
+            log.error("the job under %r has failed in a future that its function returned", lock,
+                      exc_info=future.exception())
+            lock._end_job(future.exception())
 
 
 def _is_observable(result: object) -> bool:
