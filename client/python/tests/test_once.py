@@ -93,7 +93,7 @@ def test_a_missing_function_is_reported(kind: type, caplog: pytest.LogCaptureFix
 @pytest.mark.parametrize("kind", [holdfast.Client, aio.Client])
 @pytest.mark.parametrize("given", [
     {"period": 0}, {"period": 0.9}, {"period": 86401}, {"period": "10m"}, {"period": fail}, {"key": "k" * 499},
-    {"limit": 2}, {"shared": True}, {"at_least": 60}, {"renew": False}, {"timeout": 1},
+    {"limit": 2}, {"shared": True}, {"at_least": 60}, {"renew": False}, {"listed": True}, {"timeout": 1},
 ], ids=lambda given: next(iter(given)))
 def test_a_decorator_refuses_invalid_options_at_once(kind: type, given: dict[str, object]) -> None:
     with pytest.raises((ValueError, TypeError), match=next(iter(given))):

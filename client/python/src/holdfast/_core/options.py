@@ -72,6 +72,8 @@ class Spec:
         self.retry = retry
 
         self.period = 0 if period is ... else seconds("period", period, 1)  # of once
+        if self.period and listed:
+            raise ValueError("once always lists its job, remove listed")
         self.listed = listed or self.period > 0  # the release reports the job's result
         self.wait = self._default_wait() if wait is ... else seconds("wait", wait)
         if self.listed:
