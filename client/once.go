@@ -45,7 +45,8 @@ func (c *Client) Once(ctx context.Context, key string, period time.Duration, f f
 
 	end := l.call(ctx, f)
 	if end.result == jobs.Succeeded {
-		return true, l.completeOnce(ctx, clienthook.Success{Run: run, At: c.now(), Limit: clientconf.RecordTime(wait)})
+		success := clienthook.Success{Run: run, At: c.now(), Limit: clientconf.RecordTime(wait), AwaitsAttempt: true}
+		return true, l.completeOnce(ctx, success)
 	}
 
 	_, err = l.releaseAfterCall(ctx, end)
@@ -83,10 +84,9 @@ func checkOnce(run clienthook.Run, opts []AcquireOption) (wait time.Duration, er
 
 // explainRun returns the result of Once for an acquire that has failed. It is nil for a skip.
 func explainRun(key string, err error) error {
-	_, isDone := errors.AsType[*clienthook.Done](err)
 	refusal, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
-	case isDone:
+	case isSkip(err):
 		return nil
 	case isRefusal && refusal.Code == wire.CodeUnknownRun:
 		return newError("once", key, ErrUnknownRun, errors.New(refusal.Reason+"; check the job, and run it again if it is not complete"))

@@ -22,12 +22,20 @@ func (l *Lock) recordSuccess(ctx context.Context, success clienthook.Success) (b
 	c := l.c
 	validUntil := l.beginRecording()
 
+	attemptCtx := ctx
+	if success.AwaitsAttempt {
+		attemptCtx = context.WithoutCancel(ctx)
+	}
+
 	mayHaveReleased := false // an attempt has had no answer
 	for {
 		now := c.now()
 		k := new(call).asRelease(l.grantRef(), now+success.Delay, now, now+transportTimeout)
 		k.run = &scheduledRun{success.Run, success.At}
-		err := c.request(context.WithoutCancel(ctx), k, checkDelay(success.Delay))
+		err := c.request(attemptCtx, k, checkDelay(success.Delay))
+		if err != nil && attemptCtx.Err() != nil {
+			return false, err // k may be in flight, so its fields must not be read
+		}
 		mayHaveReleased = mayHaveReleased || k.retried || errors.Is(err, ErrIndeterminate)
 
 		switch {
@@ -40,6 +48,8 @@ func (l *Lock) recordSuccess(ctx context.Context, success clienthook.Success) (b
 			return wasGone && !mayHaveReleased && c.now() < validUntil, nil
 		case errors.Is(k.kind, ErrNotHeld) && k.cause == nil: // the leader's N, and not a replaced cluster
 			return false, errRecordTooLate
+		case mayHaveReleased && errors.Is(err, clienthook.ErrOtherRevision):
+			return false, newError("release", l.key, ErrIndeterminate, clienthook.ErrOtherRevision)
 		case !k.unanswered() && !errors.Is(err, ErrBusy), c.now() >= success.At+success.Limit:
 			return false, err
 		}

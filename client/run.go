@@ -77,12 +77,17 @@ func (k *call) receiveDone(reply *wire.Reply) {
 	})
 }
 
+// isSkip reports whether err is the answer that a job has succeeded within its period.
+func isSkip(err error) bool {
+	_, isDone := errors.AsType[*clienthook.Done](err)
+	return isDone
+}
+
 // endsRun reports whether cause answers a run request, whatever has become of its earlier attempts.
 func endsRun(cause error) bool {
-	_, isDone := errors.AsType[*clienthook.Done](cause)
 	refusal, isRefusal := errors.AsType[*wire.Refusal](cause)
 	isUnknown := isRefusal && refusal.Code == wire.CodeUnknownRun
-	return isDone || isUnknown || errors.Is(cause, clienthook.ErrOtherRevision)
+	return isSkip(cause) || isUnknown || errors.Is(cause, clienthook.ErrOtherRevision)
 }
 
 // reportNotStarted implements clienthook.ReportNotStarted.

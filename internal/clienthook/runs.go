@@ -51,11 +51,15 @@ type Success struct {
 	At    time.Duration
 	Delay time.Duration // of the key's release
 	Limit time.Duration // counts from At
+	// AwaitsAttempt makes the end of the context wait for the attempt in progress. The command does not wait, because a
+	// signal puts its success in doubt.
+	AwaitsAttempt bool
 }
 
 // RecordSuccess records the success of the run under a *client.Lock, and releases that lock. It goes on through outages
 // until the limit has passed or ctx is done. After an error the caller has to release the lock. broken is set if the lock
-// had been taken away while the job ran.
+// had been taken away while the job ran. ErrOtherRevision comes with client.ErrIndeterminate if an earlier attempt may
+// have released the lock.
 var RecordSuccess func(ctx context.Context, lock any, success Success) (broken bool, err error)
 
 // ReleaseLost releases the grant of a *client.Lock that is lost. Unlike its Release, it waits for a leader's answer.

@@ -135,15 +135,17 @@ func (l markerLocker) acquireAndCheck(ctx context.Context) (heldLock, error) {
 
 // recordUnderAnyLeader is clienthook.RecordSuccess, which writes the marker itself while such a leader leads.
 func (l *onceLocker) recordUnderAnyLeader(ctx context.Context, r releaser, lock *clientLock, success clienthook.Success) (lost bool, err error) {
+	mayHaveReleased := false // a report to an earlier leader has had no answer
 	_ = retryUntil(ctx, time.Now().Add(success.Limit), []int{exit.Refused}, func() error {
 		lost, err = clienthook.RecordSuccess(ctx, lock.All()[0], success)
 		if !errors.Is(err, clienthook.ErrOtherRevision) {
 			return nil // the result is final
 		}
+		mayHaveReleased = mayHaveReleased || errors.Is(err, client.ErrIndeterminate)
 		lost, err = l.byMarker().record(ctx, r, lock, success)
 		return err
 	})
-	return lost, err
+	return lost && !mayHaveReleased, err
 }
 
 // record makes one attempt of recordUnderAnyLeader.

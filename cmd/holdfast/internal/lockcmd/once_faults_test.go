@@ -1,8 +1,10 @@
 package lockcmd
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -368,5 +370,76 @@ func TestSuccessBesideAnOutdatedMarkerAfterADowngrade(t *testing.T) {
 		stopFor(c, time.Second)
 		l.mustSucceed(t, lock)
 		callAll(t, r.callers(c)...)(0, skipped)
+	})
+}
+
+// A leader of 0.19 takes over while a success is reported. If that report has released the key, the lock was not lost.
+func TestReportThatCrossesADowngrade(t *testing.T) {
+	for name, tc := range map[string]struct {
+		outage time.Duration
+		broken bool
+		code   int
+	}{
+		"within one attempt": {outage: time.Second},
+		"between attempts":   {outage: 7 * time.Second},
+		"after a break":      {outage: time.Second, broken: true, code: exit.Lost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+				r := new(release)
+				l := r.caller(c, "web1")
+				l.cfg.lease = time.Minute
+				lock := l.mustAcquire(t)
+				lock.Remaining() // as the supervisor does, which notes the lease deadline
+				downgrade := func() {
+					r.isOld.Store(true)
+					c.Nodes[0].Kill()
+					c.Net.Reset(c.Nodes[0].Host, "web1")
+					c.Net.Heal()
+					time.Sleep(tc.outage)
+					c.Nodes[0].Start()
+				}
+
+				var background sync.WaitGroup
+				if tc.broken {
+					if err := c.Client().ReleaseToken(t.Context(), "job", lock.Grants()["job"].token); err != nil {
+						t.Fatal(err)
+					}
+					downgrade()
+				} else {
+					c.Net.Cut(c.Nodes[0].Host, "web1") // the report is committed, and its reply is lost
+					background.Go(func() {
+						time.Sleep(virtual.Prompt)
+						downgrade()
+					})
+				}
+
+				if got := l.finish(t, lock, supervise.Result{}); got.Code != tc.code {
+					t.Errorf("got %#v", got)
+				}
+				background.Wait()
+				callAll(t, r.callers(c)...)(0, skipped)
+			})
+		})
+	}
+}
+
+func TestSignalEndsTheRecordingAtOnce(t *testing.T) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		l := virtualOnce(c)
+		lock := l.mustAcquire(t)
+		c.Nodes[0].Freeze()
+
+		r := releaser{env: l.env, cfg: l.cfg, warn: t.Logf}
+		untilSignal, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		start := time.Now()
+		_, err := l.recordSuccess(untilSignal, r, lock, supervise.Result{})
+		if took := time.Since(start); err == nil || took != time.Second {
+			t.Errorf("got %v after %v", err, took)
+		}
+
+		c.Nodes[0].Thaw()
+		r.bestEffort(lock, 0)
 	})
 }
