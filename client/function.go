@@ -64,17 +64,17 @@ func (l *Lock) call(ctx context.Context, f func(ctx context.Context) error) (end
 	end.result = jobs.Failed // stands after a panic
 	err := f(inner)
 	panicked = false
-	return ending{l.resultOf(ctx, inner, err), err}
+	return ending{l.resultOf(ctx, err), err}
 }
 
-// resultOf judges a function that has returned err. inner is its context, and ctx that of its caller. This is the rule
-// once-result in wire/PROTOCOL.md.
-func (l *Lock) resultOf(ctx, inner context.Context, err error) jobs.Kind {
+// resultOf judges a function that has returned err. ctx is its caller's context. This is the rule once-result in
+// wire/PROTOCOL.md.
+func (l *Lock) resultOf(ctx context.Context, err error) jobs.Kind {
 	lockErr := l.check()
 	switch {
 	case errors.Is(lockErr, errMaximumHold):
 		return jobs.Overran
-	case lockErr != nil || errors.Is(context.Cause(inner), ErrLost):
+	case lockErr != nil || l.hasStoppedFunction():
 		return jobs.Lost
 	case ctx.Err() != nil:
 		return jobs.Stopped
@@ -82,6 +82,14 @@ func (l *Lock) resultOf(ctx, inner context.Context, err error) jobs.Kind {
 		return jobs.Failed
 	}
 	return jobs.Succeeded
+}
+
+// hasStoppedFunction reports whether the callback of notifyNearExpiry has been used. The cause of the function's context
+// cannot tell, because that context inherits the loss of an enclosing lock.
+func (l *Lock) hasStoppedFunction() bool {
+	l.c.lock()
+	defer l.c.unlock()
+	return l.onNearExpiry == nil
 }
 
 // releaseAfterCall releases the lock, and returns the results of run.

@@ -152,7 +152,13 @@ func (c *Client) reportLost(l *Lock, why error) {
 
 // reportDone calls Hooks.Done. The caller must not hold c.mu.
 func (c *Client) reportDone(op wire.Op, key string, start time.Duration, err error) {
-	if f := c.cfg.hooks.Done; f != nil {
-		callHook(func() { f(opName(op), key, c.now()-start, err) })
+	f := c.cfg.hooks.Done
+	if f == nil {
+		return
 	}
+
+	if isSkip(err) { // Once returns no error for it
+		err = nil
+	}
+	callHook(func() { f(opName(op), key, c.now()-start, err) })
 }

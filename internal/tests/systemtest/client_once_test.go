@@ -266,3 +266,45 @@ func TestListingIsRefusedWithoutAFunctionOfOneKey(t *testing.T) {
 		}
 	})
 }
+
+// The job's own lock is safe. Only its caller's context ends, with a cause that is about another lock.
+func TestLossOfAnEnclosingLockStopsAJob(t *testing.T) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		cl := c.Client()
+		_ = cl.Do(t.Context(), "scheduler", func(ctx context.Context) error {
+			ran, err := cl.Once(ctx, "job", oncePeriod, func(ctx context.Context) error {
+				<-ctx.Done()
+				return nil
+			})
+			if !ran || !errors.Is(err, context.Canceled) || errors.Is(err, client.ErrNotHeld) {
+				t.Errorf("Once returned %t, %v", ran, err)
+			}
+			return nil
+		}, client.WithAtMost(time.Second))
+
+		if got := lastResult(c); got != "stopped" {
+			t.Errorf("the result is %q", got)
+		}
+	})
+}
+
+// Metrics count the errors of Hooks.Done, and most calls of a healthy job are skips.
+func TestSkipIsNoErrorForTheHooks(t *testing.T) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		var acquires []error
+		cl := c.Client(client.WithHooks(client.Hooks{Done: func(op, _ string, _ time.Duration, err error) {
+			if op == "acquire" {
+				acquires = append(acquires, err)
+			}
+		}}))
+
+		_, _ = cl.Once(t.Context(), "job", oncePeriod, func(ctx context.Context) error {
+			_, _ = cl.Once(ctx, "job", oncePeriod, succeed, client.WithWait(0))
+			return nil
+		})
+		_, _ = cl.Once(t.Context(), "job", oncePeriod, succeed)
+		if len(acquires) != 3 || acquires[0] != nil || !errors.Is(acquires[1], client.ErrTimeout) || acquires[2] != nil {
+			t.Errorf("a run, a timeout and a skip were reported as %v", acquires)
+		}
+	})
+}
