@@ -3,6 +3,7 @@ package gocronlock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,9 +60,14 @@ func (l *Locker) acquireListed(stop, attempt context.Context, job string, opts [
 
 	select {
 	case err := <-ended:
+		if errors.Is(attempt.Err(), context.DeadlineExceeded) { // Do has seen only a cancellation
+			err = fmt.Errorf("no grant within half of MinHold (%w): %w", attempt.Err(), err)
+		}
 		return nil, err
 	case <-started:
 	}
+
+	l.monitor.statuses.Delete(job) // left by a job of the same name that has another locker, or none
 
 	return func(context.Context) error {
 		var runErr error

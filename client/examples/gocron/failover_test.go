@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -270,5 +271,17 @@ func TestLongRunSurvivesACutWithinMinHold(t *testing.T) {
 		time.Sleep(2 * client.DefaultLease)
 		k.begin(k.machine("rival"), 0)
 		k.cluster.Net.Heal()
+	})
+}
+
+// An error that says only "context canceled" would point to a shutdown.
+func TestTimeLimitOfATickIsNamed(t *testing.T) {
+	runTick(t, 2*time.Second, 0, func(k *tick) {
+		m := k.machine("a")
+		k.beginUnanswered(m)
+		k.calls.Wait()
+		if m.err == nil || !strings.Contains(m.err.Error(), "deadline exceeded") {
+			k.Errorf("got %v; monitored: %t", m.err, k.monitored)
+		}
 	})
 }

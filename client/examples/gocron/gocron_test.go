@@ -255,3 +255,16 @@ func TestRunWithoutAStatus(t *testing.T) {
 		}
 	})
 }
+
+// The monitor also hears of jobs that use another locker or none, which may have the same name.
+func TestEarlierStatusIsNoResult(t *testing.T) {
+	runTick(t, time.Second, 1, func(k *tick) {
+		m := k.machine("a")
+		m.locker.Monitor().RecordJobTimingWithStatus(time.Now(), time.Now(), [16]byte{}, "job", nil, gocron.Success, nil)
+		k.begin(m, 0)
+		time.Sleep(period)
+		if got := trial.LastResult(k.cluster, "job"); got != "failed" {
+			k.Errorf("the result is %q", got)
+		}
+	})
+}
