@@ -43,7 +43,7 @@ type LockerConfig struct {
 type Locker struct {
 	client  *client.Client
 	config  LockerConfig
-	monitor monitor
+	monitor *monitor
 }
 
 // NewLocker returns a locker for [gocron.WithDistributedLocker], or an error if the configuration is invalid.
@@ -60,7 +60,7 @@ func NewLocker(cl *client.Client, config LockerConfig) (*Locker, error) {
 		return nil, fmt.Errorf("create gocron locker: Prefix %q: %w", config.Prefix, err)
 	}
 	config.Log = cmp.Or(config.Log, slog.Default())
-	return &Locker{client: cl, config: config}, nil
+	return &Locker{client: cl, config: config, monitor: new(monitor)}, nil
 }
 
 // Lock acquires the job's key unless it is taken. gocron skips the tick if Lock fails. If a failover interrupts the

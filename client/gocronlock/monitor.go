@@ -19,7 +19,7 @@ import (
 // monitor hears nothing counts as failed.
 func (l *Locker) Monitor() gocron.MonitorStatus {
 	l.monitor.inUse.Store(true)
-	return &l.monitor
+	return l.monitor
 }
 
 // A monitor keeps the status of each job's latest run until its Unlock, which gocron calls next.
