@@ -54,6 +54,16 @@ def test_the_command_shares_the_job(cluster: Cluster, client: holdfast.Client, k
     assert not client.once(key, 600, fail)
 
 
+def test_a_skip_is_no_error_for_the_hooks(cluster: Cluster, key: str) -> None:
+    calls = []
+    hooks = holdfast.Hooks(done=lambda op, _key, _seconds, error: calls.append((op, error)))
+    with holdfast.Client(cluster.endpoints, hooks=hooks) as client:
+        assert client.once(key, 600, lambda _: None)
+        calls.clear()
+        assert not client.once(key, 600, fail)
+    assert calls == [("acquire", None)]
+
+
 def test_the_decorators(cluster: Cluster, client: holdfast.Client, key: str) -> None:
     def double(number: int) -> int:
         return 2 * number

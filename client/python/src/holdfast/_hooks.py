@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._clock import now
+from ._core.listing import Skipped
 from ._core.scheduler import log
 from .errors import Error, LockLost
 
@@ -87,7 +88,7 @@ class Observed:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if self._done or log.getEffectiveLevel() <= logging.DEBUG:
-            self._report_all(now(), error)
+            self._report_all(now(), None if isinstance(error, Skipped) else error)
 
     def _report_all(self, ended: float, error: BaseException | None) -> None:
         for key in self._keys:

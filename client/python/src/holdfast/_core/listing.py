@@ -10,7 +10,7 @@ from .session import Session
 
 
 class Skipped(Error):
-    """The job has succeeded within its period. `once` turns this into its result, so only Hooks.done sees it."""
+    """The job has succeeded within its period. `once` turns this into its result, so no caller sees it."""
 
 
 class Listing:
