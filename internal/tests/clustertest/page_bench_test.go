@@ -5,6 +5,7 @@ package clustertest
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"sync"
@@ -49,9 +50,7 @@ func measureAcquiresBeside(b *testing.B, node *Node, watchers []watcher) {
 				watching.Go(func() {
 					for pause := w.interval * n / 10; sleep.For(ctx, pause); pause = w.interval {
 						for _, path := range w.paths {
-							if code, _, err := node.Get(path); code != http.StatusOK {
-								b.Error(path, code, err)
-							}
+							discardResponse(b, node, path)
 						}
 					}
 				})
@@ -71,6 +70,19 @@ func measureAcquiresBeside(b *testing.B, node *Node, watchers []watcher) {
 	for name, turns := range percentiles {
 		slices.Sort(turns)
 		b.ReportMetric(turns[len(turns)/2].Seconds()*1000, name)
+	}
+}
+
+// discardResponse reads a response without keeping it. Its garbage would stall the acquires that this process measures.
+func discardResponse(b *testing.B, node *Node, path string) {
+	resp, err := httpClient.Get("http://" + node.Admin + path)
+	if err != nil {
+		b.Error(err)
+		return
+	}
+	defer resp.Body.Close()
+	if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode != http.StatusOK {
+		b.Error(path, resp.Status, err)
 	}
 }
 
