@@ -129,24 +129,48 @@ func TestCompatibleStructTags(t *testing.T) {
 func structKeys(t *testing.T, root string) map[string][]string {
 	all := map[string][]string{}
 	walkSource(t, root, func(file string, n ast.Node) {
-		st, ok := n.(*ast.StructType)
-		if !ok {
+		source, isFile := n.(*ast.File)
+		if !isFile {
 			return
 		}
-		for _, f := range st.Fields.List {
-			if f.Tag == nil {
-				continue
+
+		declared := map[string]*ast.StructType{}
+		for n := range ast.Preorder(source) {
+			if spec, ok := n.(*ast.TypeSpec); ok {
+				declared[spec.Name.Name], _ = spec.Type.(*ast.StructType)
 			}
-			for _, format := range []string{"json", "yaml"} {
-				key, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get(format), ",")
-				if key != "" && key != "-" {
-					name := fmt.Sprintf("%s at byte %d", file, st.Pos())
-					all[name] = append(all[name], format+":"+key)
-				}
+		}
+
+		for n := range ast.Preorder(source) {
+			st, _ := n.(*ast.StructType)
+			if keys := keysOf(st, declared); len(keys) > 0 {
+				all[fmt.Sprintf("%s at byte %d", file, st.Pos())] = keys
 			}
 		}
 	})
 	return all
+}
+
+// keysOf returns the keys of a struct, which may be nil. They include those of an embedded struct that is declared in its file.
+func keysOf(st *ast.StructType, declared map[string]*ast.StructType) (keys []string) {
+	if st == nil {
+		return nil
+	}
+	for _, f := range st.Fields.List {
+		if f.Tag == nil {
+			if embedded, ok := f.Type.(*ast.Ident); ok && len(f.Names) == 0 {
+				keys = append(keys, keysOf(declared[embedded.Name], declared)...)
+			}
+			continue
+		}
+		for _, format := range []string{"json", "yaml"} {
+			key, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get(format), ",")
+			if key != "" && key != "-" {
+				keys = append(keys, format+":"+key)
+			}
+		}
+	}
+	return keys
 }
 
 // walkSource visits the syntax of the module in root, without tests and nested modules.
