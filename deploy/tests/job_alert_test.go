@@ -203,8 +203,6 @@ func TestJobAlertsOfSeveralClusters(t *testing.T) {
 	add("first_run_age_seconds", "scheduled-jobs", "new", "n1", "0+60x30")
 
 	type labels = map[string]string
-	var files []string
-	var alerts []map[string]labels
 	for _, c := range []struct {
 		job, cluster string
 		prefixAlert  labels // beside the job and the cluster; nil for none
@@ -217,6 +215,9 @@ func TestJobAlertsOfSeveralClusters(t *testing.T) {
 		{"scheduled-jobs", "misspelled", labels{}, true},
 		{"namesake", "healthy", labels{"key": "billing/report"}, true},
 	} {
+		// Each cluster's rules run alone. Those for a single job of two namesakes would write the same series of ALERTS.
+		var files []string
+		var alerts []map[string]labels
 		for _, rule := range jobRules(t, c.cluster) {
 			files = append(files, tempFile(t, []byte(strings.ReplaceAll(rule, "scheduled-jobs", c.job))))
 		}
@@ -227,17 +228,17 @@ func TestJobAlertsOfSeveralClusters(t *testing.T) {
 		if c.singleFires {
 			alerts = append(alerts, map[string]labels{"exp_labels": {"holdfast_cluster": c.cluster, "key": "billing/report", "severity": "warning"}})
 		}
-	}
 
-	tests, err := yaml.Marshal(map[string]any{
-		"rule_files": files, "evaluation_interval": "1h",
-		"tests": []map[string]any{{
-			"interval": "1h", "input_series": series,
-			"alert_rule_test": []map[string]any{{"eval_time": "30h", "alertname": "JobOverdue", "exp_alerts": alerts}},
-		}},
-	})
-	if err != nil {
-		t.Fatal(err)
+		tests, err := yaml.Marshal(map[string]any{
+			"rule_files": files, "evaluation_interval": "1h",
+			"tests": []map[string]any{{
+				"interval": "1h", "input_series": series,
+				"alert_rule_test": []map[string]any{{"eval_time": "30h", "alertname": "JobOverdue", "exp_alerts": alerts}},
+			}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		promtool(t, "test", "rules", tempFile(t, tests))
 	}
-	promtool(t, "test", "rules", tempFile(t, tests))
 }
