@@ -160,8 +160,12 @@ func TestInitFormsNothingBesideANodeWithData(t *testing.T) {
 
 		startEmpty(c.Nodes[0])
 		c.WaitReady() // it rejoins without a command
+		if c.Leader() != c.Nodes[2] {
+			c.Transfer(c.Nodes[2])
+		}
 
 		startEmpty(c.Nodes[:2]...)
+		time.Sleep(time.Second) // n3 rightly answers "formed already" until it notices its lost quorum
 		all.at(c.Nodes[0]).exits(exit.Unavailable, "init", noLeader)
 		c.Nodes[2].Kill()
 		all.exits(exit.Unavailable, "init", " n3 at ")
