@@ -29,6 +29,12 @@ func Rebuild(cfg Config, m backup.Manifest, saved *fsm.Table, pause time.Duratio
 	}.Create()
 }
 
+// NoBackup returns the arguments of [Rebuild] for a cluster that has no backup. They record an unknown origin, not that of
+// a cluster that was formed empty: the new cluster replaces the lost one, whose nodes must give way if they return.
+func NoBackup(name string) (backup.Manifest, *fsm.Table) {
+	return backup.Manifest{Cluster: name, Taken: wallClock()}, seeded.NewTable()
+}
+
 // restoreOffline applies the entries of [Node.Restore] to an empty table. The result has no cluster ID, which its first
 // leader chooses. fsm.Table.Refound would not do: its fixed gap can put the token counter ahead of the clock, where two
 // rebuilds from one backup would begin with the same token.
