@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os/exec"
-	"syscall"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -63,28 +61,18 @@ func TestProceduresOnASecuredRelease(t *testing.T) {
 	docker(t, "rm", "-f", c.prefix+c.pod(0))
 	recovery := decode(t, []byte(read(t, "kubernetes/recover.yaml"))).(*corev1.Pod).Spec.Containers[0]
 	docker(t, append([]string{"run", "--rm", "--volume", c.prefix + c.pod(0) + ":" + recovery.VolumeMounts[0].MountPath, c.image}, recovery.Args...)...)
-	until := time.Now().Add(time.Hour)
-	recovered := recoveryValues(t, survivorHeading, until)
-	c.out = release(recovered).render(t)
+	c.out = release(recoveryValues(t, survivorHeading)).render(t)
 	c.start(0, 1, 2)
 	awaitVoters(3)
 	c.exec("query", "helm-test/held") // fails if the key is free
 
-	t.Log("restore a backup after the loss of every disk")
-	lose(0, 1, 2)
-	c.out.set(t).Spec.Template.Spec.Containers[0].Args = rebuildArgs(t)
-	c.start(0, 1, 2)
-	awaitVoters(3)
-	c.fleet.checkLockPorts(syscall.ECONNREFUSED, c.pod(0), c.pod(1), c.pod(2))
+	t.Log("restore a backup")
+	c.exec("break", "helm-test/held", "--now")
 	restore := exec.Command("docker", "exec", "-i", c.prefix+c.pod(0), "/holdfast", "snapshot", "restore", "-")
 	restore.Stdin = bytes.NewReader(backup)
 	out, err := restore.CombinedOutput()
 	if err != nil {
 		t.Fatalf("snapshot restore: %v: %s", err, out)
 	}
-	docker(t, "rm", "-f", c.prefix+c.pod(0), c.prefix+c.pod(1), c.prefix+c.pod(2))
-	c.out = release(recoveryValues(t, rebuildHeading, until), recovered).render(t)
-	c.start(0, 1, 2)
-	awaitVoters(3)
 	c.exec("query", "helm-test/held")
 }

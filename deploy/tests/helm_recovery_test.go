@@ -3,16 +3,17 @@ package tests
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"k8s.io/apimachinery/pkg/runtime"
+	corev1 "k8s.io/api/core/v1"
 )
 
 // startCommands returns the commands with which a recovery starts the nodes of a Helm release.
 func startCommands(t *testing.T) string {
-	return documented(t, recoveryPage, rebuildHeading, "```sh\n *(apply [^`]*)")[0]
+	return documented(t, recoveryPage, startHeading, "```sh\n *(apply [^`]*)")[0]
 }
 
 // helmNames returns the commands that set the names of a Helm release.
@@ -24,66 +25,63 @@ func pauseValues(until string) string {
 	return fmt.Sprintf("settings: {no-grants-until: %q}", until)
 }
 
-// upgradeThrough renders a release with each of the values in turn, and returns the last one's error or notes.
-func upgradeThrough(t *testing.T, values ...string) string {
-	t.Helper()
-	var live []runtime.Object
-	last := len(values) - 1
-	for _, earlier := range values[:last] {
-		live = helmRelease{values: earlier, live: live}.render(t).objects
+func TestChartKeepsRecoveredDirectory(t *testing.T) {
+	t.Parallel()
+	const want = "set settings.data-dir=/var/lib/holdfast/recovered,settings.join-only=true,"
+	live := helmRelease{values: recoveryValues(t, survivorHeading)}.render(t).objects
+	_, err := helmRelease{live: live}.template(t)
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
 	}
-	files, err := helmRelease{values: values[last], live: live}.template(t)
-	if err != nil {
-		return err.Error()
-	}
-	return files["holdfast/templates/NOTES.txt"]
 }
 
-// What the chart says about an upgrade that shortens a pause, or does not.
-const (
-	pauseRefusal = "lack the current pause"
-	pauseWarning = "ends the pause early"
-	noWarning    = "from before a recovery.\n\nWARNING: holdfast-0 was not ready"
-)
-
-func TestChartGuardsPause(t *testing.T) {
+// The chart lets no upgrade lose the pause of a no-grants-until, which only nodes of 0.19 obey.
+func TestChartRefusesToLoseNoGrantsUntil(t *testing.T) {
 	t.Parallel()
 	const (
-		dir      = "settings: {data-dir: /var/lib/holdfast/recovered}"
-		allThree = "set settings.data-dir=/var/lib/holdfast/recovered,settings.join-only=true," +
-			"settings.no-grants-until=2200-01-01T00:00:00Z,"
+		future = "2200-01-01T00:00:00Z"
+		past   = "2000-01-01T00:00:00Z"
 	)
-	end := time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
-	recovered := recoveryValues(t, survivorHeading, end)
-	rebuilt := recoveryValues(t, rebuildHeading, end)
-	rebuiltLongAgo := recoveryValues(t, rebuildHeading, end.AddDate(-190, 0, 0))
-	same := pauseValues("2200-01-01T00:00:00Z")
-	past := pauseValues("2000-01-01T00:00:00Z")
+	now := time.Now().UTC()
+	upgrade := func(running, values string) error {
+		live := helmRelease{}.render(t)
+		node := &live.set(t).Spec.Template.Spec.Containers[0]
+		node.Env = append(node.Env, corev1.EnvVar{Name: "HOLDFAST_NO_GRANTS_UNTIL", Value: running})
+		_, err := helmRelease{values: values, live: live.objects}.template(t)
+		return err
+	}
 
 	for name, c := range map[string]struct {
-		values []string
-		want   string
+		running, values string
+		refused         bool
 	}{
-		"old values":                     {[]string{recovered, ""}, allThree},
-		"old values with the directory":  {[]string{recovered, dir}, allThree},
-		"old values after a rebuild":     {[]string{rebuilt, ""}, pauseRefusal},
-		"values of an earlier recovery":  {[]string{rebuiltLongAgo, rebuilt, rebuilt, rebuiltLongAgo}, pauseRefusal},
-		"values of an unguarded pause":   {[]string{past, rebuilt, past}, pauseRefusal},
-		"guardPause is dropped first":    {[]string{rebuilt, same, ""}, pauseRefusal},
-		"a new time in the past":         {[]string{rebuilt, past}, pauseWarning},
-		"the start of Unix time":         {[]string{rebuilt, pauseValues("1970-01-01T00:00:00Z")}, pauseWarning},
-		"no guard":                       {[]string{same, ""}, pauseWarning},
-		"no guard for the next pause":    {[]string{rebuiltLongAgo, same, ""}, pauseWarning},
-		"a longer pause":                 {[]string{rebuilt, pauseValues("2201-01-01T00:00:00Z")}, noWarning},
-		"removal after an early end":     {[]string{rebuilt, past, ""}, noWarning},
-		"the same time without seconds":  {[]string{rebuilt, pauseValues("2200-01-01 00:00 utc")}, noWarning},
-		"the same time in another zone":  {[]string{rebuilt, pauseValues("2199-12-31t23:00:00,0-0100")}, noWarning},
-		"the same time with a bare zone": {[]string{rebuilt, pauseValues("2199-12-31 22:00:00 -02")}, noWarning},
+		"dropped":                 {future, "", true},
+		"emptied":                 {future, pauseValues(""), true},
+		"kept":                    {future, pauseValues(future), true},
+		"new":                     {"", pauseValues(future), true},
+		"outdated values":         {future, pauseValues(now.Add(-2 * time.Hour).Format(time.RFC3339)), true},
+		"without seconds":         {"2200-01-01 00:00 utc", "", true},
+		"in another zone":         {"2199-12-31t23:00:00,0-0100", "", true},
+		"with a bare zone":        {"2199-12-31 22:00:00 -02", "", true},
+		"the current time":        {future, pauseValues(now.Format(time.RFC3339)), false},
+		"a past time, kept":       {past, pauseValues(past), false},
+		"a past time, dropped":    {past, "", false},
+		"the values of 0.19":      {"", "guardPause: false", false},
+		"a guard that has passed": {past, "guardPause: true", false},
 	} {
-		got := upgradeThrough(t, c.values...)
-		if !strings.Contains(got, c.want) {
-			t.Errorf("%s: want %q in:\n%s", name, c.want, got)
+		err := upgrade(c.running, c.values)
+		if refused := err != nil && strings.Contains(err.Error(), "no longer pauses grants"); refused != c.refused || (err != nil) != c.refused {
+			t.Errorf("%s: got %v, want a refusal: %v", name, err, c.refused)
 		}
+	}
+
+	running := now.Add(time.Hour).Format(time.RFC3339)
+	remedy := regexp.MustCompile(`"/holdfast pause (?:5\d|6[01])m" .* settings.no-grants-until=(\S+Z)`).FindStringSubmatch(fmt.Sprint(upgrade(running, "")))
+	if remedy == nil {
+		t.Fatalf("the refusal names no remedy: %v", upgrade(running, ""))
+	}
+	if err := upgrade(running, pauseValues(remedy[1])); err != nil {
+		t.Errorf("the remedy is refused: %v", err)
 	}
 }
 
@@ -128,7 +126,7 @@ func TestRecoveryDeletesEarlierRevisions(t *testing.T) {
 	s.mustHelm(s.upgrade(chartDir, "", "--no-hooks")...)
 	s.failRollout(chartDir, unschedulable)
 
-	values := s.file(recoveryValues(t, survivorHeading, time.Now().Add(time.Hour)))
+	values := s.file(recoveryValues(t, survivorHeading))
 	names := strings.NewReplacer("deploy/", "", "locks.yaml", values+" --no-hooks --set settings.insecure=true").Replace(helmNames(t))
 	out, err := s.script(names + start)
 	if err != nil {

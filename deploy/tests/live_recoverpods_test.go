@@ -4,6 +4,7 @@ package tests
 
 import (
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -181,6 +182,40 @@ func rebuildFromBackup(r *liveRelease) {
 	r.fails(acquire, "exit code 73")
 	r.run(command) // without a question
 	r.run(r.commands(kubernetesPage, "### Restore a backup", "FILE", file))
+}
+
+// rebuildEmpty loses the scheduler's lock. Its second replica may start only after the pause, and with a higher token.
+func rebuildEmpty(r *liveRelease) {
+	const logs = "kubectl -n billing logs -l app.kubernetes.io/name=scheduler --tail=-1"
+	token := func() uint64 {
+		n, _ := strconv.ParseUint(regexp.MustCompile(`\d+`).FindString(r.scheduler()), 10, 64)
+		return n
+	}
+	oldToken := token()
+	command := recoverPods(r, "### Without a backup")
+	r.fails(command+" --yes", "the quorum is not lost")
+
+	command += " --replicas 3"
+	stopAndSetAside(r, "0 1")
+	r.fails(command+" --yes", "without --empty")
+	stopAndSetAside(r, "2")
+	r.fails(command+" --yes", "--from-backup rescue-") // an earlier recovery has saved one
+	r.run("mkdir unwanted && mv rescue-* unwanted")
+
+	out := timeRecovery(r, command)
+	if !strings.Contains(out, "24h1m") || strings.Contains(out, "safely shortens") {
+		r.t.Fatal("the pause is not the longest, or the output offers a shorter one")
+	}
+	applyPrinted(r, out)
+	r.checkCluster()
+	r.run(command) // without a question
+
+	r.await(logs+"; "+logs+" --previous || true", "job stopped")
+	r.fails("kubectl -n $ns exec $name-0 -- /holdfast query billing/scheduler", "")
+	checkGrantsResume(r, shortenPause(r))
+	if newToken := token(); newToken <= oldToken {
+		r.t.Fatalf("token %d follows the lost cluster's %d", newToken, oldToken)
+	}
 }
 
 // rebuildForLastRelease begins with every claim of five nodes bound to a lost machine, and with the last release's image.

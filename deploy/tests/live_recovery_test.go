@@ -5,7 +5,6 @@ package tests
 import (
 	"crypto/rand"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,29 +20,21 @@ const (
 // livePause is shorter than the manual's pause, so that a test sees it end.
 const livePause = 90 * time.Second
 
-// recovery takes the steps of "Rebuild by hand", which the other procedures by hand share.
+// recovery takes the steps of "Start the nodes", which the procedures by hand share.
 type recovery struct {
 	*liveRelease
-	until      time.Time // the end of the pause; if it is set before the start, it becomes no-grants-until
-	losesLocks bool
+	until time.Time // the end of the pause
 }
 
-// block returns the commands of step n. Each step after the first has one block, apart from the check of the pause.
-func (p *recovery) block(n int) string {
-	p.t.Helper()
-	check := p.pauseCheck()
-	steps := slices.DeleteFunc(p.scripts(recoveryPage, rebuildHeading), func(block string) bool { return block == check })
-	return steps[n-2]
-}
-
-func (p *recovery) pauseCheck() string {
-	return documented(p.t, recoveryPage, rebuildHeading, "```sh\n( *until [^`]*)")[0]
+// block returns the commands of "Start the nodes" that begin with a pattern.
+func (p *recovery) block(beginning string) string {
+	return documented(p.t, recoveryPage, startHeading, "```sh\n( *"+beginning+" [^`]*)")[0]
 }
 
 // checkPause ends the step that starts the nodes. It then shortens the stored pause.
 func (p *recovery) checkPause() {
 	// A reader would interrupt the loop if no node served.
-	out := p.run("tries=0\n" + p.edit(p.pauseCheck(), "sleep 2", "sleep 2; [ $((tries += 1)) -lt 100 ] || exit 1"))
+	out := p.run("tries=0\n" + p.edit(p.block("until"), "sleep 2", "sleep 2; [ $((tries += 1)) -lt 100 ] || exit 1"))
 	if !strings.Contains(out, "grants no new locks") {
 		p.t.Fatal("the status does not warn of the pause")
 	}
@@ -59,8 +50,8 @@ func shortenPause(r *liveRelease) time.Time {
 
 // start applies the procedure's settings. A dir that is not empty becomes the data directory.
 func (p *recovery) start(dir string) {
-	p.set(recoveryValues(p.t, rebuildHeading, p.until))
-	p.setEnv(recoveryEnv(p.t, rebuildHeading, p.until)...)
+	p.set(recoveryValues(p.t, startHeading))
+	p.setEnv(recoveryEnv(p.t, startHeading)...)
 	if dir != "" {
 		p.set("settings: {data-dir: " + dir + "}")
 		p.setEnv(corev1.EnvVar{Name: "HOLDFAST_DATA_DIR", Value: dir})
@@ -77,11 +68,11 @@ func (p *recovery) start(dir string) {
 
 // check takes the remaining steps. Then join-only must be on, backups must run, and grants must resume after the pause.
 func (p *recovery) check() {
-	out := p.run(p.block(5))
-	if !p.losesLocks && !strings.Contains(out, "billing/scheduler") {
+	out := p.run(p.block("kubectl"))
+	if !strings.Contains(out, "billing/scheduler") {
 		p.t.Fatal("the check does not list the job's lock")
 	}
-	p.await(`kubectl -n $ns get pods -l $nodes -o jsonpath='{..args}{..env[?(@.name=="HOLDFAST_JOIN_ONLY")].value}'`,
+	p.await(`kubectl -n $ns get pods -l $nodes -o jsonpath='{..env[?(@.name=="HOLDFAST_JOIN_ONLY")].value}'`,
 		"^true true true$")
 	p.await("kubectl -n $ns get cronjob/$name-backup -o jsonpath='{.spec.suspend}'", "^false$")
 
@@ -187,28 +178,6 @@ func recoverByHand(r *liveRelease) {
 	p.check()
 }
 
-// rebuildWithSlips skips and repeats steps. No slip may open an empty cluster to clients, or stop one that serves.
-func rebuildWithSlips(r *liveRelease) {
-	p := &recovery{liveRelease: r, losesLocks: true}
-	p.run("kubectl -n billing scale deployment/scheduler --replicas=0")
-	finishForming := p.block(3)
-	p.fails(p.block(2), "rejected")
-	stopAndSetAside(r, "0 1 2")
-	p.fails(finishForming, "")
-	p.run(p.block(2))
-	p.fails(p.block(2), "rejected")
-
-	p.start("")
-	p.fails(p.block(5), "connection refused")
-
-	p.run(finishForming)
-	p.start("")
-	p.fails(finishForming, "")
-	p.checkPause()
-	p.run("kubectl -n billing scale deployment/scheduler --replicas=1 && kubectl -n billing rollout status deployment/scheduler --timeout=10m")
-	p.check()
-}
-
 // loseAllDisks requires that nodes with the settings of a finished recovery form no empty cluster.
 func loseAllDisks(r *liveRelease) {
 	stopAndSetAside(r, "0 1 2")
@@ -242,10 +211,10 @@ func returnToOldCluster(r *liveRelease, old []volume) {
 	p.run("kubectl -n $ns set env statefulset/$name HOLDFAST_DATA_DIR=/var/lib/holdfast") // the rollout ends at pod 2
 	p.await("kubectl -n $ns exec $name-2 -- /holdfast status", "locks-holdfast-2 +superseded")
 
-	p.run(p.commands(recoveryFile, keepHeading, "$name-0", "$name-2"))
 	stopAndSetAside(r, "0 1")
 	old[1].bringBack(r)
-	p.until = time.Now().Add(livePause).Truncate(time.Second)
-	p.start("/var/lib/holdfast")
+	p.run(p.commands(recoveryFile, survivorHeading, "survivor=0", "survivor=2", "/recovered", "/kept, --pause=16m"))
+	p.start("/var/lib/holdfast/kept")
+	p.checkPause()
 	p.check()
 }

@@ -38,6 +38,7 @@ func TestLive(t *testing.T) {
 		r.step("deploy the application", deployWithoutCredentials)
 		r.whileHeld("upgrade", upgradeChartThenImage)
 		r.whileHeld("downgrade", downgradeRelease)
+		r.whileHeld("upgrade during a no-grants-until", upgradeWithNoGrantsUntil)
 	})
 	t.Run("upgrade with a plain admin port", func(t *testing.T) {
 		t.Parallel()
@@ -80,7 +81,7 @@ func TestLive(t *testing.T) {
 			r.whileHeld("recover from one survivor", recoverFromSurvivor)
 			r.whileHeld("recover again, with an interruption", recoverAgain)
 			r.whileHeld("replace the backups' volume", replaceBackupsVolume)
-			r.step("rebuild by hand, with slips", rebuildWithSlips)
+			r.step("rebuild without a backup, with slips", rebuildEmpty)
 			r.step("lose all disks again", loseAllDisks)
 		})
 	}

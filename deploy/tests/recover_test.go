@@ -3,11 +3,9 @@ package tests
 import (
 	"context"
 	"errors"
-	"net"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -59,14 +57,13 @@ func TestStatefulSetRecovers(t *testing.T) {
 	docker(t, append([]string{"run", "--rm", "--volume", mount, s.image}, c.Args...)...)
 
 	s.env = slices.Clone(relaxedTimeouts)
-	for _, variable := range recoveryEnv(t, survivorHeading, time.Time{}) {
+	for _, variable := range recoveryEnv(t, survivorHeading) {
 		s.env = append(s.env, variable.Name+"="+variable.Value)
 	}
 	for i := range s.size {
 		s.create(i)
 	}
 	s.awaitHealthy()
-	s.checkLockPorts(nil, s.hosts()...)
 	renewLock(t, lock, "after recovery")
 	_, err = cl.Acquire(ctx, "lost")
 	if !errors.Is(err, client.ErrBusy) {
@@ -88,54 +85,31 @@ func documented(t *testing.T, page, heading, pattern string) (groups []string) {
 	return groups
 }
 
-// checkLockPorts checks the result of connecting to each port that grants locks.
-func (f *fleet) checkLockPorts(want error, hosts ...string) {
-	f.t.Helper()
-	for _, host := range hosts {
-		for _, port := range []string{"7420", "7423"} {
-			conn, err := f.dial(f.t.Context(), "tcp", net.JoinHostPort(host, port))
-			if err == nil {
-				conn.Close()
-			}
-			if !errors.Is(err, want) {
-				f.t.Errorf("connect to %s:%s: got %v, want %v", host, port, err, want)
-			}
-		}
-	}
-}
-
 // The recoveries in docs/manual-kubernetes-recovery.md.
 const (
 	recoveryPage    = "manual-kubernetes-recovery.md"
 	survivorHeading = "## Recover a directory by hand"
-	rebuildHeading  = "## Rebuild by hand"
-	keepHeading     = "## Keep one of two clusters"
-	settingHeading  = "## Pause grants from the start"
+	startHeading    = "## Start the nodes"
 	stopHeading     = "## Stop the nodes"
 	setAsideHeading = "## Set volumes aside"
 )
 
-// recoveryValues returns the chart's values for a recovery. Unless until is zero, they have that no-grants-until.
-func recoveryValues(t *testing.T, heading string, until time.Time) string {
-	return mergeValues(t, recoveryYAML(t, heading, "settings:", until)...)
+// recoveryValues returns the chart's values for a recovery.
+func recoveryValues(t *testing.T, heading string) string {
+	return mergeValues(t, recoveryYAML(t, heading, "settings:")...)
 }
 
-// recoveryYAML returns the blocks with the given beginning that a recovery applies. Each applies those of a rebuild.
-func recoveryYAML(t *testing.T, heading, beginning string, until time.Time) (blocks []string) {
-	sections := slices.Compact([]string{heading, rebuildHeading})
-	if !until.IsZero() {
-		sections = append(sections, settingHeading)
-	}
-	for _, section := range sections {
-		block := documented(t, recoveryPage, section, "```yaml\n( *"+beginning+"[^`]*)")[0]
-		blocks = append(blocks, strings.ReplaceAll(block, "TIME", until.UTC().Format(time.RFC3339)))
+// recoveryYAML returns the blocks with the given beginning that a recovery applies. Each applies those of "Start the nodes".
+func recoveryYAML(t *testing.T, heading, beginning string) (blocks []string) {
+	for _, section := range slices.Compact([]string{heading, startHeading}) {
+		blocks = append(blocks, documented(t, recoveryPage, section, "```yaml\n( *"+beginning+"[^`]*)")[0])
 	}
 	return blocks
 }
 
 // recoveryEnv is recoveryValues for the manifests.
-func recoveryEnv(t *testing.T, heading string, until time.Time) (env []corev1.EnvVar) {
-	for _, block := range recoveryYAML(t, heading, "- ", until) {
+func recoveryEnv(t *testing.T, heading string) (env []corev1.EnvVar) {
+	for _, block := range recoveryYAML(t, heading, "- ") {
 		var more []corev1.EnvVar
 		if err := yaml.UnmarshalStrict([]byte(block), &more); err != nil {
 			t.Fatal(err)
@@ -143,15 +117,6 @@ func recoveryEnv(t *testing.T, heading string, until time.Time) (env []corev1.En
 		env = append(env, more...)
 	}
 	return env
-}
-
-// rebuildArgs returns the arguments with which the nodes form an empty cluster for a restore.
-func rebuildArgs(t *testing.T) (args []string) {
-	list := documented(t, recoveryPage, rebuildHeading, `(\["serve".*?\])`)[0]
-	if err := yaml.Unmarshal([]byte(list), &args); err != nil {
-		t.Fatal(err)
-	}
-	return args
 }
 
 // mergeValues merges files of values, of which the earlier wins.
@@ -171,35 +136,16 @@ func mergeValues(t *testing.T, texts ...string) string {
 	return string(merged)
 }
 
-// Each recovery ends with join-only, and with the same settings for the chart and the manifests. One of two clusters also gets a pause.
+// Each recovery ends with join-only, and with the same settings for the chart and the manifests.
 func TestRecoverySettings(t *testing.T) {
 	t.Parallel()
-	until := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
-	required := []corev1.EnvVar{
-		{Name: "HOLDFAST_JOIN_ONLY", Value: "true"},
-		{Name: "HOLDFAST_NO_GRANTS_UNTIL", Value: "2030-01-02T03:04:05Z"},
-	}
-	for _, heading := range []string{survivorHeading, rebuildHeading} {
-		release := helmRelease{values: recoveryValues(t, heading, until)}.render(t)
-		if !strings.Contains(release.notes, "fails before 2030-01-02T03:04:05Z") {
-			t.Errorf("%s: the notes recommend helm test during the pause:\n%s", heading, release.notes)
-		}
-		chart := release.set(t).Spec.Template.Spec.Containers[0].Env
-		manifests := recoveryEnv(t, heading, until)
-		for _, want := range slices.Concat(required, manifests) {
+	for _, heading := range []string{survivorHeading, startHeading} {
+		chart := helmRelease{values: recoveryValues(t, heading)}.render(t).set(t).Spec.Template.Spec.Containers[0].Env
+		manifests := recoveryEnv(t, heading)
+		for _, want := range append(manifests, corev1.EnvVar{Name: "HOLDFAST_JOIN_ONLY", Value: "true"}) {
 			if !slices.Contains(chart, want) || !slices.Contains(manifests, want) {
 				t.Errorf("%s: the chart or the manifests lack %s=%s", heading, want.Name, want.Value)
 			}
 		}
 	}
-}
-
-// The flags in docs/rebuild.md keep clients out of a node that has the HTTP API on.
-func TestRecoveryFlagsKeepClientsOut(t *testing.T) {
-	t.Parallel()
-	flags := documented(t, "rebuild.md", "## Keep clients out", "`(--[a-z]+-addr [^`]+)`")
-	s := newPodSet(t, render(t, "kubernetes/single").set)
-	s.set.Spec.Template.Spec.Containers[0].Args = strings.Fields("serve " + strings.Join(flags, " "))
-	s.scale(1)
-	s.checkLockPorts(syscall.ECONNREFUSED, s.host(0))
 }

@@ -170,8 +170,6 @@ metricsJob: ""
 # Flags of "holdfast serve", such as {max-sessions: 50000}. They override the chart's own.
 # For an alert on locks that are held too long, set {metrics-prefixes: "cron/=1h,deploy/=30m"}.
 settings: {}
-# Makes later upgrades refuse to drop settings.no-grants-until before that time. See "Checks" in README.md.
-guardPause: false
 extraEnv: [] # further variables; none that the chart sets
 commonLabels: {} # for every object and pod, but no selector; a change restarts the nodes
 podAnnotations: {} # for every pod

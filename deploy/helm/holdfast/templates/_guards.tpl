@@ -145,12 +145,12 @@ The StatefulSet may hold the mistake that this upgrade undoes, so no guard relie
 {{- end -}}
 {{- end -}}
 
-{{- $pause := include "holdfast.pause" . | fromJson -}}
-{{- $remedy := printf "set %s, and pass all your values with -f to every upgrade" (include "holdfast.recoverySettings" (list $env $pause)) -}}
+{{- $nextEnv := include "holdfast.env" . | fromYamlArray | include "holdfast.envMap" | fromJson -}}
+{{- $remedy := printf "set %s, and pass all your values with -f to every upgrade" (include "holdfast.recoverySettings" $env) -}}
 
 {{- /* After a recovery, the default directory still has the state from before it, also while no pod is ready. */ -}}
 {{- $dir := $env.HOLDFAST_DATA_DIR | default $default | clean -}}
-{{- $next := (include "holdfast.env" . | fromYamlArray | include "holdfast.envMap" | fromJson).HOLDFAST_DATA_DIR -}}
+{{- $next := $nextEnv.HOLDFAST_DATA_DIR -}}
 {{- if and (not $next) (ne $dir $default) (not $defaultInUse) (include "holdfast.writable" (list $dir $node)) -}}
 {{- fail (printf "the nodes would leave their data directory and return to an old or empty state: %s. If that directory was a mistake, set settings.data-dir=%s" $remedy $default) -}}
 {{- else if and $next (dig "enabled" true (.Values.check | default dict)) (not (include "holdfast.writable" (list $next $node))) -}}
@@ -161,9 +161,7 @@ The StatefulSet may hold the mistake that this upgrade undoes, so no guard relie
 {{- printf "# WARNING: %s. Ignore this if a patch of your own mounts a volume there.\n" $problem -}}
 {{- end -}}
 
-{{- if $pause.refused -}}
-{{- fail (printf "these values lack the current pause, so the nodes could grant a key that a job still holds: %s. To end the pause early, make sure that no job works under a lost grant, and set settings.no-grants-until to the current time. To shorten it, use a time that this release has not had" $remedy) -}}
-{{- end -}}
+{{- include "holdfast.checkNoGrantsUntil" (list $env.HOLDFAST_NO_GRANTS_UNTIL $nextEnv.HOLDFAST_NO_GRANTS_UNTIL) -}}
 
 {{- /* A ready pod is a member. One that is not ready may be too, which only the Job in check.yaml can tell. */ -}}
 {{- range untilStep 4 (sub $replicas 1 | int) -1 -}}

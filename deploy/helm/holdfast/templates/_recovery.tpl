@@ -11,45 +11,26 @@
 {{- end }}
 
 {{/*
-What this upgrade does to the pause, in JSON:
-
-  until      the end of the running release's pause; empty if there is none, or if it is over by Helm's clock
-  shortened  the next values end that pause sooner
-  refused    they do so without a new time, and the running release guards its pause
-  guard      the next value of the StatefulSet's annotation holdfast/pauses; empty for no guard
-
-Values from before a recovery lack guardPause too, so the annotation turns the guard on, and stays while the pause lasts.
-They may still have the time of an earlier pause, so it lists the Unix times that the release has had.
+Refuses to lose a pause that release 0.19 took from no-grants-until. Takes the running and the next value of that setting.
+The chart cannot see a stored pause, so a time of the last hour stands for the operator's word that there is one. An older
+time may come from outdated values.
 */}}
-{{- define "holdfast.pause" -}}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "holdfast.name" .) -}}
-{{- $node := include "holdfast.nodeContainer" (dig "spec" "template" "spec" dict $live) | fromJson -}}
-{{- $env := include "holdfast.envMap" $node.env | fromJson -}}
-{{- $nextEnv := include "holdfast.env" . | fromYamlArray | include "holdfast.envMap" | fromJson -}}
-{{- $end := include "holdfast.unixTime" $env.HOLDFAST_NO_GRANTS_UNTIL -}}
-{{- $nextEnd := include "holdfast.unixTime" $nextEnv.HOLDFAST_NO_GRANTS_UNTIL -}}
-{{- $known := dig "metadata" "annotations" "holdfast/pauses" "" $live | splitList "," | compact -}}
-
-{{- $paused := gt (int64 $end) (now | unixEpoch | int64) -}}
-{{- $guarded := and $paused (not (empty $known)) -}}
-{{- $shortened := and $paused (lt (int64 $nextEnd) (int64 $end)) -}}
-{{- $stale := or (empty $nextEnv.HOLDFAST_NO_GRANTS_UNTIL) (has $nextEnd $known) -}}
-
-{{- $pause := dict "shortened" $shortened "refused" (and $guarded $shortened $stale) -}}
-{{- if $paused -}}
-{{- $_ := set $pause "until" $env.HOLDFAST_NO_GRANTS_UNTIL -}}
+{{- define "holdfast.checkNoGrantsUntil" -}}
+{{- $now := now | unixEpoch | int64 -}}
+{{- $running := include "holdfast.unixTime" (first .) | int64 -}}
+{{- $next := include "holdfast.unixTime" (last .) | int64 -}}
+{{- $isConfirmed := and (le $next $now) (gt $next (sub $now 3600)) -}}
+{{- $left := sub (max $running $next) $now -}}
+{{- if and (gt $left 0) (not $isConfirmed) -}}
+{{- $minutes := add (div $left 60) 1 -}}
+{{- fail (printf "no-grants-until is %d min away, but that setting no longer pauses grants: run \"/holdfast pause %dm\" in a pod, and then upgrade with settings.no-grants-until=%s. A later upgrade can remove the setting" $minutes $minutes (dateInZone "2006-01-02T15:04:05Z" $now "UTC")) -}}
 {{- end -}}
-{{- if or .Values.guardPause $guarded -}}
-{{- $_ := without (concat $known (list $end $nextEnd)) "0" | uniq | join "," | set $pause "guard" -}}
-{{- end -}}
-{{ toJson $pause }}
 {{- end }}
 
-{{/* The settings of a recovery that the running release still needs, as --set takes them. Takes (list ENV PAUSE). */}}
+{{/* The settings of a recovery that the running release still needs, as --set takes them. Takes its environment. */}}
 {{- define "holdfast.recoverySettings" -}}
-{{- $env := first . -}}
 {{- $settings := list -}}
-{{- range $flag, $value := dict "data-dir" $env.HOLDFAST_DATA_DIR "join-only" $env.HOLDFAST_JOIN_ONLY "no-grants-until" (last .).until -}}
+{{- range $flag, $value := dict "data-dir" .HOLDFAST_DATA_DIR "join-only" .HOLDFAST_JOIN_ONLY -}}
 {{- if $value -}}
 {{- $settings = append $settings (printf "settings.%s=%s" $flag $value) -}}
 {{- end -}}

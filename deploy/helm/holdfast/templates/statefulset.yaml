@@ -10,9 +10,6 @@ metadata:
   {{- include "holdfast.metadata" (list . "") | nindent 2 }}
   annotations:
     checksum/pods: {{ sha256sum $pod | quote }} # tells the next upgrade's check whether pods will restart
-    {{- with (include "holdfast.pause" . | fromJson).guard }}
-    holdfast/pauses: {{ quote . }}
-    {{- end }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
