@@ -18,6 +18,12 @@ var recoveryMutants = []mutant{
 	{"a rebuild trusts the backup's longest lease", "cmd/holdfast/internal/recovery/plan.go",
 		"if s.rebuilds() {", "if false {",
 		"./cmd/holdfast/internal/recovery", "TestRebuildPlans"},
+	{"a rebuild without a backup advises a shorter pause", "cmd/holdfast/internal/recovery/plan.go",
+		"s.rebuilds() && !s.Empty", "s.rebuilds()",
+		"./cmd/holdfast/internal/recovery", "TestEmptyRebuildPlans"},
+	{"a rebuild on new hosts ignores max-lease", "cmd/holdfast/internal/setupcmd/recover_look.go",
+		"host.MaxLease = frontend.MaxLease", "_ = frontend",
+		"./cmd/holdfast/internal/setupcmd", "TestNewHostCountsWithItsFutureMaxLease"},
 	// A restore cuts short the pause that an operator has chosen.
 	{"a restore shortens a pause", "cluster/admin/pause.go",
 		"own.StoredPauseLeft >= d", "false",
@@ -129,6 +135,9 @@ var recoveryMutants = []mutant{
 	{"giving up an empty cluster hides a newer backup", "cmd/holdfast/internal/recovery/plan.go",
 		"s.isReverted(n) && !hasOtherCluster", "s.isReverted(n) && (!hasOtherCluster || true)",
 		"./cmd/holdfast/internal/recovery", "TestRescuedBackupOfARevertedNode"},
+	{"a rebuild without a backup ignores a rescued one", "cmd/holdfast/internal/recovery/plan.go",
+		"return s.Empty || b.ClusterID == id", "return b.ClusterID == id",
+		"./cmd/holdfast/internal/recovery", "TestEmptyRebuildRefusals"},
 	// An absent node returns with another cluster in the same directory.
 	{"a second rebuild reuses the directory", "cmd/holdfast/internal/recovery/plan.go",
 		"s.parentLineage()", "s.current",

@@ -28,6 +28,7 @@ deleted. Finally it prints the steps that make the recovery permanent.
 
 With --from-backup, the backup takes the survivor's place, and one machine is
 enough. If no volume is left, one unbound or new claim gets the backup.
+--empty does the same without a backup, so every lock is lost.
 
 If the command is interrupted, repeat it. On a recovered cluster that has a leader,
 a repeat only verifies, and sets the pause if it is given one. The exit
@@ -68,7 +69,7 @@ func newCommand(env *cli.Env, run func(context.Context, options) error) *cobra.C
 	t := env.Flags(cmd)
 	t.String(&o.context, "context", "name", "Context in the kubeconfig; required, because the current one may be another cluster")
 	o.shared.Declare(t)
-	t.String(&o.image, "image", "name", "With --from-backup, the image that writes the backup, in place of that of the nodes")
+	t.String(&o.image, "image", "name", "With --from-backup or --empty, the image that writes the new data directory, in place of that of the nodes")
 	t.Int(&o.replicas, "replicas", "Number of nodes, if something else has scaled the StatefulSet to 0")
 	t.Bool(&o.givesUp, "give-up", "Start the stopped nodes with their old data instead")
 
@@ -78,7 +79,7 @@ func newCommand(env *cli.Env, run func(context.Context, options) error) *cobra.C
 			return exit.Usagef(`--context is required, so that no other cluster is stopped: "kubectl config get-contexts" lists the names`)
 		}
 		if o.image != "" && !o.shared.Rebuilds() {
-			return exit.Usagef("--image needs --from-backup, and does not change the image of the nodes: leave it out")
+			return exit.Usagef("--image needs --from-backup or --empty, and does not change the image of the nodes: leave it out")
 		}
 		if err := o.shared.Check(); err != nil {
 			return err

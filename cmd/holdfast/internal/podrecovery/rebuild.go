@@ -112,7 +112,7 @@ func (s *site) tryImage(image string) (report recovery.Host, err error) {
 func (s *site) Rebuild(id string, archive []byte, newDir string, flags ...string) error {
 	config := s.set.settings()
 	args := []string{"rebuild-dir", newDir, id, config.peerAddr(id), "--log-store=" + config.logStore}
-	return s.createDirectory("writing the backup to", id, newDir, bytes.NewReader(archive), append(args, flags...)...)
+	return s.createDirectory("rebuilding", id, newDir, bytes.NewReader(archive), append(args, flags...)...)
 }
 
 // showHowToFreeAClaim scales to 0 first, because a single node without join-only would form an empty cluster on the new volume.

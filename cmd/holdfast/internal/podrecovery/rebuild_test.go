@@ -10,6 +10,7 @@ import (
 const (
 	fromBackup = "--lost h-0,h-1,h-2 --from-backup b.tar"
 	fromZero   = fromBackup + " --replicas 3"
+	noBackup   = "--lost h-0,h-1,h-2 --empty --replicas 3"
 )
 
 // noVolume leaves one machine, and a stopped StatefulSet without claims. It then makes another change.
@@ -27,17 +28,21 @@ func withSetting(name, value string) func(*fake) {
 
 func TestRebuildRefusals(t *testing.T) {
 	runVariants(t, map[string]variant{
-		"usable disk":          {fromBackup, "h-0 has cluster ID old", unchanged},
-		"damaged":              {fromBackup, "--from-backup: b.tar.*exit 64$", func(*fake) { _ = os.Truncate("b.tar", 1500) }},
-		"unnamed":              {"--from-backup b.tar --replicas 3", "--lost h-0,h-1,h-2", noVolume(unchanged)},
-		"open ports":           {fromZero, "could not start", noVolume(secured())},
-		"other name":           {fromZero, "is of cluster locks", withSetting("cluster-name", "other")},
-		"unknown name":         {fromZero, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
-		"budget":               {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},
-		"memory limit":         {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200" })},
-		"limit in thousandths": {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200000m" })},
-		"mistyped image":       {fromZero + " --image typo", "typo: ErrImagePull", noVolume(unchanged)},
-		"no machine":           {fromZero, "timed out.*fits no machine", noVolume(func(f *fake) { delete(f.machines, "m0") })},
+		"usable disk":                {fromBackup, "h-0 has cluster ID old", unchanged},
+		"empty beside a disk":        {noBackup, "usable data, whose locks --empty would lose: h-0", unchanged},
+		"empty with a backup":        {noBackup + " --backup b.tar", "name the backup in --from-backup.*exit 64$", unchanged},
+		"empty and from a backup":    {fromZero + " --empty", "name the backup in --from-backup.*exit 64$", unchanged},
+		"empty with an unknown name": {noBackup, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
+		"damaged":                    {fromBackup, "--from-backup: b.tar.*exit 64$", func(*fake) { _ = os.Truncate("b.tar", 1500) }},
+		"unnamed":                    {"--from-backup b.tar --replicas 3", "--lost h-0,h-1,h-2", noVolume(unchanged)},
+		"open ports":                 {fromZero, "could not start", noVolume(secured())},
+		"other name":                 {fromZero, "is of cluster locks", withSetting("cluster-name", "other")},
+		"unknown name":               {fromZero, "as plain values", withSetting("cluster-name", "$(NAMESPACE)")},
+		"budget":                     {fromZero, "memory budget of 1B", withSetting("memory-budget", "1")},
+		"memory limit":               {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200" })},
+		"limit in thousandths":       {fromZero, "memory budget of 30B", noVolume(func(f *fake) { f.node().Resources.Limits["memory"] = "200000m" })},
+		"mistyped image":             {fromZero + " --image typo", "typo: ErrImagePull", noVolume(unchanged)},
+		"no machine":                 {fromZero, "timed out.*fits no machine", noVolume(func(f *fake) { delete(f.machines, "m0") })},
 		"every claim on a lost machine": {fromBackup, "--replicas=0.*pv-data-h-0.*Retain.*--force=true.*exit 78$", func(f *fake) {
 			f.setMachine("m0", "Unknown")
 			f.setMachine("m9", "True")
@@ -47,9 +52,11 @@ func TestRebuildRefusals(t *testing.T) {
 
 func TestRebuilds(t *testing.T) {
 	runVariants(t, map[string]variant{
-		"new claim":    {fromZero, "creating the claim data-h-0.*" + recovered, noVolume(unchanged)},
-		"empty volume": {fromBackup, recovered, func(f *fake) { f.setAside("h-0") }},
-		"reverted":     {lost + " --reverted h-0 --from-backup b.tar", recovered, unchanged},
+		"new claim":               {fromZero, "creating the claim data-h-0.*" + recovered, noVolume(unchanged)},
+		"no backup":               {noBackup, "every lock is lost.*pause +24h1m0s.*" + recovered, noVolume(unchanged)},
+		"no backup, and reverted": {lost + " --reverted h-0 --empty --replicas 3", "every lock is lost.*" + recovered, func(f *fake) { f.scale(0) }},
+		"empty volume":            {fromBackup, recovered, func(f *fake) { f.setAside("h-0") }},
+		"reverted":                {lost + " --reverted h-0 --from-backup b.tar", recovered, unchanged},
 		"unbound claim": {fromZero, recovered, noVolume(func(f *fake) {
 			f.claims["data-h-0"] = claim{metadata: metadata{Name: "data-h-0"}}
 		})},
@@ -57,12 +64,14 @@ func TestRebuilds(t *testing.T) {
 }
 
 func TestRebuildContinues(t *testing.T) {
-	forEachInterruption(t, noVolume(unchanged), fromZero, func(f *fake) {
-		f.run(fromZero, recovered)
-		f.run(fromZero, "already.*"+recovered)
-		f.checkNoIdlePods()
-		checkRecovered(f)
-	})
+	for _, flags := range []string{fromZero, noBackup} {
+		forEachInterruption(t, noVolume(unchanged), flags, func(f *fake) {
+			f.run(flags, recovered)
+			f.run(flags, "already.*"+recovered)
+			f.checkNoIdlePods()
+			checkRecovered(f)
+		})
+	}
 }
 
 func TestOldRevertDoesNotProlongThePause(t *testing.T) {

@@ -20,7 +20,7 @@ func Refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(forma
 
 const (
 	seeTwoClusters = `see "Two clusters" in the manual`
-	seeRebuild     = `repeat the command with --from-backup FILE; see "Rebuild from a backup" in the manual`
+	seeRebuild     = `see "Rebuild from a backup" in the manual`
 )
 
 // Situation is the result of one look at the nodes.
@@ -179,7 +179,7 @@ func (s Situation) checkLeaders() error {
 		case s.isRecovered() && n.runsFrom(s.current): // a member of the recovered cluster
 		case slices.ContainsFunc(s.survivors, isOther):
 			return Refuse("%s has a leader, but in another cluster than %s: %s", n.ID, s.survivors.where(isOther), seeTwoClusters)
-		case s.FromBackup != nil && !s.isRecovered() && n.Status.ClusterID != s.FromBackup.ClusterID:
+		case s.FromBackup != nil && !s.Empty && !s.isRecovered() && n.Status.ClusterID != s.FromBackup.ClusterID:
 			return Refuse("%s is the leader of another cluster than that of %s. If it was formed empty, it grants held keys: %s. "+
 				"To give it up, %s, and name its nodes in --reverted", n.Status.Leader.Node, s.FromBackup.File, seeTwoClusters, s.advice().Stop)
 		case !s.isRecovered() || len(s.survivors) == 0:
@@ -254,7 +254,8 @@ func (s Situation) checkEarlierPlans() error {
 		if !n.data(l).IsUnstarted() || s.isReverted(n) {
 			return Refuse(`the cluster was recovered from %s before, and the hosts that answer have only older data, or none: `+
 				`bring back a node that has %s. If all are lost for good, see %q in the manual `+
-				`for the older data, with a pause of --max-lease. If a backup is newer, %s`,
+				`for the older data, with a pause of --max-lease. If a backup is newer, repeat the command with --from-backup FILE. `+
+				`If neither data nor a backup is left, repeat it with --empty; %s`,
 				l.survivor(), s.nodes[0].dir(l), s.advice().ByHand, seeRebuild)
 		}
 	}
@@ -298,7 +299,7 @@ func (s Situation) checkNames() error {
 			"If the data is gone for good, repeat the command with --lost %s", unnamed, strings.Join(unusable.ids(), ","))
 	}
 	if len(s.survivors) == 0 && s.FromBackup == nil {
-		return Refuse("no node has usable data: %s", seeRebuild)
+		return Refuse("no node has usable data: repeat the command with --from-backup FILE, or with --empty if you have no backup; %s", seeRebuild)
 	}
 
 	// The files of a running node may yet turn out to be corrupt. If it is the last survivor, the command would fail either way.

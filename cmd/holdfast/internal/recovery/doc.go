@@ -14,7 +14,7 @@
 //   - If any settings name a recovery, older data is used only if that recovery's survivor proves it uncommitted.
 //   - A backup replaces no usable data, unless it is provably newer or the operator has named that data as reverted.
 //     It never replaces the usable data of a cluster that was rebuilt from it. If no disk shows that data, the operator
-//     must name that cluster's directory, which no repeated command line does.
+//     must name that cluster's directory, which no repeated command line does. The same holds for a rebuild without a backup.
 //   - No node that has a leader or has lost its files is stopped. The hosts are checked again after each question.
 //   - A host that returns with an empty disk and its old settings joins by itself, from another directory. Such a
 //     stray is removed before it is stopped. It gets the new directory only once a leader has confirmed

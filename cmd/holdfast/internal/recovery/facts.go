@@ -15,6 +15,7 @@ type Request struct {
 	Lost, Reverted []string
 	Backups        []Backup  // to compare with the source
 	FromBackup     *Backup   // the source, in place of a survivor
+	Empty          bool      // there is no backup, and FromBackup is a stand-in without locks
 	LostDir        string    // the data directory of an earlier rebuild from FromBackup, whose data is gone for good
 	Until          time.Time // the end of the pause; zero = compute it
 	NoPause        bool

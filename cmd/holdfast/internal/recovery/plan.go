@@ -3,11 +3,13 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
 // margin allows for clocks that differ or are corrected.
@@ -47,8 +49,10 @@ func (s Situation) plan(rescued []Backup) (plan, error) {
 
 	p.givenUp = s.givenUpBackups(rescued)
 	p.earlierPause = s.earlierPause(rescued)
-	if s.rebuilds() { // a backup has not seen the leases that were first used after it
+	if s.rebuilds() && !s.Empty { // without a backup, nothing shows which leases were in use
 		p.shorter = shorterPause{lease: p.lease, pause: fsm.PauseAfterLoss(p.lease, p.earlierPause)}
+	}
+	if s.rebuilds() { // a backup has not seen the leases that were first used after it
 		p.lease = max(p.lease, s.maxLease())
 	}
 	p.safePause = fsm.PauseAfterLoss(p.lease, p.earlierPause)
@@ -91,17 +95,17 @@ func (s Situation) comparedBackups(rescued []Backup) []Backup {
 }
 
 // isRelated reports whether a backup is of the source's cluster. For a rebuild, one of its descendants counts too.
-// A survivor's descendant may be a cluster that the operator has given up.
+// A survivor's descendant may be a cluster that the operator has given up. With --empty the cluster is unknown, so all count.
 func (s Situation) isRelated(b Backup) bool {
 	id := s.source().ClusterID
-	return b.ClusterID == id || (s.FromBackup != nil && b.descendsFrom(id))
+	return s.Empty || b.ClusterID == id || (s.FromBackup != nil && b.descendsFrom(id))
 }
 
 // givenUpBackups returns the rescued backups that are newer than the source, but whose node is reverted and has no usable data.
 // Nothing shows whether such a backup was saved before or after the revert, so the operator must decide.
 func (s Situation) givenUpBackups(rescued []Backup) (givenUp []Backup) {
 	for _, b := range rescued {
-		isNewer := s.isRelated(b) && b.isNewerThan(s.source())
+		isNewer := s.Empty || (s.isRelated(b) && b.isNewerThan(s.source()))
 		if isNewer && s.isOfRevertedData(b) && !s.data(s.nodes.get(b.Node)).isUsable() {
 			givenUp = append(givenUp, b)
 		}
@@ -125,12 +129,26 @@ func newestFirst(backups []Backup) []Backup {
 
 // checkBackups names the newest backup first, which is the one to rebuild from.
 func (s Situation) checkBackups(rescued []Backup) error {
-	for _, b := range newestFirst(s.comparedBackups(rescued)) {
+	compared := s.comparedBackups(rescued)
+	if s.Empty {
+		return checkNoBackup(compared)
+	}
+	for _, b := range newestFirst(compared) {
 		if err := s.checkBackup(b); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// checkNoBackup names the backup that was taken last, because the log indexes of unrelated clusters cannot be compared.
+func checkNoBackup(rescued []Backup) error {
+	if len(rescued) == 0 {
+		return nil
+	}
+	b := slices.MaxFunc(rescued, func(a, b Backup) int { return a.Taken.Compare(b.Taken) })
+	return Refuse("a recovery has saved a backup with %s, taken %s. If it must not be used, move all backups out of %s. Otherwise leave --empty out, and %s",
+		plural.Count(b.Locks, "lock"), FormatTime(b.Taken), escape.ShellWord(filepath.Dir(b.File)), b.rebuildAdvice())
 }
 
 func (s Situation) checkBackup(b Backup) error {
@@ -154,7 +172,7 @@ func (s Situation) checkBackup(b Backup) error {
 }
 
 func (b Backup) rebuildAdvice() string {
-	return "repeat the command with --from-backup " + escape.ShellWord(b.File) + `; see "Rebuild from a backup" in the manual`
+	return "repeat the command with --from-backup " + escape.ShellWord(b.File) + "; " + seeRebuild
 }
 
 // longestLease returns the longest lease that any node's data records.

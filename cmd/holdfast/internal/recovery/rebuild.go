@@ -13,9 +13,10 @@ import (
 )
 
 // A rebuild is a recovery whose survivor is a backup. This file has the rules that compare the backup with the nodes.
+// Without a backup, a stand-in takes its place. It has the same contents in every run, so a repeat is recognized in the same way.
 
 // ErrNoDisk is the refusal of a rebuild that has no node to write to.
-const ErrNoDisk = Refusal("no node has a disk within reach, and the backup needs one: provide one, and repeat the command")
+const ErrNoDisk = Refusal("no node has a disk within reach, and a rebuild needs one: provide one, and repeat the command")
 
 func (b Backup) data() Data {
 	return Data{ClusterID: b.ClusterID, Index: b.Index, LastWrite: b.Taken, Locks: b.Locks, LongestLease: b.LongestLease(), PauseLeft: b.PauseLeft()}
@@ -36,15 +37,30 @@ func (b Backup) descendsFrom(clusterID string) bool {
 // rebuilds reports whether a backup has yet to be written.
 func (s Situation) rebuilds() bool { return s.FromBackup != nil && !s.isCommitted() }
 
+// rebuildWords are the parts of messages that differ between a rebuild with a backup and one without.
+type rebuildWords struct{ flag, source, loss string }
+
+func (r Request) rebuildWords() rebuildWords {
+	if r.Empty {
+		return rebuildWords{flag: "--empty", source: "without a backup", loss: "All its locks are then lost"}
+	}
+	return rebuildWords{flag: "--from-backup", source: "from " + r.FromBackup.File, loss: "The backup lacks all later grants"}
+}
+
 // checkNothingNewer refuses if a disk may have locks that the backup lacks.
 func (s Situation) checkNothingNewer() error {
 	b := *s.FromBackup
+	words := s.rebuildWords()
 	// --reverted does not count here, because a repeated command line means the data from before the rebuild.
 	rebuilt := s.nodes.where(func(n Node) bool { return s.isRecovered() && s.data(n).isUsable() })
 	if len(rebuilt) > 0 {
-		return Refuse("the cluster has been rebuilt from %s already, and these nodes have its newer data: %s. "+
-			"Repeat the command without --from-backup, --lost and --reverted. If that data is damaged or reverted, "+
-			`see "Rebuild from a backup" in the manual`, b.File, rebuilt)
+		return Refuse("the cluster has been rebuilt %s already, and these nodes have its newer data: %s. "+
+			"Repeat the command without %s, --lost and --reverted. If that data is damaged or reverted, "+
+			seeRebuild, words.source, rebuilt, words.flag)
+	}
+	if s.Empty && len(s.survivors) > 0 {
+		return Refuse("these nodes have usable data, whose locks --empty would lose: %s. Repeat the command without --empty. "+
+			"Only if a node's data must not be used, name the node in --reverted", s.survivors)
 	}
 
 	const remedy = "To use the node's data, repeat the command without --from-backup. To give that data up, name the node in --reverted"
@@ -86,9 +102,10 @@ func (s Situation) checkEarlierRebuild() error {
 	if unexamined := s.nodes.where(Node.isUnexamined); len(unexamined) > 0 {
 		place = fmt.Sprintf("the disks of %s, which could not be examined, or on %s", unexamined, place)
 	}
-	return Refuse("the cluster has been rebuilt from %s before, and its newer locks may be on %s: bring that data back, and repeat the command. "+
-		"%s only if it is gone for good. The backup lacks all later grants",
-		s.FromBackup.File, place, override)
+	words := s.rebuildWords()
+	return Refuse("the cluster has been rebuilt %s before, and its newer locks may be on %s: bring that data back, and repeat the command. "+
+		"%s only if it is gone for good. %s",
+		words.source, place, override, words.loss)
 }
 
 // earlierRebuild returns the latest lineage that descends from a rebuild from this backup and may have served, or "".

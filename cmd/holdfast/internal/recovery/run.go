@@ -195,16 +195,22 @@ func showPlan(site Site, s Situation, p plan) {
 	d := s.source()
 	n := s.Founder()
 	site.Say("Plan:")
-	if s.FromBackup != nil {
+	switch {
+	case s.Empty:
+		site.Say("  backup         none, so every lock is lost; %s starts the new cluster", n.ID)
+	case s.FromBackup != nil:
 		site.Say("  backup         %s, taken %s, to be written to %s", s.FromBackup.File, FormatTime(d.LastWrite), n.ID)
-	} else {
+	default:
 		site.Say("  survivor       %s, last written %s", n.ID, FormatTime(d.LastWrite))
 	}
 	site.Say("  locks          %d", d.Locks)
 	site.Say("  data-dir       %s", n.dir(p.lineage))
-	if s.rebuilds() {
+	switch {
+	case s.Empty:
+		site.Say("  longest lease  %v, because the lost grants may have any lease up to --max-lease", p.lease)
+	case s.rebuilds():
 		site.Say("  longest lease  %v, because the grants after the backup may have any lease up to --max-lease", p.lease)
-	} else {
+	default:
 		site.Say("  longest lease  %v; choose a longer pause if clients have just begun to use a longer one", p.lease)
 	}
 	if !s.rebuilds() && p.recordedLease < p.lease && !s.hasDiverged() && p.earlierPause == 0 {
@@ -223,7 +229,7 @@ func showPlan(site Site, s Situation, p plan) {
 				"the survivor may belong to a cluster that was formed empty: %s", b.File, b.ClusterID, d.ClusterID, seeTwoClusters)
 		}
 	}
-	if s.FromBackup != nil && d.Locks == 0 {
+	if s.FromBackup != nil && !s.Empty && d.Locks == 0 {
 		site.Say("warning: the backup has no locks: make sure that it is not from a cluster that was formed empty after the loss")
 	}
 	if len(s.Backups) == 0 && s.FromBackup == nil {
@@ -240,8 +246,12 @@ func warnOfGivenUpBackups(site Site, s Situation, backups []Backup) {
 	for _, b := range backups {
 		site.Say("  %s, taken from %s at %s", escape.ShellWord(b.File), b.Node, FormatTime(b.Taken))
 	}
+	instead := ""
+	if s.Empty {
+		instead = ", in place of --empty"
+	}
 	if !s.Confirmed {
-		site.Say("If any was taken before its node's data was reverted or damaged, answer no, and repeat the command with the newest of those in --from-backup.")
+		site.Say("If any was taken before its node's data was reverted or damaged, answer no, and repeat the command with the newest of those in --from-backup%s.", instead)
 	}
 }
 

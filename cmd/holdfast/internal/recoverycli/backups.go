@@ -1,12 +1,15 @@
 package recoverycli
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/operatorcmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
@@ -20,12 +23,23 @@ func readBackup(file string, archive io.Writer) (recovery.Backup, error) {
 	return recovery.Backup{File: file, Manifest: m, TableBytes: table.Bytes()}, nil
 }
 
-func readBackupOf(cluster, file string, archive io.Writer) (recovery.Backup, error) {
+func readBackupOf(clusterName, file string, archive io.Writer) (recovery.Backup, error) {
 	b, err := readBackup(file, archive)
-	if err == nil && cluster != "" && b.Cluster != cluster {
-		err = fmt.Errorf("%s is of cluster %s: give the last backup of %s", file, b.Cluster, cluster)
+	if err == nil && clusterName != "" && b.Cluster != clusterName {
+		err = fmt.Errorf("%s is of cluster %s: give the last backup of %s", file, b.Cluster, clusterName)
 	}
 	return b, err
+}
+
+// standInBackup returns the source of --empty. It is an ordinary archive, so the hosts of release 0.19 can write it too.
+func standInBackup(clusterName string) (recovery.Backup, error) {
+	m, table := cluster.NoBackup(clusterName)
+	view := table.Freeze()
+	defer view.Release()
+
+	var archive bytes.Buffer
+	err := backup.Write(&archive, m, view)
+	return recovery.Backup{Manifest: m, Archive: archive.Bytes()}, err
 }
 
 // RescueFile returns a new path for the backup that a recovery saves from a node.

@@ -28,22 +28,26 @@ func (f *Flags) Declare(t *settings.Table) {
 	t.List(&r.Reverted, "reverted", "node,...", "Nodes whose data must not be used, as after a revert to a snapshot")
 	t.String(&f.backupFile, "backup", "file", "Your last backup; refuse if it is newer than the nodes' data")
 	t.String(&f.sourceFile, "from-backup", "file", "Rebuild from this backup, if no node has data that is as new")
-	t.String(&r.LostDir, "lost-dir", "dir", "With --from-backup, the data-dir of an earlier rebuild from that backup, if its data is gone for good")
+	t.Bool(&r.Empty, "empty", "Rebuild without any lock, if no node has data and there is no backup")
+	t.String(&r.LostDir, "lost-dir", "dir", "With --from-backup or --empty, the data-dir of an earlier such rebuild, if its data is gone for good")
 	t.Time(&r.Until, "no-grants-until", "End the pause at this time, and not after the longest lease")
 	t.Bool(&r.NoPause, "no-pause", "Grant at once, even keys that lost grants still hold")
 	t.Bool(&r.Confirmed, "yes", "Confirm the precautions and the plan, and ask no questions")
 }
 
-// Rebuilds reports whether --from-backup is set.
-func (f *Flags) Rebuilds() bool { return f.sourceFile != "" }
+// Rebuilds reports whether --from-backup or --empty is set.
+func (f *Flags) Rebuilds() bool { return f.sourceFile != "" || f.request.Empty }
 
 // Check fails if the flags contradict each other.
 func (f *Flags) Check() error {
 	if f.request.NoPause && !f.request.Until.IsZero() {
 		return exit.Usagef("--no-pause contradicts --no-grants-until: give one of them")
 	}
+	if f.request.Empty && (f.sourceFile != "" || f.backupFile != "") {
+		return exit.Usagef("--empty is for a cluster without a backup: leave it out, and name the backup in --from-backup")
+	}
 	if f.request.LostDir != "" && !f.Rebuilds() {
-		return exit.Usagef("--lost-dir needs --from-backup: leave it out, and name lost nodes in --lost")
+		return exit.Usagef("--lost-dir needs --from-backup or --empty: leave it out, and name lost nodes in --lost")
 	}
 	return nil
 }
@@ -63,7 +67,12 @@ func (f *Flags) Resolve(cluster string, ids []string) (recovery.Request, error) 
 		}
 		r.Backups = append(r.Backups, b)
 	}
-	if f.Rebuilds() {
+	if r.Empty {
+		b, err := standInBackup(cluster)
+		r.FromBackup = &b
+		return r, err
+	}
+	if f.sourceFile != "" {
 		var archive bytes.Buffer // a scheduled job may replace the file before it is sent
 		b, err := readBackupOf(cluster, f.sourceFile, &archive)
 		if err != nil {

@@ -57,8 +57,9 @@ Flags of recover:
   --reverted NODE,...     Nodes whose data must not be used, as after a snapshot
   --backup FILE           Your last backup; refuse if it is newer than the nodes
   --from-backup FILE      Rebuild from this backup, if no node's data is as new
-  --lost-dir DIR          With --from-backup, the data-dir of an earlier rebuild
-                          from that backup, if its data is gone for good
+  --empty                 Rebuild without any lock, if there is no backup
+  --lost-dir DIR          With --from-backup or --empty, the data-dir of an
+                          earlier such rebuild, if its data is gone for good
   --no-grants-until TIME  End the pause then, and not after the longest lease
   --no-pause              Grant at once, even keys that lost grants still hold
   --yes                   Confirm that absent hosts stay off, that backups and

@@ -172,7 +172,7 @@ func (s *sshSite) Rebuild(id string, archive []byte, newDir string, flags ...str
 	n, _ := s.plan.node(id)
 	store := cmp.Or(configured(s.configs[id], "log-store"), cluster.LogStoreWAL)
 	args := []string{"rebuild-dir", newDir, id, n.addr(connect.PeerPort), "--log-store", store}
-	return s.createDirectory("writing the backup to", id, newDir, bytes.NewReader(archive), append(args, flags...))
+	return s.createDirectory("rebuilding", id, newDir, bytes.NewReader(archive), append(args, flags...))
 }
 
 // createDirectory runs holdfast on a node's host, unless dir exists.

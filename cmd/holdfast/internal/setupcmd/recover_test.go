@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
@@ -148,6 +149,28 @@ func TestRecoveryFindsAnOpenPortBeforeItsPush(t *testing.T) {
 		got := n.Host.StartProblem
 		if (got != "") != c.refused || (c.refused && !strings.HasPrefix(got, "with cluster.yaml, the peer port")) {
 			t.Errorf("got %q with the unit %q and:\n%s", got, c.unit, c.config)
+		}
+	}
+}
+
+// If all hosts are new, only cluster.yaml shows how long a lost grant can last.
+func TestNewHostCountsWithItsFutureMaxLease(t *testing.T) {
+	s := newScriptSite(t)
+	config := s.read("prod/nodes/n1/holdfast.yaml")
+	for _, c := range []struct {
+		setting, report string
+		want            time.Duration
+	}{
+		{"", `{}`, 24 * time.Hour},
+		{"max-lease: 2h\n", `{}`, 2 * time.Hour},
+		{"max-lease: 2h\n", `{"data_dir": "/srv", "max_lease": 3600000000000}`, time.Hour},
+	} {
+		s.check(os.WriteFile("prod/nodes/n1/holdfast.yaml", []byte(config+c.setting), 0o600))
+		n := recovery.Node{ID: "n1"}
+		site := sshSite{ctx: t.Context(), dir: "prod"}
+		s.check(site.readReport(&n, []byte(strings.Repeat(reportMarker+"\n", len(comparedFiles)+1)+c.report)))
+		if n.Host.MaxLease != c.want {
+			t.Errorf("with %q and the report %s: got %v, want %v", c.setting, c.report, n.Host.MaxLease, c.want)
 		}
 	}
 }
