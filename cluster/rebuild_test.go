@@ -64,3 +64,67 @@ func TestRebuildKeepsTheLongestLease(t *testing.T) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
+
+// startWithoutBackup starts a stopped node from the directory of "holdfast recover --empty".
+func startWithoutBackup(t *testing.T, tn *testNode) {
+	t.Helper()
+	tn.cfg.DataDir += ".empty"
+	cfg := tn.cfg
+	own, _ := cfg.peer(cfg.NodeID)
+	cfg.AdvertisePeerAddr = own.Addr
+	m, table := NoBackup(cfg.ClusterName)
+	if err := Rebuild(cfg, m, table, 0); err != nil {
+		t.Fatal(err)
+	}
+	tn.start()
+}
+
+func expectSuperseded(t *testing.T, nodes ...*testNode) {
+	t.Helper()
+	time.Sleep(10 * time.Second)
+	for _, tn := range nodes {
+		if role := tn.n.Status().Role; role != RoleSuperseded {
+			t.Errorf("%s is %s", tn.cfg.NodeID, role)
+		}
+	}
+}
+
+func TestOldMajorityGivesWayToARebuildWithoutBackup(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3).start()
+		lost := c.grant("job")
+		for _, tn := range c.nodes {
+			tn.kill()
+		}
+		time.Sleep(time.Second)
+
+		rebuilt := c.nodes[0]
+		startWithoutBackup(t, rebuilt)
+		if token := c.grant("job"); token <= lost {
+			t.Errorf("token %d after %d", token, lost)
+		}
+
+		expectSuperseded(t, c.nodes[1].start(), c.nodes[2].start())
+		if !rebuilt.n.Leading() {
+			t.Error("the rebuilt node has stopped serving")
+		}
+	})
+}
+
+func TestRebuildWithoutBackupGivesWayToALeader(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3).start()
+		held := c.grant("job")
+		rebuilt := c.nodes[0]
+		rebuilt.kill()
+		c.leader()
+
+		startWithoutBackup(t, rebuilt)
+		expectSuperseded(t, rebuilt)
+		if g, _ := c.leader().n.table.Lookup("job"); g.Token != held {
+			t.Errorf("the leader has the token %d, want %d", g.Token, held)
+		}
+	})
+}

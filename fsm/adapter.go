@@ -52,7 +52,7 @@ func (a *Adapter) checkEpoch(l *raft.Log) error {
 		return err
 	}
 	return fmt.Errorf("%w: entry %d follows a takeover at index %d that this node has not applied; "+
-		"if a node was reverted to an older disk image, locks may be lost: keep clients out",
+		"if a node was reverted to an older disk image, locks may be lost: pause grants with \"holdfast pause\"",
 		ErrDiverged, l.Index, e.Epoch)
 }
 

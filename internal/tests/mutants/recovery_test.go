@@ -150,6 +150,10 @@ var recoveryMutants = []mutant{
 	{"a rebuild forgets the longest lease", "cluster/rebuild.go",
 		"Lease: saved.LongestLease()", "Lease: fsm.MaxLease",
 		"./cluster", "TestRebuildKeepsTheLongestLease"},
+	// After "holdfast recover --empty", an old majority that returns grants the same keys.
+	{"a rebuild without a backup counts as formed empty", "cluster/rebuild.go",
+		"Taken: wallClock()}", "Taken: wallClock(), Origin: origin.Empty()}",
+		"./cluster", "TestOldMajorityGivesWayToARebuildWithoutBackup"},
 	// No holder can renew.
 	{"a rebuild renumbers the grants", "cluster/rebuild.go",
 		"len(grants), table.LastToken()", "len(grants), 0",

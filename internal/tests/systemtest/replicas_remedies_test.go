@@ -1,13 +1,16 @@
 package systemtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
@@ -89,6 +92,14 @@ func TestRemedyForADamagedFollower(t *testing.T) {
 	})
 }
 
+// lastIndex returns the log index up to which a stopped node's data can be recovered.
+func lastIndex(t *testing.T, n *Node) uint64 {
+	t.Helper()
+	r, err := cluster.PreviewRecovery(n.DataDir())
+	check(t, err)
+	return r.Index
+}
+
 func TestRemedyForADamagedLeader(t *testing.T) {
 	t.Parallel()
 	const maxLease = 20 * time.Second
@@ -111,8 +122,11 @@ func TestRemedyForADamagedLeader(t *testing.T) {
 			for _, n := range append(c.Others(damaged), damaged) {
 				n.Stop()
 			}
-			for _, n := range c.Nodes {
-				n.Config.FrontEnd.NoGrantsUntil = time.Now().Add(maxLease)
+			best := slices.MaxFunc(c.Others(damaged), func(a, b *Node) int { return cmp.Compare(lastIndex(t, a), lastIndex(t, b)) })
+			best.RecoverWithPause(maxLease)
+			for _, n := range c.Others(best) {
+				n.WipeDisk()
+				n.Config.Cluster.JoinOnly = true
 			}
 			for _, n := range c.Others(damaged) {
 				n.Start()

@@ -23,9 +23,9 @@ nothing, so run it again.`,
 		Args: cli.PathArgs("DATA-DIR"),
 	}
 	env.Flags(cmd).Choice(&to, "to", "Log store to convert to", cluster.LogStoreBolt, cluster.LogStoreWAL)
-	checkCluster := dataDirGuard(env, cmd, stoppedClusterName)
+	guard := newNameGuard(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		name, err := checkCluster(args[0])
+		name, err := guard.checkDir(args[0], stoppedClusterName)
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package datacmd
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,17 +13,25 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
+// recoverOptions are the flags of "holdfast recover".
+type recoverOptions struct {
+	backupFile string
+	empty      bool
+	peerAddr   string
+	pause      recoveryPause
+	guard      *nameGuard
+}
+
 func newRecover(env *cli.Env) *cobra.Command {
-	var addr, pauseText string
-	var noPause bool
 	cmd := &cobra.Command{
-		Use:   "recover DATA-DIR NEW-DIR",
+		Use:   "recover {DATA-DIR | --from-backup FILE | --empty} NEW-DIR",
 		Short: "Force a new cluster from one node after permanent loss of quorum",
 		Long: `Create NEW-DIR from the data directory of a stopped node. In NEW-DIR the node is
 a single-member cluster with all the locks and tokens that it had. Use this only
@@ -34,12 +43,18 @@ Writes that the other nodes acknowledged but this node had not received are
 lost. If several nodes survive, choose the one whose last log entry has the
 highest term, then the highest index; "holdfast inspect --entries 1" shows both.
 Every lease and delayed release restarts, and tokens keep increasing. If a backup
-has the same cluster ID and a higher log index, restore that instead.
+has the same cluster ID and a higher log index, use --from-backup instead.
 
 A client may still hold a lock that was lost, so the new cluster grants nothing
 for the longest lease plus a minute, or until an earlier pause has ended. If the
 node has diverged or is superseded, 24h counts as the longest lease. "holdfast
 pause" changes or ends the pause once the cluster runs.
+
+If no node survives, give --from-backup in place of DATA-DIR, or --empty if there
+is no backup either. Run that on one host only. The node's ID, address, cluster
+name and log store then come from its settings: the variables of "holdfast serve",
+and the file in HOLDFAST_CONFIG or else /etc/holdfast/holdfast.yaml. The pause
+lasts for their max-lease plus a minute.
 
 No file in DATA-DIR is modified, and NEW-DIR may be inside it. Set NEW-DIR as
 --data-dir on all nodes, so that none of them has to give up its old data.
@@ -49,54 +64,82 @@ empty directories: with their old data they would form a second cluster. Start
 this node with NEW-DIR. Once it is the leader, start the others with empty
 directories and --join-only; they join automatically.
 
-The command also asks the other members whether they have a leader, with the
-peer certificate of this machine's node. If they do, it warns, and a node that is
-started with NEW-DIR in this node's place serves no clients. To rehearse on a copy,
+Given DATA-DIR, the command also asks the other members whether they have a
+leader, with the peer certificate of this machine's node, and warns if they do.
+Beside a leader, a node with NEW-DIR serves no clients. To rehearse on a copy,
 pass another --peer-addr, and list only that address in the node's --peers.
 
 If you run this command as root, give NEW-DIR to the user that runs the node.`,
 		Example: `  holdfast recover /var/lib/holdfast /var/lib/holdfast/recovered &&
-  chown -R holdfast: /var/lib/holdfast/recovered`,
-		Args: cli.PathArgs("DATA-DIR", "NEW-DIR"),
+  chown -R holdfast: /var/lib/holdfast/recovered
+  holdfast recover --from-backup locks.tar /var/lib/holdfast/recovered`,
 	}
+	var o recoverOptions
 	flags := env.Flags(cmd)
-	flags.String(&addr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its previous address")
-	flags.String(&pauseText, "pause", "duration", "Grant no new lock for this long, and not for the longest lease")
-	flags.Bool(&noPause, "no-pause", "Grant at once, even keys that lost grants still hold")
-	checkCluster := dataDirGuard(env, cmd, stoppedClusterName)
+	flags.String(&o.backupFile, "from-backup", "file", "Take the locks from this backup, which may be gzipped; - is standard input")
+	flags.Bool(&o.empty, "empty", "Start without any lock, if there is neither a survivor nor a backup")
+	flags.String(&o.peerAddr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its address in DATA-DIR, or else in its settings")
+	readPause := pauseFlags(flags)
+	o.guard = newNameGuard(env, cmd)
+
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		hasBackup := flags.FromFlag("from-backup")
+		switch {
+		case hasBackup && o.empty:
+			return exit.Usagef("--empty is for a cluster without a backup: leave it out to use --from-backup")
+		case hasBackup || o.empty:
+			return cli.PathArgs("NEW-DIR")(cmd, args)
+		}
+		return cli.PathArgs("DATA-DIR", "NEW-DIR")(cmd, args)
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if addr != "" {
-			if addr, err = tcp.NormalizeEndpoint(addr, tcp.DefaultPeerPort); err != nil {
+		if o.peerAddr != "" {
+			o.peerAddr, err = tcp.NormalizeEndpoint(o.peerAddr, tcp.DefaultPeerPort)
+			if err != nil {
 				return exit.Usagef("--peer-addr: %v", err)
 			}
 		}
-		pause, err := choosePause(pauseText, flags.FromFlag("pause"), noPause)
+		o.pause, err = readPause()
 		if err != nil {
 			return err
 		}
-		if _, err := checkCluster(args[0]); err != nil {
-			return err
+
+		if o.empty || o.backupFile != "" {
+			return o.withoutSurvivor(env, args[0])
 		}
-		if err := refuseExisting(env, args[0], args[1]); err != nil {
-			return err
-		}
-		pause.isOutdated = warnIfOutdated(env, args[0])
-		syscall.Umask(0o077) // same as serve
-		r, err := cluster.Recover(args[0], args[1], addr, pause.length)
-		if err != nil {
-			return exit.Errorf(exit.Failed, "%s", exit.OneLine(err))
-		}
-		fmt.Fprintf(env.Out, `created %s: node %s of cluster %s at log index %d, with %s
+		return o.fromSurvivor(cmd.Context(), env, args[0], args[1])
+	}
+	return cmd
+}
+
+func (o *recoverOptions) fromSurvivor(ctx context.Context, env *cli.Env, oldDir, newDir string) error {
+	if _, err := o.guard.checkDir(oldDir, stoppedClusterName); err != nil {
+		return err
+	}
+	if err := refuseExisting(env, oldDir, newDir); err != nil {
+		return err
+	}
+	pause := o.pause
+	isOutdated := warnIfOutdated(env, oldDir)
+	if isOutdated {
+		pause.unseenLease = fsm.MaxExtendedLease
+	}
+
+	syscall.Umask(0o077) // same as serve
+	r, err := cluster.Recover(oldDir, newDir, o.peerAddr, pause.length)
+	if err != nil {
+		return exit.Errorf(exit.Failed, "%s", exit.OneLine(err))
+	}
+
+	fmt.Fprintf(env.Out, `created %s: node %s of cluster %s at log index %d, with %s
 from %s: %s
 Start the node with this directory. Once it is the leader, start the lost nodes with empty
 directories and --join-only. Never start them with their old data.
-`, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, plural.Count(r.Locks, "lock"),
-			escape.Text(args[0]), describeData(r))
-		pause.print(env.Out, r)
-		reportMembers(cmd.Context(), env, args[0])
-		return nil
-	}
-	return cmd
+`, escape.Text(newDir), r.NodeID, escape.Text(r.ClusterName), r.Index, plural.Count(r.Locks, "lock"),
+		escape.Text(oldDir), describeData(r))
+	pause.print(env.Out, r)
+	reportMembers(ctx, env, oldDir)
+	return nil
 }
 
 // refuseExisting fails if newDir exists, and prints what it and the other data directories hold.

@@ -8,17 +8,27 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
 // recoveryPause decides how long a recovered cluster grants nothing.
 type recoveryPause struct {
-	isChosen   bool // by a flag
-	chosen     time.Duration
-	isOutdated bool // the data may lack leases of any length
+	isChosen    bool // by a flag
+	chosen      time.Duration
+	unseenLease time.Duration // if not 0, the data may lack leases of up to this length
 }
 
-// choosePause reads the flags. An empty --pause counts as given, because it may come from an unset variable.
+// pauseFlags declares --pause and --no-pause, and returns the function that reads them.
+func pauseFlags(flags *settings.Table) func() (recoveryPause, error) {
+	var text string
+	var noPause bool
+	flags.String(&text, "pause", "duration", "Grant no new lock for this long, and not for the longest lease")
+	flags.Bool(&noPause, "no-pause", "Grant at once, even keys that lost grants still hold")
+	return func() (recoveryPause, error) { return choosePause(text, flags.FromFlag("pause"), noPause) }
+}
+
+// choosePause checks the flags. An empty --pause counts as given, because it may come from an unset variable.
 func choosePause(text string, isGiven, noPause bool) (recoveryPause, error) {
 	switch {
 	case isGiven && noPause:
@@ -46,8 +56,8 @@ func (p recoveryPause) length(r cluster.Recovered) time.Duration {
 func (p recoveryPause) safeLength(r cluster.Recovered) (d time.Duration, reason string) {
 	lease := r.LongestLease
 	reason = fmt.Sprintf("the longest lease in this data is %v, counting minimum holds and the markers of --once", lease)
-	if p.isOutdated {
-		lease = fsm.MaxExtendedLease
+	if p.unseenLease > 0 {
+		lease = p.unseenLease
 		reason = fmt.Sprintf("this data may lack longer leases, of up to %v", lease)
 	}
 
@@ -58,7 +68,7 @@ func (p recoveryPause) safeLength(r cluster.Recovered) (d time.Duration, reason 
 	return d, reason
 }
 
-// print says why the pause is that long, and how to end it. Its last line is for runbooks that copy the setting.
+// print says why the pause is that long, and how to end it.
 func (p recoveryPause) print(w io.Writer, r cluster.Recovered) {
 	d := p.length(r)
 	safe, reason := p.safeLength(r)
@@ -74,10 +84,8 @@ func (p recoveryPause) print(w io.Writer, r cluster.Recovered) {
 	if !p.isChosen {
 		fmt.Fprintf(w, ":\n%s", reason)
 	}
-	fmt.Fprintf(w, `.
+	fmt.Fprint(w, `.
 Holders can renew meanwhile. "holdfast pause DURATION" replaces the pause.
 "holdfast pause end" ends it, which is safe once no job works under a lost grant.
-The nodes need no setting for the pause. If your runbook gives them one, it is:
-no-grants-until: %s
-`, time.Now().Add(d).UTC().Format(time.RFC3339))
+`)
 }

@@ -17,10 +17,10 @@ func TestRecoveryPause(t *testing.T) {
 	}{
 		"longest lease":      {recoveryPause{}, time.Minute, 61 * time.Minute, "longest lease in this data is 1h0m0s"},
 		"earlier pause":      {recoveryPause{}, 2 * time.Hour, 2 * time.Hour, "earlier pause"},
-		"outdated":           {recoveryPause{isOutdated: true}, 0, 24*time.Hour + time.Minute, "may lack longer leases"},
-		"outdated and pause": {recoveryPause{isOutdated: true}, 48 * time.Hour, 48 * time.Hour, "earlier pause"},
+		"outdated":           {recoveryPause{unseenLease: 24 * time.Hour}, 0, 24*time.Hour + time.Minute, "may lack longer leases"},
+		"outdated and pause": {recoveryPause{unseenLease: 24 * time.Hour}, 48 * time.Hour, 48 * time.Hour, "earlier pause"},
 		"shorter":            {recoveryPause{isChosen: true, chosen: time.Minute}, 0, time.Minute, "warning"},
-		"longer":             {recoveryPause{isChosen: true, chosen: 9 * time.Hour}, 0, 9 * time.Hour, "no-grants-until: "},
+		"longer":             {recoveryPause{isChosen: true, chosen: 9 * time.Hour}, 0, 9 * time.Hour, "until 9h0m0s after"},
 		"none":               {recoveryPause{isChosen: true}, time.Hour, 0, "warning"},
 	} {
 		r := cluster.Recovered{LongestLease: time.Hour, PauseLeft: c.running}

@@ -34,13 +34,13 @@ this machine's or this container's node.`,
 			return cli.PathArgs("DATA-DIR")(cmd, args)
 		},
 	}
-	checkCluster := dataDirGuard(env, cmd, datadir.ClusterName)
+	guard := newNameGuard(env, cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		dir := namedOrLocalDir(env, args)
 		if dir == "" {
 			return exit.Usagef("found no node's settings on this machine: name its data directory")
 		}
-		name, err := checkCluster(dir)
+		name, err := guard.checkDir(dir, datadir.ClusterName)
 		if err != nil {
 			return err
 		}

@@ -35,7 +35,7 @@ func newSnapshotInspect(env *cli.Env) *cobra.Command {
 	}
 	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		m, _, err := loadBackup(env, args[0], io.Discard)
+		m, _, err := LoadBackup(env, args[0], io.Discard)
 		if err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ before anything changes. With -, the backup is read from standard input.`,
 	env.Flags(cmd).Bool(&noPause, "no-pause", "Do not pause grants, even if jobs may hold locks that the backup lacks")
 	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done adminapi.Changed, err error) {
 		var archive bytes.Buffer
-		if _, _, err := loadBackup(env, args[0], &archive); err != nil {
+		if _, _, err := LoadBackup(env, args[0], &archive); err != nil {
 			return done, err
 		}
 		return o.Restore(ctx, archive.Bytes(), !noPause)

@@ -17,8 +17,8 @@ import (
 // stdio is the file name that stands for standard input or output.
 const stdio = "-"
 
-// loadBackup is ReadBackup for a command's argument, which may be stdio.
-func loadBackup(env *cli.Env, arg string, archive io.Writer) (backup.Manifest, *fsm.Table, error) {
+// LoadBackup is ReadBackup for a command's argument, which may be stdio.
+func LoadBackup(env *cli.Env, arg string, archive io.Writer) (backup.Manifest, *fsm.Table, error) {
 	if arg != stdio {
 		return ReadBackup(arg, archive)
 	}

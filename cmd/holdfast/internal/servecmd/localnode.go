@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 )
 
@@ -17,14 +18,40 @@ const (
 	ServiceUser   = "holdfast"
 )
 
-// LocalNode describes the node that the environment or the service's file configures, or returns nil.
-func LocalNode(env *cli.Env) *cli.Node {
+// localSources returns where this machine's node has its settings: in the environment, and in the file that
+// HOLDFAST_CONFIG names or else in the service's.
+func localSources(env *cli.Env) settings.Sources {
 	file := strings.TrimRight(env.Getenv("HOLDFAST_CONFIG"), "\r\n")
 	if _, err := os.Stat(ServiceConfig); err == nil {
 		file = cmp.Or(file, ServiceConfig)
 	}
+	return settings.Sources{Environ: env.Environ, File: file}
+}
+
+// LocalSettings returns the settings of this machine's node. Unlike LocalNode, it validates them all, and says what is wrong.
+func LocalSettings(env *cli.Env) (cluster.Config, frontend.Config, error) {
 	var c serveConfig
-	if serveSettings(&c).Load(settings.Sources{Environ: env.Environ, File: file}) != nil || c.finishAddresses() != nil {
+	sources := localSources(env)
+	err := serveSettings(&c).Load(sources)
+	if err == nil {
+		err = c.finish()
+	}
+
+	switch {
+	case err == nil:
+	case sources.File == "" && c.node.NodeID == "":
+		err = exit.Configf("found no node's settings on this machine: install them as %s, name their file in HOLDFAST_CONFIG, "+
+			"or set the node's variables, such as HOLDFAST_NODE_ID", ServiceConfig)
+	default:
+		err = exit.Configf("the settings of this machine's node: %v", err)
+	}
+	return c.node, c.frontend, err
+}
+
+// LocalNode describes this machine's node, or returns nil.
+func LocalNode(env *cli.Env) *cli.Node {
+	var c serveConfig
+	if serveSettings(&c).Load(localSources(env)) != nil || c.finishAddresses() != nil {
 		return nil
 	}
 	return &cli.Node{
