@@ -137,7 +137,7 @@ test-redis-libraries: build ## Redis libraries for Java and Node.js, against the
 	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
 test-generated-clients: build ## HTTP clients from openapi-generator, against a cluster
 	cd deploy && $(INTEGRATION) -tags $(TAGS),integration,nightly -run TestGeneratedClients ./tests
-SLOW_PROCESS_TESTS = ^Test(SecuredSetup|RecoveryPage|RecoverySlips|RebuildFromBackup|RebuildByHand|ReplicasPage|BootWithoutVolumes|FirstStartByHand|DrillOnHosts|FencingADatabase|TestingExamples|MemoryStaysBounded|JobsAfterCompaction)$$
+SLOW_PROCESS_TESTS = ^Test(SecuredSetup|RecoveryPage|RecoverySlips|RebuildFromBackup|RebuildWithoutScript|ReplicasPage|ReplicasPageWithoutPause|BootWithoutVolumes|FirstStartByHand|DrillOnHosts|FencingADatabase|TestingExamples|MemoryStaysBounded|JobsAfterCompaction)$$
 test-runbooks: build ## the manual's longer procedures on hosts and databases, the bounds on memory, and a full compaction
 	$(INTEGRATION) -short -run '$(SLOW_PROCESS_TESTS)' ./internal/tests/clustertest ./docs/tests
 test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
@@ -157,7 +157,7 @@ test-bench: build ## the benchmarks' own tests
 	cd deploy/bench && $(INTEGRATION) ./...
 SLOW_DEPLOY_TESTS := ^Test(StatefulSetScales|ChartScales|DrillWithTLS|Exposure|UpgradeFromRelease|Application|RolloutWithStaleDNS|Alerts)$$
 SLOW_DEPLOY_TESTS := $(SLOW_DEPLOY_TESTS)|^Test(ProceduresOnASecuredRelease|StatefulSetRecovers|RecoveryDeletesEarlierRevisions|RecoverySavesValues)$$
-SLOW_DEPLOY_TESTS := $(SLOW_DEPLOY_TESTS)|^Test(HelmProtectsQuorum|NoCheckBlocksRollback|RefusedUpgradeRollsBack|ComposeTLS|BackupJobWithTLS)$$
+SLOW_DEPLOY_TESTS := $(SLOW_DEPLOY_TESTS)|^Test(HelmProtectsQuorum|NoCheckBlocksRollback|RefusedUpgradeRollsBack|ComposeTLS|ComposeRecovers|BackupJobWithTLS)$$
 test-scaling: build ## scaling, upgrades, recoveries and open ports of the deployments, and the alert rules
 	cd deploy && $(INTEGRATION) -run '$(SLOW_DEPLOY_TESTS)' ./tests
 test-packaging: build ## the release files, the Debian package and the image

@@ -119,11 +119,11 @@ func TestRebuildWithoutBackupGivesWayToALeader(t *testing.T) {
 		held := c.grant("job")
 		rebuilt := c.nodes[0]
 		rebuilt.kill()
-		c.leader()
+		leader := c.leader()
 
 		startWithoutBackup(t, rebuilt)
 		expectSuperseded(t, rebuilt)
-		if g, _ := c.leader().n.table.Lookup("job"); g.Token != held {
+		if g, _ := leader.n.table.Lookup("job"); g.Token != held {
 			t.Errorf("the leader has the token %d, want %d", g.Token, held)
 		}
 	})

@@ -316,6 +316,81 @@ func TestComposeTLS(t *testing.T) {
 	}
 }
 
+// TestComposeRecovers follows "With Compose" from a survivor, from a backup and empty, while a job runs and its rival waits.
+// Each time, the operator repeats steps 1 and 3, and skips step 2 at first.
+func TestComposeRecovers(t *testing.T) {
+	t.Parallel()
+	const page, heading = "../docs/manual-recovery.md", "## With Compose"
+	_, section, _ := strings.Cut(read(t, page), heading)
+	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, 2)
+	write, start := blocks[0][1], blocks[1][1]
+	settings := regexp.MustCompile(`(?m)^ +`).ReplaceAllString(example(t, page, heading, "yaml"), "  ")
+
+	v := currentVersion(t)
+	v.dir = t.TempDir() // the operator edits a copy
+	shell(t, `cp -r compose "$0"`, v.dir)
+	programs := jobPrograms(t)
+	c := compose(t, v, nil)
+	job := c.startJob("job", v.image, programs)
+	awaitLog(t, job, "job started")
+	rival := c.startJob("rival", v.image, programs)
+
+	run := func(script string, wantsSuccess bool, want string) {
+		t.Helper()
+		cmd := exec.Command("sh", "-c", strings.ReplaceAll(script, "docker compose", strings.Join(c.command, " ")))
+		cmd.Dir = v.dir
+		cmd.Env = c.env
+		out, err := cmd.CombinedOutput()
+		if (err == nil) != wantsSuccess || !strings.Contains(string(out), want) {
+			t.Fatalf("%s: %v, want %q:\n%s", script, err, want, out)
+		}
+	}
+	recoverAs := func(name, source, want string) {
+		t.Helper()
+		step := strings.NewReplacer("--from-backup -", source, "recovered", name).Replace(write)
+		run(step, true, want)
+		run(step, false, "already exists")
+		run(strings.Replace(start, "--wait 5m", "--wait 1s", 1), false, "")
+
+		cluster := "x-cluster: &cluster\n"
+		edited := strings.Replace(read(t, "compose/compose.yaml"), cluster, cluster+strings.Replace(settings, "recovered", name, 1)+"\n", 1)
+		if err := os.WriteFile(filepath.Join(v.dir, "compose/compose.yaml"), []byte(edited), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		run(start, true, "grants no new locks")
+		run(start, true, "grants no new locks")
+	}
+	expectOnlyTheJob := func() {
+		t.Helper()
+		docker(t, "exec", c.container("n1"), "/holdfast", "pause", "end")
+		docker(t, "exec", c.container("n1"), "/holdfast", "query", "job") // fails if the key is free
+		if log := containerLog(job) + containerLog(rival); strings.Count(log, "job started") != 1 || strings.Contains(log, "job stopped") {
+			t.Fatalf("want only the first job to run:\n%s", log)
+		}
+	}
+
+	run("docker compose exec -T n1 /holdfast leader transfer n1 && docker compose exec -T n1 /holdfast snapshot save - >locks.tar", true, "1 lock")
+	for _, host := range others("n1") {
+		docker(t, "rm", "-f", c.container(host))
+		docker(t, "volume", "rm", c.project+"_"+host)
+	}
+	recoverAs("survivor", "/var/lib/holdfast", "with 1 lock")
+	expectOnlyTheJob()
+
+	c.loseVolumes()
+	recoverAs("backup", "--from-backup -", "with 1 lock, from a backup")
+	expectOnlyTheJob()
+
+	c.loseVolumes()
+	recoverAs("empty", "--empty", "without a backup")
+	awaitLog(t, job, "job stopped")
+	if log := containerLog(rival); strings.Contains(log, "job started") {
+		t.Fatalf("the rival has started during the pause:\n%s", log)
+	}
+	docker(t, "exec", c.container("n1"), "/holdfast", "pause", "end")
+	awaitLog(t, rival, "job started")
+}
+
 func others(except string) (list []string) {
 	for _, h := range hosts {
 		if h != except {

@@ -15,16 +15,11 @@ func TestRebuildFromBackup(t *testing.T) {
 		return
 	}
 	r := &recoveryRun{hosts: startRecoveryHosts(t)}
-	startJob := func(key string) {
-		StartProcess(t, r.env, "sh", "-c", `cd "$HOSTS"; `+asOps+
-			`holdfast lock $0 --lease 90s -- sh -c "touch $0.runs; until [ -e finish ]; do sleep 0.2; done"; echo $? >$0.code`, key)
-		r.eventually(0, "", "test -e "+key+".runs")
-	}
-	startJob("saved")
+	r.startJob("saved", "90s")
 	command := shellBlocks(t, "rebuild.md", rebuild)[0]
 	r.fails(command, 78, "nothing was stopped: n. is the leader")
 	r.run("holdfast snapshot save - | gzip >locks.tar")
-	startJob("missing")
+	r.startJob("missing", "90s")
 
 	r.on("10.0.0.2", 0, "", crash)
 	r.on("10.0.0.3", 0, "", crash)
@@ -54,8 +49,88 @@ func TestRebuildFromBackup(t *testing.T) {
 	r.on("10.0.0.3", 0, "", "systemctl start holdfast")
 	r.eventually(0, "(?s)n2 +superseded.*n3 +superseded", "holdfast status")
 	r.run("rm 10.0.0.2/off 10.0.0.3/off; " + addHosts)
-	r.eventually(0, "^74", "cat missing.code")
+	r.expectStopped("missing")
 	r.finish()
-	r.expect(0, "\nsaved ", asOps+"holdfast locks; touch finish")
-	r.eventually(0, "^0", "cat saved.code")
+	r.expectRivals("saved", "missing")
+}
+
+// TestRebuildWithoutScript follows "Without a survivor", with slips, while jobs run and their rivals wait.
+func TestRebuildWithoutScript(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]func(*recoveryRun){"backup": rebuildOnTwoHosts, "empty": rebuildEmpty} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if !inNetworkNamespace(t) {
+				return
+			}
+			r := newRecoveryRun(t)
+			r.steps[3] = shellBlocks(t, "manual-recovery.md", noSurvivor)[0]
+			test(r)
+		})
+	}
+}
+
+// All disks are lost. The operator first skips step 3, and then runs it on two hosts.
+func rebuildOnTwoHosts(r *recoveryRun) {
+	r.startJob("saved", "10m")
+	r.run("holdfast snapshot save - | gzip >locks.tar")
+	r.startJob("missing", "60s")
+	for _, host := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"} {
+		r.on(host, 0, "", crash+newDisk+"chmod 700 /var/lib/holdfast")
+	}
+
+	r.run(strings.ReplaceAll(r.steps[4], "recovered", "skipped"))
+	r.fails(r.steps[5], 69, "")
+
+	r.follow(1)
+	r.expect(0, `(?s)with 2 locks.*until 24h1m0s after.*"holdfast pause 7h1m0s"`, r.steps[3])
+	r.fails(r.steps[3], 70, "already exists")
+	r.run(strings.ReplaceAll(r.steps[3], "10.0.0.1", "10.0.0.2"))
+	r.follow(4, 5)
+	r.run("ssh 10.0.0.2 systemctl start holdfast")
+	r.eventually(0, "", "ssh 10.0.0.2 test -e /var/lib/holdfast/recovered/SUPERSEDED")
+
+	// Both nodes give way only if they start within moments, which no test can force. So n1 gets a copy of the mark.
+	r.run(`mark=/var/lib/holdfast/recovered/SUPERSEDED
+ssh 10.0.0.2 cat $mark | ssh 10.0.0.1 "systemctl stop holdfast; cat >$mark; chown holdfast $mark; systemctl start holdfast"`)
+	r.eventually(69, `(?s)n1 +superseded.*n2 +superseded`, "holdfast status")
+
+	repair := shellBlocks(r.t, "manual-recovery.md", twoHosts)[0]
+	r.run(repair)
+	r.follow(6)
+	r.fails(repair, 1, "^$") // a repeat stops no member
+
+	r.expectPauseUnderEveryLeader()
+	r.expectStopped("missing")
+	r.finish()
+	r.expectRivals("saved", "missing")
+}
+
+// There is no backup, and the old majority returns afterward. The leader rightly lacks the lock "long", so this test cannot use
+// recoveryRun.run.
+func rebuildEmpty(r *recoveryRun) {
+	r.startJob("lost", "60s")
+	r.on("10.0.0.1", 0, "", crash+newDisk)
+	r.on("10.0.0.2", 0, "", crash)
+	r.on("10.0.0.3", 0, "", crash)
+
+	empty := strings.NewReplacer("--from-backup -", "--empty", "<locks.tar", "").Replace(r.steps[3])
+	r.expect(0, "(?s)without a backup.*until 24h1m0s after", empty)
+	r.expect(70, "already exists", empty)
+	for _, step := range []int{4, 4, 5, 5} {
+		r.expect(0, "", asOps+r.steps[step])
+	}
+	r.expectStopped("lost")
+
+	for _, host := range []string{"10.0.0.2", "10.0.0.3"} {
+		r.on(host, 0, "", "HOLDFAST_DATA_DIR=/var/lib/holdfast systemctl start holdfast")
+	}
+	r.eventually(0, "(?s)n1 +leader.*n2 +superseded.*n3 +superseded", "holdfast status")
+	r.expect(0, "", asOps+"prod/cluster.sh restart n2 && prod/cluster.sh restart n3\n"+r.steps[6])
+	r.expectPauseUnderEveryLeader()
+	r.expectStopped("lost")
+
+	r.expect(0, "", asOps+`holdfast pause end; holdfast acquire long --lease 15s -o json >later
+test "$(jq -r .token later)" -gt "$(jq -r .token grant)"`)
+	r.expectRivals("", "lost")
 }

@@ -14,19 +14,20 @@ const (
 	withScript     = "Recover from one survivor"
 	withoutScript  = "Recover without the script"
 	rebuild        = "Rebuild from a backup"
-	rebuildByHand  = "Rebuild by hand"
+	noSurvivor     = "Without a survivor"
+	twoHosts       = "If two hosts have recovered"
 	finishRecovery = "Finish the recovery"
 	endPause       = "End the pause early"
 )
 
 // recoverySettings returns a command for each YAML example in a section of the manual, which makes that the
-// settings in cluster.yaml. The file "until" has the end of the pause.
+// settings in cluster.yaml.
 func recoverySettings(t *testing.T, page, heading string) (commands []string) {
 	t.Helper()
 	example := regexp.MustCompile("(?s)```yaml\n(?: *settings:\n)?(.*?)\n *```")
 	for _, m := range example.FindAllStringSubmatch(section(t, page, heading), -1) {
 		commands = append(commands, "sed -i '/^settings:/,$d' prod/cluster.yaml; echo settings: >>prod/cluster.yaml\n"+
-			"sed 's/^ */  /' >>prod/cluster.yaml <<EOF\n"+strings.Replace(m[1], "TIME", "$(cat until)", 1)+"\nEOF\n")
+			"sed 's/^ */  /' >>prod/cluster.yaml <<EOF\n"+m[1]+"\nEOF\n")
 	}
 	return commands
 }
@@ -48,6 +49,36 @@ func (h *hosts) finish() {
 func (h *hosts) eventually(code int, pattern, script string) {
 	h.t.Helper()
 	Eventually(h.t, func() error { return h.try(code, pattern, asOps+script) })
+}
+
+// startJob runs a job under a key until the file "finish" exists, while a rival keeps trying to get that key.
+// KEY.code gets the job's exit code. KEY.rival appears once the rival has run, and KEY.overlap if it ran beside the job.
+func (h *hosts) startJob(key, lease string) {
+	h.t.Helper()
+	start := func(script string) { StartProcess(h.t, h.env, "sh", "-c", `cd "$HOSTS"; `+asOps+script, key, lease) }
+	start(`holdfast lock $0 --lease $1 -- flock $0.busy sh -c "touch $0.runs; until [ -e finish ]; do sleep 0.2; done"; echo $? >$0.code`)
+	h.eventually(0, "", "test -e "+key+".runs")
+	start(`until holdfast lock $0 --wait 2s -- sh -c "flock -n $0.busy true || touch $0.overlap; touch $0.rival"; do sleep 0.5; done`)
+}
+
+// expectStopped waits until a job has been told that its lock is lost. Its rival must still be waiting.
+func (h *hosts) expectStopped(key string) {
+	h.t.Helper()
+	h.eventually(0, "^74", "cat "+key+".code")
+	h.expect(1, "", "test -e "+key+".rival")
+}
+
+// expectRivals ends the jobs, of which the one named kept must still run. Each rival must then get its key, and run alone.
+func (h *hosts) expectRivals(kept string, stopped ...string) {
+	h.t.Helper()
+	if kept != "" {
+		h.expect(0, "", "test ! -e "+kept+".code; test ! -e "+kept+".rival; touch finish")
+		h.eventually(0, "^0", "cat "+kept+".code; test -e "+kept+".rival")
+	}
+	for _, key := range stopped {
+		h.eventually(0, "", "test -e "+key+".rival")
+	}
+	h.expect(0, "^$", "find . -maxdepth 1 -name '*.overlap'")
 }
 
 // Scripts for the hosts of startRecoveryHosts.
@@ -139,30 +170,4 @@ done`)
 	// A second recovery must not silently use the data from before the first.
 	h.on(n1, 0, `recovered-from-n1-\w+ is a data directory too`, "holdfast recover /var/lib/holdfast again")
 	h.on(n1, 0, `(?s)until 24h1m0s after.*has diverged`, "touch again/DIVERGED; holdfast recover again third")
-}
-
-// TestRebuildByHand follows the page after all disks are lost.
-func TestRebuildByHand(t *testing.T) {
-	t.Parallel()
-	if !inNetworkNamespace(t) {
-		return
-	}
-	h := startRecoveryHosts(t)
-	all := []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
-	for _, host := range all {
-		h.on(host, 0, "", crash+newDisk)
-	}
-	h.expect(78, rebuild, "prod/cluster.sh recover --lost n1,n2,n3 --yes")
-
-	steps := shellBlocks(t, "rebuild.md", rebuildByHand)
-	settings := recoverySettings(t, "rebuild.md", rebuildByHand)
-	h.expect(0, "7h", "holdfast snapshot inspect locks.tar")
-	h.expect(0, "", asOps+steps[0])
-	h.expect(0, `\nlong `, asOps+settings[0]+steps[1])
-	for _, host := range all {
-		h.on("10.0.0.9", 7, "", "curl "+host+":7420")
-		h.on("10.0.0.9", 7, "", "curl "+host+":7423")
-	}
-	h.expect(0, "", asOps+settings[1]+steps[2])
-	h.finish()
 }

@@ -25,12 +25,13 @@ done | jq -rs 'map(select(.role == "leader")) | (select(map(.cluster_id) | uniqu
 	(.[] | select(.grants == 0) | "free at " + .node)'
 `
 
-func startRecoveryRun(t *testing.T) *recoveryRun {
+// newRecoveryRun starts a cluster that has lost nothing yet.
+func newRecoveryRun(t *testing.T) *recoveryRun {
 	const page = "manual-recovery.md"
 	h := startRecoveryHosts(t)
 	blocks := shellBlocks(t, page, withoutScript)
 	inspect := strings.NewReplacer("DATA-DIR", "/var/lib/holdfast").Replace(inlineCommand(t, page, withoutScript, "holdfast inspect"))
-	r := &recoveryRun{h, map[int]string{
+	return &recoveryRun{h, map[int]string{
 		1: "for host in 10.0.0.1 10.0.0.2; do ssh $host systemctl disable --now holdfast; done",
 		2: "ssh 10.0.0.1 " + inspect + "; holdfast snapshot inspect locks.tar",
 		3: blocks[0],
@@ -38,10 +39,13 @@ func startRecoveryRun(t *testing.T) *recoveryRun {
 		5: blocks[1],
 		6: blocks[2],
 	}}
+}
 
-	h.on("10.0.0.2", 0, "", crash+newDisk)
-	h.on("10.0.0.3", 0, "", crash)
-	h.expect(0, "", "date -u -d '+8 hours' +%FT%TZ >until") // for the slips that choose a pause
+func startRecoveryRun(t *testing.T) *recoveryRun {
+	r := newRecoveryRun(t)
+	r.on("10.0.0.2", 0, "", crash+newDisk)
+	r.on("10.0.0.3", 0, "", crash)
+	r.expect(0, "", "date -u -d '+8 hours' +%FT%TZ >until") // for the slips that choose a pause
 	return r
 }
 
@@ -71,6 +75,26 @@ func (r *recoveryRun) fails(script string, code int, message string) {
 // onN3 returns a step for the other survivor.
 func (r *recoveryRun) onN3(step int) string {
 	return strings.ReplaceAll(r.steps[step], "10.0.0.1", "10.0.0.3")
+}
+
+// recoverOnN2 changes the steps so that n2 is the survivor, and stores the pause that a page asks for.
+func (r *recoveryRun) recoverOnN2(page, heading string) {
+	r.t.Helper()
+	pause := regexp.MustCompile(`--pause \w+`).FindString(section(r.t, page, heading))
+	r.steps[3] = strings.Replace(r.steps[3], "holdfast recover", "holdfast recover "+pause, 1)
+	swap := strings.NewReplacer("10.0.0.1", "10.0.0.2", "10.0.0.2", "10.0.0.1")
+	for step, script := range r.steps {
+		r.steps[step] = swap.Replace(script)
+	}
+}
+
+// expectPauseUnderEveryLeader checks that no node grants a free key, and that the pause is of about a day.
+func (r *recoveryRun) expectPauseUnderEveryLeader() {
+	r.t.Helper()
+	for _, id := range []string{"n1", "n2", "n3"} {
+		r.eventually(0, "", "holdfast leader transfer "+id)
+		r.expect(73, "for another 2[34]h", asOps+"holdfast acquire free --lease 15s --wait 0")
+	}
 }
 
 // bootOldNode starts n3 with its old data, whatever its settings have become.
@@ -199,10 +223,11 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"pause-is-ended-early":       endPauseWithAbsentHost,
 	"earlier-setting-is-ended":   endEarlierSetting,
 
-	"old-majority-is-kept":   keepOldMajority,
-	"empty-majority":         keepRecoveryBesideEmptyCluster,
-	"two-serving-survivors":  keepOneOfTwoServing,
-	"old-node-is-not-listed": stopUnlistedOldNode,
+	"old-majority-is-kept":     keepOldMajority,
+	"other-cluster-has-served": keepOldClusterWithPause,
+	"empty-majority":           keepRecoveryBesideEmptyCluster,
+	"two-serving-survivors":    keepOneOfTwoServing,
+	"old-node-is-not-listed":   stopUnlistedOldNode,
 
 	"old-node-after-1": bootOldNodeAfter(1),
 	"old-node-after-2": bootOldNodeAfter(2),

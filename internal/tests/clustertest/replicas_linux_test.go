@@ -36,3 +36,22 @@ func TestReplicasPage(t *testing.T) {
 	h.expect(0, `(?s)survivor +n3.*voters: n1 n2 n3\n`, "prod/cluster.sh recover --reverted n1,n2 --backup locks.tar --yes")
 	h.finish()
 }
+
+// The damaged leader n1 has refused the pause, so an intact node is recovered with one.
+func TestReplicasPageWithoutPause(t *testing.T) {
+	t.Parallel()
+	if !inNetworkNamespace(t) {
+		return
+	}
+	r := newRecoveryRun(t)
+	r.run("holdfast leader transfer n1")
+	r.startJob("job", "10m")
+	r.eventually(0, "", `holdfast status -o json | jq -e 'all(.grants == 2)'`)
+
+	r.run("for host in 10.0.0.3 10.0.0.2 10.0.0.1; do ssh $host systemctl stop holdfast; done")
+	r.recoverOnN2("replicas.md", "On hosts")
+	r.follow(1, 2, 3, 4, 5, 6)
+	r.expectPauseUnderEveryLeader()
+	r.finish()
+	r.expectRivals("job")
+}

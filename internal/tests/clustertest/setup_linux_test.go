@@ -145,14 +145,14 @@ echo $0 $*; [ $failing = 0 ] || [ $count -lt $failing ]
 `
 	dir := t.TempDir()
 	runTool(t, "install", "-D", "/dev/null", dir+"/prod/clients/ops/holdfast.env")
-	runTool(t, "sh", "-c", `cd "$0" && printf %s "$1" >step && chmod +x step && mkdir prod2 &&
+	runTool(t, "sh", "-c", `cd "$0" && printf %s "$1" >step && chmod +x step && mkdir prod2 && touch locks.tar &&
 ln step prod/cluster.sh && ln step prod2/cluster.sh`, dir, step)
 	var blocks []string
 	for _, p := range setupProcedures {
 		blocks = append(blocks, p.example(t))
 	}
 	blocks = slices.Concat(blocks,
-		shellBlocks(t, "manual-recovery.md", withoutScript), shellBlocks(t, "rebuild.md", rebuildByHand),
+		shellBlocks(t, "manual-recovery.md", withoutScript), shellBlocks(t, "manual-recovery.md", noSurvivor),
 		shellBlocks(t, "recovery.md", finishRecovery), shellBlocks(t, "pause.md", endPause))
 	for _, block := range blocks {
 		run := func(failing int) (steps []string, err error) {

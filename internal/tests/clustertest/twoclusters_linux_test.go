@@ -36,6 +36,27 @@ func keepOldMajority(r *recoveryRun) {
 	r.eventually(0, "", "holdfast pause 1h") // the final checks expect a pause, and only the other cluster has stored one
 }
 
+// The recovery was needless, but a job runs under one of its grants, which the old cluster lacks.
+func keepOldClusterWithPause(r *recoveryRun) {
+	r.follow(1, 2, 3, 4, 5)
+	r.run("holdfast pause end")
+	r.startJob("theirs", "60s")
+	r.bootOldNode()
+	r.eventually(0, `n3 +superseded`, "holdfast status")
+
+	r.run(stopAll)
+	r.on("10.0.0.2", 0, "", "umount /var/lib/holdfast")
+	r.recoverOnN2("damaged-nodes.md", "Recover the cluster that you keep")
+	r.chooseAnotherName()
+	r.follow(1, 2, 3, 4, 5, 6)
+	r.expectPauseUnderEveryLeader()
+	r.expectStopped("theirs")
+
+	r.run("holdfast pause end")
+	r.expectRivals("", "theirs")
+	r.run("holdfast pause 1h") // the final checks expect a pause
+}
+
 // All nodes have formed an empty cluster, and two still run it when the recovered node starts.
 func keepRecoveryBesideEmptyCluster(r *recoveryRun) {
 	r.follow(1, 2, 4)
