@@ -39,16 +39,14 @@ func checkStatus(code int) string {
 // fetchCurrent repeats fetch for a short time while no leader answers, so that an election raises no alert.
 func fetchCurrent(ctx context.Context, fetch func() (jobs.List, error)) (jobs.List, error) {
 	const electionTime, pause = 3 * time.Second, 250 * time.Millisecond
+	list, err := fetch()
+
+	// The time starts only now, because the first request may have spent seconds on a leader that has gone silent.
 	deadline := time.Now().Add(electionTime)
-	for {
-		list, err := fetch()
-		if err != nil || !list.Stale || time.Now().After(deadline) {
-			return list, err
-		}
-		if !cli.Sleep(ctx, pause) {
-			return list, nil
-		}
+	for err == nil && list.Stale && time.Now().Before(deadline) && cli.Sleep(ctx, pause) {
+		list, err = fetch()
 	}
+	return list, err
 }
 
 // printCheck prints one line about the jobs that q selects, and returns the check's exit code. fetchErr says why there is
