@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/escape"
@@ -63,7 +64,7 @@ func (h *handler) selectJobs(r *http.Request, after string, limit int) (list job
 		part.Jobs = slices.DeleteFunc(part.Jobs, func(j jobs.Job) bool { return !visible(j.Key) })
 		if ready {
 			for i := range part.Jobs {
-				h.addRunning(&part.Jobs[i])
+				h.addRunning(&part.Jobs[i], part.Now)
 			}
 		}
 		return part
@@ -75,7 +76,7 @@ func (h *handler) selectJobs(r *http.Request, after string, limit int) (list job
 }
 
 // addRunning says whether a job runs now. A job under --at-least has ended while its delayed release keeps the key.
-func (h *handler) addRunning(j *jobs.Job) {
+func (h *handler) addRunning(j *jobs.Job, now time.Time) {
 	isRun := func(g fsm.Grant) bool { return !g.Released && j.RunsUnder(g.Token, g.Limit) }
 	oldest, held := h.cfg.Locks.Lookup(j.Key)
 	if held && oldest.Limit > 1 && !isRun(oldest) {
@@ -92,9 +93,20 @@ func (h *handler) addRunning(j *jobs.Job) {
 
 	j.Running = new(held && isRun(oldest))
 	if *j.Running {
-		age, exact := h.cfg.Monitor.GrantAge(oldest.Token)
+		age, exact := h.runAge(j, oldest.Token, now)
 		j.RunningMS = age.Milliseconds()
 		j.RunningExact = exact
 		j.Current = &jobs.Holder{HolderIdentity: oldest.Identity, HolderLabel: oldest.Label, HolderAddr: oldest.Addr}
 	}
+}
+
+// runAge returns the age of a job's run, or a lower bound of it. A node that has caught up from a snapshot has only such a
+// bound for the grant, so it uses the start in the job's record. A start that contradicts the bound was dated by a wrong clock.
+func (h *handler) runAge(j *jobs.Job, token uint64, now time.Time) (age time.Duration, exact bool) {
+	age, exact = h.cfg.Monitor.GrantAge(token)
+	start, known := j.StartOf(token)
+	if !exact && known && now.Sub(start) >= age {
+		return now.Sub(start), true
+	}
+	return age, exact
 }

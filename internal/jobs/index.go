@@ -45,6 +45,8 @@ type record struct {
 	// Inherited is set while the first scheduled run of a plain job goes on. The plain runs count until it has ended.
 	Inherited bool   `json:"inherited,omitempty"`
 	RunToken  uint64 `json:"run_token,omitempty"` // of the latest scheduled run that has started
+	// RunStartedAt is when that run has started. It reaches the members that have missed the grant, unlike the grant's own age.
+	RunStartedAt int64 `json:"run_started_at,omitempty"`
 
 	Run       *Run   `json:"run,omitempty"` // immutable, so that copies of the record can share it
 	RunIndex  uint64 `json:"run_index,omitempty"`

@@ -47,8 +47,9 @@ type Job struct {
 	// UnrecordedAt is the latest time at which the job may have had a success that is not recorded.
 	UnrecordedAt *time.Time `json:"unrecorded_at,omitempty"`
 
-	rank     rank
-	runToken uint64
+	rank         rank
+	runToken     uint64
+	runStartedAt int64
 }
 
 // Holder names the holder of a grant.
@@ -67,6 +68,11 @@ func (j Job) RunsUnder(token uint64, limit uint32) bool {
 		return isScheduledRun(j.runToken, token, limit)
 	}
 	return j.rank == auxiliaryRank || limit != wire.Unlimited
+}
+
+// StartOf returns when the run with this token has announced its start. Only a row from an [Index] knows that.
+func (j Job) StartOf(token uint64) (at time.Time, known bool) {
+	return time.UnixMilli(j.runStartedAt), token == j.runToken && j.runStartedAt != 0
 }
 
 // Failing reports whether the job's last run is known not to have succeeded.
@@ -145,7 +151,7 @@ func (x *Index) emptyList(prefix string, now int64) List {
 func (r record) row() Job {
 	return Job{
 		Key: r.Key, Scheduled: new(r.Scheduled), LastRun: r.Run, LastSuccessAt: timeOf(r.SuccessAt), UnrecordedAt: timeOf(r.UnrecordedAt),
-		rank: r.rank(), runToken: r.RunToken,
+		rank: r.rank(), runToken: r.RunToken, runStartedAt: r.RunStartedAt,
 	}
 }
 

@@ -152,14 +152,17 @@ func (r record) merge(other record) record {
 		r, other = other, r
 	}
 	if r.outranks(&other) && !r.Inherited { // other has runs that r's member would have ignored
-		other = record{group: r.group, Unranked: r.Unranked, RunToken: other.RunToken, Marker: other.Marker}
+		other = record{group: r.group, Unranked: r.Unranked, RunToken: other.RunToken, RunStartedAt: other.RunStartedAt, Marker: other.Marker}
 	}
 
 	if other.SeenIndex > r.SeenIndex {
 		r.see(other.Identity, other.SeenIndex)
 		r.EarlierSuccessAt = other.EarlierSuccessAt
 	}
-	r.RunToken = max(r.RunToken, other.RunToken)
+	if other.RunToken > r.RunToken {
+		r.RunToken = other.RunToken
+		r.RunStartedAt = other.RunStartedAt
+	}
 	r.Unranked = r.Unranked && other.Unranked
 
 	twoRuns := r.Run != nil && other.Run != nil && r.RunIndex != other.RunIndex

@@ -12,6 +12,7 @@ func (x *Index) Started(key, identity string, token uint64) {
 	}
 	j.see(identity, x.Through)
 	j.RunToken = token
+	j.RunStartedAt = x.Latest
 	x.put(j)
 }
 

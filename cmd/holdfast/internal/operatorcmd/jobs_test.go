@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,6 +30,42 @@ func (o operator) runJob(key string, result jobs.Result, delay time.Duration) {
 	if reply := conn.Ask(request); reply.Op != wire.OpReleased {
 		o.t.Fatalf("the report was answered %q", reply.Op)
 	}
+}
+
+// startRun starts a run under --once, which never reports a result.
+func (o operator) startRun(key string, lease time.Duration) {
+	o.t.Helper()
+	conn, _ := o.c.WaitReady().Dial2()
+	request := wire.Request{Op: wire.OpRun, Text: []byte(key), PeriodMS: 1000, LeaseMS: uint32(lease.Milliseconds())}
+	if reply := conn.Ask(request); reply.Op != wire.OpGranted {
+		o.t.Fatalf("the run was answered %q", reply.Op)
+	}
+}
+
+// compactEarly lets compactLog get by with few entries.
+func compactEarly(cfg *node.Config) {
+	cfg.Cluster.SnapshotThreshold = 16
+	cfg.Cluster.SnapshotInterval = time.Second
+	cfg.Cluster.TrailingLogs = 64
+}
+
+func (o operator) compactLog() {
+	conn := o.c.WaitReady().Dial()
+	for i := range 40 {
+		conn.Release(fmt.Sprint("other", i), conn.Lock(fmt.Sprint("other", i), 10))
+	}
+	time.Sleep(5 * time.Second)
+}
+
+// replaceAndLead gives n an empty disk, lets it catch up from a snapshot, and makes it the leader.
+func (o operator) replaceAndLead(n *virtual.Node) {
+	n.Kill()
+	n.WipeDisk()
+	o.compactLog()
+	n.Start()
+	o.c.WaitReady()
+	time.Sleep(time.Second)
+	o.c.Transfer(n)
 }
 
 var (
@@ -107,28 +145,21 @@ func TestCheckOfAllJobs(t *testing.T) {
 
 func TestCheckOfAllJobsAwaitsAFirstRun(t *testing.T) {
 	operate(t, func(all operator, c *virtual.Cluster) {
-		start := func(key string, lease time.Duration) {
-			conn, _ := c.WaitReady().Dial2()
-			request := wire.Request{Op: wire.OpRun, Text: []byte(key), PeriodMS: 1000, LeaseMS: uint32(lease.Milliseconds())}
-			if reply := conn.Ask(request); reply.Op != wire.OpGranted {
-				t.Fatalf("the run was answered %q", reply.Op)
-			}
-		}
 		healthy := func() { all.runJob("billing/report", jobs.Result{Kind: jobs.Succeeded, Scheduled: true}, 0) }
 		const check = "jobs --prefix billing/ --max-age 1m"
 		time.Sleep(2 * time.Minute)
 
-		start("billing/hangs", time.Hour)
+		all.startRun("billing/hangs", time.Hour)
 		all.exits(0, check, `\Aok: prefix "billing/": the first run has not ended for "billing/hangs"\n\z`)
 		healthy()
-		start("billing/crashes", 10*time.Second)
+		all.startRun("billing/crashes", 10*time.Second)
 		all.exits(0, check, `1 of 1 job succeeded within 1m; the first run has not ended for "billing/crashes", "billing/hangs"`)
 		if _, metrics := c.Leader().Get("/v1/jobs/metrics"); strings.Count(metrics, "holdfast_job_first_run_age_seconds{") != 2 {
 			t.Errorf("the metrics do not have the two first runs:\n%s", metrics)
 		}
 
 		time.Sleep(20 * time.Second)
-		start("billing/crashes", time.Hour) // its second run
+		all.startRun("billing/crashes", time.Hour) // its second run
 		all.exits(1, check, `no success within 1m for "billing/crashes"; 1 of 2 jobs`)
 
 		time.Sleep(time.Minute)
@@ -150,6 +181,42 @@ func TestCheckOfAllJobsNeedsALeader(t *testing.T) {
 
 		c.WaitLeader(first).Kill()
 		all.exits(exit.Indeterminate, check, `\Aunknown: .* is not the leader, and may lack the latest jobs`)
+	})
+}
+
+// A leader that loses its power or its network refuses no connection, so the check's first request takes seconds.
+func TestCheckOutlastsASilentLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, timeout := range []time.Duration{0, time.Second, 4 * time.Second} {
+			electedAt := time.Now().Add(timeout + 2*time.Second)
+			waitForOldLeader := sync.OnceFunc(func() { time.Sleep(timeout) })
+			list, err := fetchCurrent(t.Context(), func() (jobs.List, error) {
+				waitForOldLeader()
+				return jobs.List{Stale: time.Now().Before(electedAt)}, nil
+			})
+			if err != nil || list.Stale {
+				t.Errorf("after a first request of %v: stale %t, error %v", timeout, list.Stale, err)
+			}
+		}
+	})
+}
+
+// A node that has caught up from a snapshot has not seen the grant of a run.
+func TestFirstRunKeepsItsAgeOnAReplacedNode(t *testing.T) {
+	t.Parallel()
+	virtual.Run(t, virtual.Config{Tune: compactEarly}, func(t *testing.T, c *virtual.Cluster) {
+		all := operator{t, c, []string{c.Nodes[0].Admin, c.Nodes[1].Admin, c.Nodes[2].Admin}}
+		all.startRun("billing/new", time.Hour)
+		time.Sleep(30 * time.Second)
+
+		for _, n := range c.Nodes {
+			all.replaceAndLead(n)
+			all.exits(0, "jobs --prefix billing/ --max-age 1h", `the first run has not ended for "billing/new"`)
+			all.exits(1, "jobs --prefix billing/ --max-age 30s", `no success within 30s for "billing/new"`)
+			if _, metrics := n.Get("/v1/jobs/metrics"); !strings.Contains(metrics, "holdfast_job_first_run_age_seconds{") {
+				t.Errorf("the metrics of %s lack the first run:\n%s", n.ID, metrics)
+			}
+		}
 	})
 }
 
@@ -234,20 +301,8 @@ func TestEvictedJobsAreReported(t *testing.T) {
 // The index keeps a job's success through all that happens to a cluster, or else says that it does not know.
 func TestJobsOutliveTheirNodes(t *testing.T) {
 	t.Parallel()
-	tune := func(cfg *node.Config) {
-		cfg.Cluster.SnapshotThreshold = 16
-		cfg.Cluster.SnapshotInterval = time.Second
-		cfg.Cluster.TrailingLogs = 64
-	}
-	virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Config{Tune: compactEarly}, func(t *testing.T, c *virtual.Cluster) {
 		all := operator{t, c, []string{c.Nodes[0].Admin, c.Nodes[1].Admin, c.Nodes[2].Admin}}
-		compactLog := func() {
-			conn := c.WaitReady().Dial()
-			for i := range 40 {
-				conn.Release(fmt.Sprint("other", i), conn.Lock(fmt.Sprint("other", i), 10))
-			}
-			time.Sleep(5 * time.Second)
-		}
 		began := time.Now()
 		expectTruth := func() {
 			t.Helper()
@@ -258,7 +313,7 @@ func TestJobsOutliveTheirNodes(t *testing.T) {
 		}
 		all.runJob("monthly", succeeded, 0)
 		all.runJob("failing", failed, 0)
-		compactLog()
+		all.compactLog()
 
 		for _, n := range c.Nodes {
 			n.Kill()
@@ -273,13 +328,7 @@ func TestJobsOutliveTheirNodes(t *testing.T) {
 		expectTruth()
 
 		for _, n := range c.Nodes {
-			n.Kill()
-			n.WipeDisk()
-			compactLog()
-			n.Start()
-			c.WaitReady()
-			time.Sleep(time.Second)
-			c.Transfer(n)
+			all.replaceAndLead(n)
 			expectTruth()
 		}
 
