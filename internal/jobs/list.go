@@ -65,7 +65,7 @@ func (j Job) IsScheduled() bool { return j.Scheduled != nil && *j.Scheduled }
 // RunsUnder reports whether a grant of the job's key is a run of the job. Only a row from an [Index] knows that.
 func (j Job) RunsUnder(token uint64, limit uint32) bool {
 	if j.rank == scheduledRank {
-		return isScheduledRun(j.runToken, token, limit)
+		return isScheduledRun(j.runToken, j.LastRun, token, limit)
 	}
 	return j.rank == auxiliaryRank || limit != wire.Unlimited
 }

@@ -25,15 +25,17 @@ func (r *record) rank() rank {
 // isScheduledRun reports whether a grant of a scheduled job's key is a run, given the token of the latest run that has
 // started. A semaphore under --at-least announces no start, and neither does a minimum hold of release 0.19. While a job has
 // announced none, each holder but a reader counts, so that a crash cannot leave the last success standing as the last run.
-func isScheduledRun(runToken, token uint64, limit uint32) bool {
-	return token == runToken || (runToken == 0 && limit != wire.Unlimited)
+func isScheduledRun(runToken uint64, last *Run, token uint64, limit uint32) bool {
+	// A caller that has reported a run without a grant is newer than 0.19, and would announce an exclusive run.
+	wouldAnnounce := limit == 1 && last != nil && last.Token == "0"
+	return token == runToken || (runToken == 0 && limit != wire.Unlimited && !wouldAnnounce)
 }
 
 // rankFor returns the rank of an ending of r's key. An ending without a result raises no rank by itself, because nothing shows
 // what its holder has done.
 func (r *record) rankFor(e *Ending) rank {
 	isReported := e.Result.Kind != Unreported
-	isRun := r.Scheduled && isScheduledRun(r.RunToken, e.Token, e.Limit)
+	isRun := r.Scheduled && isScheduledRun(r.RunToken, r.Run, e.Token, e.Limit)
 	if r.RunToken == 0 { // without a start, a holder shows by its release whether it was a run
 		isCutShort := e.Run.Result == Expired || e.Run.Result == Broken
 		isRun = isRun && isCutShort && !e.MarkedBefore // behind a marker, it was a waiter that would have skipped the job
