@@ -115,9 +115,7 @@ var clientMetrics = []metric{
 	{"holdfast_watchers", "Watch requests waiting for a key's holders to change.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Watchers) }},
 	{"holdfast_memory_used_bytes", "Memory of grants, waiters and watchers, as counted against the budget.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.MemoryUsed) }},
 	{"holdfast_memory_budget_bytes", "The value of --memory-budget in effect; 0 if there is none.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.MemoryBudget) }},
-	{"holdfast_grant_pause_remaining_seconds", "Time until both the cluster's pause and this node's --no-grants-until have passed; 0 if grants are not paused.", gauge, "", func(r *scrapeSample) float64 {
-		return max(r.clients.StoredPauseLeft, r.clients.GrantPauseLeft).Seconds()
-	}},
+	{"holdfast_grant_pause_remaining_seconds", "Time left of the cluster's pause; 0 if grants are not paused.", gauge, "", func(r *scrapeSample) float64 { return r.clients.PauseLeft.Seconds() }},
 	{"holdfast_queue_operations", "Operations waiting to be proposed in a log entry.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Queue) }},
 	{"holdfast_sessions_accepted_total", "Client connections accepted.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.SessionsAccepted) }},
 	{"holdfast_sessions_turned_away_total", "Client connections rejected at --max-sessions or --max-sessions-per-address, or closed for lack of memory.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.SessionsTurnedAway) }},

@@ -84,7 +84,7 @@ func (h *handler) frameOf(r *http.Request, o adminapi.Overview, tab string) fram
 		f.Pause = &pauseNotice{Left: adminapi.RoundPause(left), Until: f.Now.Add(left)}
 
 		// The pause has its own notice, so the summary leaves it out.
-		isPause := func(p problem.Problem) bool { return p == adminapi.StoredPauseProblem(left) }
+		isPause := func(p problem.Problem) bool { return p == adminapi.PauseProblem(left) }
 		o.Status.Problems = slices.DeleteFunc(slices.Clone(o.Status.Problems), isPause)
 		f.Health = h.healthOf(o)
 	}

@@ -22,18 +22,11 @@ func (h *handler) pause(ctx context.Context, cmd command) (adminapi.Changed, err
 	}
 
 	d := time.Duration(*ms) * time.Millisecond
-	before := h.cfg.Clients.Stats().StoredPauseLeft
+	before := h.cfg.Clients.Stats().PauseLeft
 	if err := h.cfg.Clients.Pause(ctx, d); err != nil {
 		return adminapi.Changed{}, err
 	}
-
-	done := adminapi.Changed{Done: pauseSummary(d, before), PauseLeftMS: ms}
-	if own := h.cfg.Clients.Stats(); own.GrantPauseLeft > d {
-		return adminapi.Changed{}, fmt.Errorf("%w: %s, but the leader's --no-grants-until still pauses grants until %s: "+
-			"remove that setting from all nodes, and restart them one at a time",
-			cluster.ErrRefused, done.Done, own.NoGrantsUntil.UTC().Format(time.RFC3339Nano))
-	}
-	return done, nil
+	return adminapi.Changed{Done: pauseSummary(d, before), PauseLeftMS: ms}, nil
 }
 
 // pauseForBackup pauses grants if the backup's cluster may have made grants that this one has never seen. It returns what
@@ -48,8 +41,8 @@ func (h *handler) pauseForBackup(ctx context.Context, m backup.Manifest) (note s
 	// The backup has not seen the leases that were first used after it, so only --max-lease bounds them.
 	own := h.cfg.Clients.Stats()
 	d := fsm.PauseAfterLoss(max(m.LongestLease(), own.MaxLease), m.PauseLeft())
-	if own.StoredPauseLeft >= d {
-		return fmt.Sprintf("; grants stay paused for %s, %s", adminapi.RoundPause(own.StoredPauseLeft), until(own.StoredPauseLeft)), nil
+	if own.PauseLeft >= d {
+		return fmt.Sprintf("; grants stay paused for %s, %s", adminapi.RoundPause(own.PauseLeft), until(own.PauseLeft)), nil
 	}
 
 	if err := h.cfg.Clients.Pause(ctx, d); err != nil {
@@ -66,7 +59,7 @@ func (h *handler) pauseForBackup(ctx context.Context, m backup.Manifest) (note s
 	note = fmt.Sprintf("; paused grants for %s, %s, because %s", d, until(d), reason)
 
 	// The advice must not cut short an earlier pause, which may protect the grants of another loss.
-	shorter := fsm.PauseAfterLoss(m.LongestLease(), max(m.PauseLeft(), own.StoredPauseLeft))
+	shorter := fsm.PauseAfterLoss(m.LongestLease(), max(m.PauseLeft(), own.PauseLeft))
 	if d-shorter >= time.Minute {
 		note += "; " + adminapi.ShorterPauseAdvice("holdfast", shorter, m.LongestLease())
 	}

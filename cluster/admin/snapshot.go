@@ -121,7 +121,7 @@ func (h *handler) pauseAndRestore(ctx context.Context, m backup.Manifest, table 
 		}
 		return err
 	})
-	left := ceilMS(h.cfg.Clients.Stats().StoredPauseLeft)
+	left := ceilMS(h.cfg.Clients.Stats().PauseLeft)
 	return adminapi.Changed{Done: restoreSummary(m, res) + note, PauseLeftMS: &left}, err
 }
 

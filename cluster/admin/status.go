@@ -46,12 +46,9 @@ func (h *handler) newStatus() adminapi.Status {
 	if groups := h.cfg.Monitor.Replicas().Groups; groups != "" {
 		s.Problems = append(s.Problems, replicasProblem(groups))
 	}
-	if clients.StoredPauseLeft > 0 {
-		s.PauseLeftMS = ceilMS(clients.StoredPauseLeft)
-		s.Problems = append(s.Problems, adminapi.StoredPauseProblem(s.PauseLeft()))
-	}
-	if clients.GrantPauseLeft > 0 {
-		s.Problems = append(s.Problems, grantPauseProblem(node.NodeID, clients.NoGrantsUntil, clients.GrantPauseLeft))
+	if clients.PauseLeft > 0 {
+		s.PauseLeftMS = ceilMS(clients.PauseLeft)
+		s.Problems = append(s.Problems, adminapi.PauseProblem(s.PauseLeft()))
 	}
 	if limit := clients.SessionLimitWarning; limit != "" {
 		s.Problems = append(s.Problems, problem.Problem{Kind: problem.SessionLimit, Text: "node " + node.NodeID + " " + limit})

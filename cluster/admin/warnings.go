@@ -3,7 +3,6 @@ package admin
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
@@ -66,12 +65,6 @@ func withProblems(health adminapi.Health, problems []problem.Problem) adminapi.H
 		}
 	}
 	return health
-}
-
-func grantPauseProblem(node string, until time.Time, left time.Duration) problem.Problem {
-	text := fmt.Sprintf("node %s grants no new locks until %s (--no-grants-until), which is in %s by its clock; "+
-		"renewals and releases go on", node, until.UTC().Format(time.RFC3339Nano), adminapi.RoundPause(left))
-	return problem.Problem{Kind: problem.GrantsPaused, Text: text}
 }
 
 func replicasProblem(groups string) problem.Problem {

@@ -199,7 +199,7 @@ var limits = [limitCount]struct{ name, reason string }{
 	limitQuotaGrants:   {"quota-grants", "this client holds as many locks as it may (its quota of grants in --access-file)"},
 	limitQuotaBytes:    {"quota-bytes", "this client's locks, waiters and watches take as much memory as they may (its quota of bytes in --access-file)"},
 	limitQuotaWaiters:  {"quota-waiters", "this client has as many waiters as it may (its quota of waiters in --access-file)"},
-	limitGrantPause:    {name: "no-grants-until"}, // its reason has the time; see busyReason
+	limitGrantPause:    {name: "no-grants-until"}, // alert rules match this label; busyReason has the reason
 }
 
 // busyLogInterval is the shortest time between two log lines about the same limit.

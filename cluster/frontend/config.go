@@ -46,9 +46,6 @@ type Config struct {
 	// MaxLease is the longest lease or delayed release, from 255 s to 24 h; 0 means 24 h. A request for more
 	// is refused, unless it renews a grant that has such a lease already.
 	MaxLease time.Duration
-	// NoGrantsUntil pauses grants until that time on the wall clock. An acquire whose wait ends sooner is answered
-	// Busy within 3 s, and the others queue. The zero time, like any in the past, means no pause.
-	NoGrantsUntil time.Time
 	// MaxQueue is the maximum number of operations waiting to be proposed (1 or more). An acquire that
 	// would exceed it is answered Busy.
 	MaxQueue int

@@ -58,11 +58,11 @@
 // already waited counts too (requeue.go). Holders requests are in watch.go and pages.go. What
 // operators see of the queues and the clients is in activity.go.
 //
-// A grant pause (grantpause.go) lasts until both the table's pause ([Server.Pause], storedpause.go) and
-// [Config.NoGrantsUntil] have passed. Meanwhile no acquire fits, and only a cancelled one is answered
-// Timeout: any other gets Busy in its place. One whose wait ends within the pause waits for at most busyDelay, and
-// gets Busy in place of Moved too when the term ends. In a gateway's call, it gets Busy at once. The end of the pause
-// lists the keys whose head may fit. A subscribed session whose acquire waits through the pause gets a notice.
+// A grant pause (grantpause.go) is stored in the table by [Server.Pause], and lasts until a time on the cluster
+// clock. Meanwhile no acquire fits, and only a cancelled one is answered Timeout: any other gets Busy in its place.
+// One whose wait ends within the pause waits for at most busyDelay, and gets Busy in place of Moved too when the
+// term ends. In a gateway's call, it gets Busy at once. The end of the pause lists the keys whose head may fit.
+// A subscribed session whose acquire waits through the pause gets a notice.
 //
 // Key states and waiters are reused, so a request for a recently used key allocates nothing between the
 // socket and the log (TestAllocations).

@@ -1,10 +1,12 @@
 package frontend
 
-import "time"
+import (
+	"context"
+	"fmt"
+	"time"
 
-// grantPausePoll is how often an idle sequencer reads the wall clock during a grant pause. Timers run on the monotonic
-// clock, so a single one would miss a step of the wall clock.
-const grantPausePoll = time.Second
+	"github.com/holdfast-lock/holdfast/fsm"
+)
 
 // busyDelay is how long a caller waits for the Busy of a grant pause. Without it, callers that try again would spin,
 // and systemd would give up on their units, which it starts at most five times in 10 s.
@@ -14,60 +16,79 @@ const busyDelay = 3 * time.Second
 // 8192 acquires at a time, and reports a timeout for those that it could not send within their wait.
 const maxDelayedPerSession = 4096
 
-// grantPause is the sequencer's view of the two deadlines before which it grants nothing. The table's pause is on the
-// cluster clock. Config.NoGrantsUntil follows the wall clock in both directions, so a node that starts with its clock
-// ahead pauses once that is corrected.
+// grantPause is a leader's view of the table's pause. Within a term, only its own operations replace that pause.
 type grantPause struct {
-	// As of the latest updateGrantPause.
-	left      time.Duration // until the later deadline
-	bySetting bool          // the later deadline is NoGrantsUntil
+	end        time.Duration // cluster time; the latest of the table's deadline and those of the unresolved operations
+	unresolved int
+	left       time.Duration // until end, as of the latest updateGrantPause
 }
 
 func (p *grantPause) active() bool { return p.left > 0 }
 
-// grantPauseLeft returns the time until NoGrantsUntil by the wall clock, or 0 if that is unset or has passed.
-func (c *Config) grantPauseLeft() time.Duration {
-	if c.NoGrantsUntil.IsZero() {
-		return 0
+// Pause replaces the table's pause with one that lasts for d, in whole milliseconds. 0 ends it. No grant follows the
+// new pause in the log. An error that wraps fsm.ErrUnknown means that the pause may have been replaced.
+func (s *Server) Pause(ctx context.Context, d time.Duration) error {
+	// An invalid operation would keep its whole entry from being encoded.
+	if _, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindPause, Delay: d}}}); err != nil {
+		return fmt.Errorf("pause for %v: want whole milliseconds up to %v", d, fsm.MaxPause)
 	}
-	until := c.NoGrantsUntil.Round(0) // without a monotonic reading, which Sub would prefer
-	return max(until.Sub(c.wallClock()), 0)
+
+	return s.commit(ctx, func(notify func(error)) { s.q.addPause(d, notify) })
 }
+
+// addPause adds a pause operation to the batch. A longer pause takes effect at once, and a shorter one when it is applied.
+func (q *sequencer) addPause(d time.Duration, notify func(error)) {
+	p := &q.grantPause
+	p.unresolved++
+	p.end = max(p.end, q.clock.cluster+d)
+	q.updateGrantPause()
+
+	epoch := q.epoch
+	q.add(fsm.Op{Kind: fsm.KindPause, Delay: d}, record{notify: func(err error) {
+		if q.leading && q.epoch == epoch {
+			q.pauseResolved()
+		}
+		notify(err)
+	}})
+}
+
+// pauseResolved takes the deadline from the table, once no operation can change it.
+func (q *sequencer) pauseResolved() {
+	p := &q.grantPause
+	p.unresolved--
+	p.end = max(p.end, q.table.PauseEnd())
+	if p.unresolved == 0 {
+		p.end = q.table.PauseEnd()
+	}
+	q.updateGrantPause()
+	q.announceGrantPause()
+}
+
+// clockMatters reports whether the table has a deadline, so that the cluster clock must run and reach the log.
+func (q *sequencer) clockMatters() bool { return q.table.Len() > 0 || q.table.PauseEnd() != 0 }
 
 // grantPauseReason returns what a client is told with Busy.
 func (q *sequencer) grantPauseReason() string {
-	if q.grantPause.bySetting {
-		return "the leader grants no new locks until " + q.cfg.NoGrantsUntil.UTC().Format(time.RFC3339Nano) + " (--no-grants-until)"
-	}
 	if !q.grantPause.active() { // the pause has ended since it cut the wait short
 		return "grants were paused (holdfast pause)"
 	}
 	return "the cluster grants no new locks for another " + max(q.grantPause.left.Round(time.Second), time.Second).String() + " (holdfast pause)"
 }
 
-// updateGrantPause compares both deadlines with their clocks, and begins or ends the pause.
+// updateGrantPause compares the deadline with the cluster clock, and begins or ends the pause.
 func (q *sequencer) updateGrantPause() {
 	p := &q.grantPause
 	wasActive := p.active()
-	stored := q.storedPause.left(q.clock.cluster)
-	setting := q.cfg.grantPauseLeft()
-	p.left = max(stored, setting)
-	if p.active() {
-		p.bySetting = setting > stored
-	}
+	p.left = max(p.end-q.clock.cluster, 0)
 	if p.active() == wasActive {
 		return
 	}
-
-	switch {
-	case p.active():
+	if p.active() {
 		q.log.Warn("grants are paused", "reason", q.grantPauseReason(), "left", p.left.Round(time.Second).String())
 		return
-	case p.bySetting:
-		q.log.Info("grants are no longer paused; remove --no-grants-until", "waiters", q.queuedAcquires())
-	case q.leading: // a follower merely stops tracking the table's pause
-		q.log.Info("grants are no longer paused", "waiters", q.queuedAcquires())
 	}
+
+	q.log.Info("grants are no longer paused", "waiters", q.queuedAcquires())
 	for _, w := range q.waits { // not q.keys, whose order is random
 		if !w.isWatcher() && w == w.key.head {
 			q.reconcileKey(w.key)

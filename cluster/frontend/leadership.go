@@ -30,7 +30,7 @@ func (q *sequencer) lead(epoch uint64, base time.Duration) {
 	q.epoch = epoch
 	q.clock.start(base, q.timestamp)
 	q.reconnect.beginTerm(&q.clock)
-	q.storedPause.end = q.table.PauseEnd()
+	q.grantPause.end = q.table.PauseEnd()
 	q.updateGrantPause()
 
 	q.ledAt = q.mono

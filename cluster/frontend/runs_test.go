@@ -171,7 +171,7 @@ func TestRunsDuringAPause(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial2()
 		token := p.startRun()
-		b.storePause(30 * time.Minute)
+		b.pauseGrants(30 * time.Minute)
 		p.send(runRequest(2, 0))
 		p.send(successReport(3, token, 0))
 		p.next(wire.OpReleased, 3)

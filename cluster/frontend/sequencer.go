@@ -67,7 +67,6 @@ type sequencer struct {
 	renewalsAt   time.Duration // monotonic; an entry of nothing but renewals is not proposed before it
 	reservations []reservation // quota held by operations in ops, in order
 	reconnect    reconnectPause
-	grantPause   grantPause
 	probes       heldProbes
 	announcer    announcer
 	dirty        []*session // those with replies that flush has yet to send
@@ -95,7 +94,7 @@ type termState struct {
 	keys          map[string]*keyState
 	listedKeys    []*keyState // the keys that admission must decide, in FIFO order
 	earlyHandoffs earlyHandoffs
-	storedPause   storedPause
+	grantPause    grantPause
 
 	accounts   map[string]*account // by identity
 	reserved   int                 // bytes reserved by waiters, watchers and unresolved grants
@@ -199,8 +198,8 @@ func (q *sequencer) advanceClock(at timestamp) {
 	q.timestamp = at
 	if q.leading {
 		q.advanceLeaderClock(at)
+		q.updateGrantPause()
 	}
-	q.updateGrantPause()
 }
 
 func (q *sequencer) advanceLeaderClock(at timestamp) {
@@ -313,9 +312,6 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 			ok = true
 		}
 	}
-	if q.grantPause.active() {
-		wakeBy(q.mono + min(q.grantPause.left, grantPausePoll))
-	}
 
 	if !q.leading {
 		// Redirects and held probes wait for the next leader's address, and nothing signals its arrival.
@@ -330,6 +326,9 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 	}
 	if q.expiryLog.unlogged() > 0 {
 		wakeBy(q.expiryLog.until)
+	}
+	if q.grantPause.active() {
+		wakeBy(q.mono + q.grantPause.left)
 	}
 	if q.reconnect.active {
 		wakeBy(q.reconnect.to)

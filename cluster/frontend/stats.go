@@ -46,11 +46,9 @@ type Stats struct {
 	// not count.
 	SessionLimitWarning string
 
-	NoGrantsUntil  time.Time     // as in Config
-	GrantPauseLeft time.Duration // until then, by this node's wall clock; 0 if that has passed
-	// StoredPauseLeft is what is left of the cluster's pause, as of the last entry that this node has applied.
-	StoredPauseLeft time.Duration
-	MaxLease        time.Duration // as in Config
+	// PauseLeft is what is left of the cluster's pause, as of the last entry that this node has applied.
+	PauseLeft time.Duration
+	MaxLease  time.Duration // as in Config
 
 	MemoryUsed   int // bytes that count against MemoryBudget now
 	MemoryBudget int // as in Config
@@ -91,7 +89,7 @@ func (s *Server) Stats() Stats {
 		Sessions: int(c.sessions.Load()), Waiters: int(c.waiters.Load()), Queue: int(c.queue.Load()),
 		Watchers:   int(c.watchers.Load()),
 		MemoryUsed: s.q.table.Bytes() + int(c.reserved.Load()), MemoryBudget: s.cfg.MemoryBudget, MaxLease: s.cfg.MaxLease,
-		NoGrantsUntil: s.cfg.NoGrantsUntil, GrantPauseLeft: s.cfg.grantPauseLeft(), StoredPauseLeft: s.q.table.PauseLeft(),
+		PauseLeft:        s.q.table.PauseLeft(),
 		SessionsAccepted: c.accepted.Load(), SessionsTurnedAway: c.rejected.Load(), SessionLimitWarning: s.sessionLimitWarning(),
 		Acquires: c.acquires.Load(), Queued: c.queued.Load(), Granted: c.granted.Load(), Timeouts: c.timeouts.Load(),
 		Busy: c.busy.Load(), Moved: c.moved.Load(), Refused: c.refused.Load(), Forbidden: c.forbidden.Load(),

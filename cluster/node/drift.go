@@ -151,6 +151,5 @@ func sharedSettings(cfg *Config) drift.Settings {
 		"max-waiters":           fmt.Sprint(f.MaxWaiters),
 		"max-waiters-per-key":   fmt.Sprint(f.MaxWaitersPerKey),
 		"max-watchers":          fmt.Sprint(f.MaxWatchers),
-		"no-grants-until":       drift.Deadline(f.NoGrantsUntil),
 	}
 }

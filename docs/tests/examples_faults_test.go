@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
@@ -60,7 +59,7 @@ type clusterEvent struct {
 }
 
 func (e clusterEvent) config() virtual.Config {
-	config := virtual.Config{Tune: func(cfg *node.Config) { cfg.FrontEnd.NoGrantsUntil = bubble.Start.Add(e.pause) }}
+	var config virtual.Config
 	if e.freeze == 0 {
 		config.Nodes = 1 // heartbeats take most of a test's CPU
 	}
@@ -147,6 +146,9 @@ func TestGoFunctionsThroughFaults(t *testing.T) {
 
 // contend runs the recipe in several clients at once, and counts how the calls end.
 func (r contendedRecipe) contend(t *testing.T, c *virtual.Cluster, event clusterEvent) string {
+	if event.pause != 0 {
+		c.PauseGrants(time.Until(bubble.Start.Add(event.pause)))
+	}
 	resource := &guardedResource{t: t, limit: r.limit, notBefore: bubble.Start.Add(event.pause)}
 	firstJobsEnd := bubble.Start.Add(max(callsStart, event.pause) + longJob)
 	replaceUserCode(t, func(ctx context.Context) error {
@@ -225,8 +227,8 @@ func requireFree(t *testing.T, c *virtual.Cluster, keys ...string) {
 // TestGoFollowerThroughFaults checks that followScheduler finds a scheduler that is elected after a pause of grants,
 // and then a successor that is elected while the cluster's former leader is frozen.
 func TestGoFollowerThroughFaults(t *testing.T) {
-	pause := func(cfg *node.Config) { cfg.FrontEnd.NoGrantsUntil = bubble.Start.Add(10 * time.Second) }
-	virtual.Run(t, virtual.Config{Tune: pause}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+		c.PauseGrants(10 * time.Second)
 		follower, scheduler := c.Client(), c.Client()
 		var found atomic.Value
 		go func() { _ = followScheduler(t.Context(), follower, func(addr string) { found.Store(addr) }) }()
@@ -262,7 +264,7 @@ func TestGoProgramsThroughFaults(t *testing.T) {
 
 	t.Run("frozen leader", func(t *testing.T) {
 		c := clustertest.Start(t, 3)
-		finish := startNightlyReports(t, c, program, time.Time{})
+		finish := startNightlyReports(t, c, program)
 		before := awaitQueue(t, c)
 		c.WaitLeader().Pause()
 		if after := awaitQueue(t, c); after != before {
@@ -271,29 +273,26 @@ func TestGoProgramsThroughFaults(t *testing.T) {
 		finish()
 	})
 
-	// A pause ends at a fixed time, so a machine that starts the callers after it needs a longer one.
 	t.Run("pause", func(t *testing.T) {
-		for pause := 3 * time.Second; pause < client.DefaultWait; pause *= 2 {
-			until := time.Now().Add(pause).Truncate(time.Second)
-			c := clustertest.Start(t, 1, "--no-grants-until", until.Format(time.RFC3339))
-			finish := startNightlyReports(t, c, program, until)
-			var allWaited bool
-			clustertest.Eventually(t, func() error {
-				state := c.Query(nightlyReportKey)
-				allWaited = state.Token == 0 && state.Waiters == 4
-				if !allWaited && time.Now().Before(until) {
-					return fmt.Errorf("token %d and %d waiters, want only 4 waiters", state.Token, state.Waiters)
-				}
-				return nil
-			})
-
-			awaitQueue(t, c)
-			finish()
-			if allWaited {
-				return
+		c := clustertest.Start(t, 1)
+		pause := func(length string) {
+			if p := c.CLI("pause", length); p.Wait(clustertest.Patience) != 0 {
+				t.Fatalf("pause %s: %s", length, p.Err)
 			}
 		}
-		t.Error("the callers never waited together in a pause")
+
+		pause("25s") // shorter than the callers' wait, so that they queue
+		finish := startNightlyReports(t, c, program)
+		clustertest.Eventually(t, func() error {
+			if state := c.Query(nightlyReportKey); state.Token != 0 || state.Waiters != 4 {
+				return fmt.Errorf("token %d and %d waiters, want only 4 waiters", state.Token, state.Waiters)
+			}
+			return nil
+		})
+
+		pause("end")
+		awaitQueue(t, c)
+		finish()
 	})
 }
 
@@ -313,8 +312,8 @@ func awaitQueue(t *testing.T, c *clustertest.Cluster) (token uint64) {
 
 // startNightlyReports starts the README's program and the function nightlyReport twice each. Their jobs last until finish
 // is called, which checks that all four are done and that the key is free.
-func startNightlyReports(t *testing.T, c *clustertest.Cluster, program string, notBefore time.Time) (finish func()) {
-	resource := &guardedResource{t: t, limit: 1, notBefore: notBefore}
+func startNightlyReports(t *testing.T, c *clustertest.Cluster, program string) (finish func()) {
+	resource := &guardedResource{t: t, limit: 1}
 	finished, endJobs := context.WithCancel(t.Context())
 	job := func(ctx context.Context) error { return resource.use(ctx, finished.Done()) }
 	replaceUserCode(t, job)

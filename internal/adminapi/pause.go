@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
 
-// StoredPauseProblem returns the problem that every node reports during the cluster's pause.
-func StoredPauseProblem(left time.Duration) problem.Problem {
+// PauseProblem returns the problem that every node reports during the cluster's pause.
+func PauseProblem(left time.Duration) problem.Problem {
 	text := fmt.Sprintf("the cluster grants no new locks for another %s; renewals and releases go on; "+
 		`"holdfast pause end" ends the pause, which is safe once no job works under a lost grant`, RoundPause(left))
 	return problem.Problem{Kind: problem.GrantsPaused, Text: text}

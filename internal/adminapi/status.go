@@ -42,7 +42,7 @@ type Status struct {
 	LongestLeaseMS int64  `json:"longest_lease_ms,omitempty"` // of any grant or delayed release so far; 255 s at least
 	Protocol2      string `json:"protocol2,omitempty"`        // one of the Protocol2 constants
 
-	// PauseLeftMS is what is left of the cluster's pause. It does not count the node's --no-grants-until.
+	// PauseLeftMS is what is left of the cluster's pause.
 	PauseLeftMS int64 `json:"pause_left_ms,omitempty"`
 
 	// Replaying means that the node's lock table is incomplete, because it has not applied its log since it started.

@@ -29,14 +29,6 @@ type Settings map[string]string
 // Unset is the value of a setting that is not in effect.
 const Unset = "unset"
 
-// Deadline returns the value of a setting that is in effect until t.
-func Deadline(t time.Time) string {
-	if !t.After(time.Now()) {
-		return Unset
-	}
-	return t.UTC().Format(time.RFC3339Nano)
-}
-
 // Difference is a setting on which the members disagree.
 type Difference struct {
 	Setting string              `json:"setting"`
@@ -134,8 +126,10 @@ func Compare(members map[string]Settings) (found []Difference) {
 	values := map[string]map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(members)) {
 		for setting, value := range members[node] {
-			if t, err := time.Parse(time.RFC3339, value); err == nil {
-				value = Deadline(t) // it may have passed since an unreachable member reported it
+			// A node of 0.19 reports a time for no-grants-until, and Unset once that has passed. The last report of an
+			// unreachable one still has the time.
+			if until, err := time.Parse(time.RFC3339, value); err == nil && !until.After(time.Now()) {
+				value = Unset
 			}
 			if values[setting] == nil {
 				values[setting] = map[string][]string{}

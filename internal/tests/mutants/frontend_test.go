@@ -7,21 +7,21 @@ var frontendMutants = []mutant{
 		" || q.grantPause.active()", "",
 		"./internal/tests/systemtest", "TestGrantPauseSurvivesLeadersAndRestarts"},
 	// After a failover, a rival gets a key whose grant a recovery has lost.
-	{"a new leader ignores the stored pause", "cluster/frontend/leadership.go",
-		"q.storedPause.end = q.table.PauseEnd()", "",
-		"./cluster/frontend", "TestStoredPauseOutlastsATerm"},
+	{"a new leader ignores the pause", "cluster/frontend/leadership.go",
+		"q.grantPause.end = q.table.PauseEnd()", "",
+		"./cluster/frontend", "TestGrantPauseOutlastsATerm"},
 	// A key is granted after the pause in the log.
-	{"a pause counts only once it is applied", "cluster/frontend/storedpause.go",
+	{"a pause counts only once it is applied", "cluster/frontend/grantpause.go",
 		"p.end = max(p.end, q.clock.cluster+d)", "",
 		"./cluster/frontend", "TestUnresolvedPause"},
 	// A pause never ends in a cluster without locks.
-	{"the clock stops during a pause", "cluster/frontend/storedpause.go",
+	{"the clock stops during a pause", "cluster/frontend/grantpause.go",
 		" || q.table.PauseEnd() != 0 }", " }",
-		"./cluster/frontend", "TestStoredPauseOutlastsATerm"},
+		"./cluster/frontend", "TestGrantPauseOutlastsATerm"},
 	// A scheduler skips its job in silence, although no machine runs it.
 	{"a wait times out during a grant pause", "cluster/frontend/requests.go",
 		" || q.grantPause.active()", "",
-		"./cluster/frontend", "TestGrantPauseFollowsTheWallClock"},
+		"./cluster/frontend", "TestGrantPauseBeginsDuringAWait"},
 	// A caller that would wait for hours is told after 3 s that its wait has ended.
 	{"a wait that a grant pause cut short times out", "cluster/frontend/requests.go",
 		"w.awaitsBusy || ", "",

@@ -26,7 +26,7 @@ var recoveryMutants = []mutant{
 		"./cmd/holdfast/internal/setupcmd", "TestNewHostCountsWithItsFutureMaxLease"},
 	// A restore cuts short the pause that an operator has chosen.
 	{"a restore shortens a pause", "cluster/admin/pause.go",
-		"own.StoredPauseLeft >= d", "false",
+		"own.PauseLeft >= d", "false",
 		"./cmd/holdfast/internal/operatorcmd", "TestRestorePausesForGrantsThatTheBackupLacks"},
 	// Two clusters grant the same keys.
 	{"a repeat recovers a second survivor", "cmd/holdfast/internal/recovery/assess.go",

@@ -15,16 +15,6 @@ import (
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
-// pauseGrants sets --no-grants-until with a rolling restart.
-func pauseGrants(c *Cluster, until time.Time) {
-	for _, n := range c.Nodes {
-		n.Stop()
-		n.Config.FrontEnd.NoGrantsUntil = until
-		n.Start()
-		c.WaitReady()
-	}
-}
-
 func TestGrantPauseSurvivesLeadersAndRestarts(t *testing.T) {
 	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
@@ -38,15 +28,16 @@ func TestGrantPauseSurvivesLeadersAndRestarts(t *testing.T) {
 		check(t, err)
 
 		const pause = 40 * time.Second
+		const leaderless = 10 * time.Second // an upper bound; the pause does not run down meanwhile
 		begin := time.Now()
-		pauseGrants(c, begin.Add(pause))
+		c.PauseGrants(pause)
 		rival := c.Client()
 		var waiters sync.WaitGroup
 		defer waiters.Wait()
 		for _, key := range []string{"free", "released", "expired"} {
 			waiters.Go(func() {
 				_, err := rival.Acquire(ctx, key, client.WithWait(time.Minute), client.WithRetry())
-				if took := time.Since(begin); err != nil || took < pause || took > pause+2*Prompt {
+				if took := time.Since(begin); err != nil || took < pause || took > pause+leaderless {
 					t.Errorf("%s: after %v: %v; want a grant after %v", key, took, err, pause)
 				}
 			})
@@ -61,7 +52,7 @@ func TestGrantPauseSurvivesLeadersAndRestarts(t *testing.T) {
 				n.Start()
 			}
 		}
-		reason := begin.Add(pause).UTC().Format(time.RFC3339Nano) + " (--no-grants-until)"
+		const reason = "the cluster grants no new locks for another "
 		for _, event := range []func(){
 			func() { c.Transfer(c.Others(c.Leader())[0]) },
 			func() { crash(c.Leader()) },
@@ -95,7 +86,7 @@ func TestCampaignsInAGrantPauseCostNoRenewal(t *testing.T) {
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		held, err := c.Client().Acquire(t.Context(), "held", client.WithLease(3*time.Second))
 		check(t, err)
-		pauseGrants(c, time.Now().Add(time.Hour))
+		c.PauseGrants(time.Hour)
 
 		const campaigns = 300
 		rival := c.Client()
@@ -137,7 +128,7 @@ func TestHTTPPoolRenewsInAGrantPause(t *testing.T) {
 		var grant struct{ Token string }
 		granted := post("acquire", `{"key": "held", "lease": "5s"}`, http.StatusOK)
 		check(t, json.Unmarshal([]byte(granted), &grant))
-		pauseGrants(c, time.Now().Add(30*time.Second))
+		c.PauseGrants(30 * time.Second)
 
 		var callers sync.WaitGroup
 		defer callers.Wait()
@@ -156,7 +147,7 @@ func TestHTTPPoolRenewsInAGrantPause(t *testing.T) {
 func TestNoTimeoutInAGrantPause(t *testing.T) {
 	t.Parallel()
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
-		pauseGrants(c, time.Now().Add(time.Hour))
+		c.PauseGrants(time.Hour)
 		cl := c.Client(client.WithSessions(1))
 		var tickets []*client.Ticket
 		wantBusy := func(when string) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 )
@@ -77,6 +78,12 @@ func (c *Cluster) Transfer(to *Node) {
 	if leader := c.WaitReady(); leader != to {
 		c.t.Fatalf("%s leads after the transfer to %s", leader.ID, to.ID)
 	}
+}
+
+// PauseGrants replaces the cluster's pause, as "holdfast pause" does.
+func (c *Cluster) PauseGrants(d time.Duration) {
+	c.t.Helper()
+	check(c.t, c.WaitLeader().Change("/v1/pause", adminapi.Change{PauseMS: new(d.Milliseconds())}))
 }
 
 // ReadResponse returns the status and the body of a response, or the error of its request.

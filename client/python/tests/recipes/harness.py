@@ -9,7 +9,6 @@ import socket
 import subprocess
 import sys
 from contextlib import closing, contextmanager, suppress
-from datetime import UTC, datetime, timedelta
 from itertools import accumulate
 from pathlib import Path
 
@@ -155,7 +154,14 @@ def frozen_leader(cluster):
         subprocess.run([*command, "CONT"], check=True, timeout=60)
 
 
-def paused_node(directory, seconds=86400, base=None):
+def pause(cluster, length):
+    """Pause grants for a duration, or end the pause with "end"."""
+    subprocess.run([BINARY, "pause", length], env=cluster.environment(), check=True, timeout=60)
+
+
+@contextmanager
+def paused_node(directory, seconds=86400):
     """Start a node that grants nothing for that long."""
-    end = datetime.now(UTC) + timedelta(seconds=seconds)
-    return start_node(directory, "--no-grants-until", end.isoformat(timespec="seconds"), base=base)
+    with start_node(directory) as node:
+        pause(node, f"{seconds}s")
+        yield node

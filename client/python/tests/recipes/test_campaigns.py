@@ -3,8 +3,8 @@
 from contextlib import ExitStack, nullcontext
 
 import pytest
-from conftest import PORTS, reserved_ports, start_cluster, start_node, until
-from harness import Project, frozen_leader, paused_node
+from conftest import start_cluster, until
+from harness import Project, frozen_leader, pause, paused_node
 
 import holdfast
 
@@ -84,14 +84,13 @@ def count_waiters(client, key):
 
 @each_campaign
 def test_a_campaign_outlasts_a_pause_of_grants(tmp_path, command, key):
-    with reserved_ports(len(PORTS)) as base, ExitStack() as stack:
-        with paused_node(tmp_path, base=base) as node:
-            project = application(tmp_path, node)
-            process = stack.enter_context(project.started(command))
+    with paused_node(tmp_path) as node, holdfast.Client(node.endpoints) as client:
+        project = application(tmp_path, node)
+        with project.started(command) as process:
             until(lambda: "Busy(" in project.read("log") or process.poll() is not None, 120)
             assert process.poll() is None and not project.events()
 
-        with start_node(tmp_path, base=base), holdfast.Client(node.endpoints) as client:  # ends the pause early
+            pause(node, "end")
             project.await_job()
             stop(process)
             assert not client.holders(key)

@@ -1,11 +1,12 @@
 // The manual's Express handler under load and faults, and its way to fail soon in an outage.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { after, it } from "node:test";
 import { IndeterminateError, TimeoutError } from "../../dist/index.js";
 import { startApp } from "../express.mjs";
-import { manual, startCluster, tokens, waiters } from "../harness.mjs";
+import { binary, manual, startCluster, tokens, waiters } from "../harness.mjs";
 import { Project, recipe } from "../project.mjs";
 import { nightlyModules } from "./tools.mjs";
 
@@ -53,7 +54,8 @@ it("Express finishes a payment and keeps its waiters through a frozen leader", a
 });
 
 it("Express reports a pause of grants as a failure, not as a conflict", async (t) => {
-  const cluster = await start(t, { flags: ["--no-grants-until", new Date(Date.now() + 3_600_000).toISOString()] });
+  const cluster = await start(t);
+  execFileSync(binary, ["pause", "1h", "--admin-endpoints", cluster.address("n1", "admin")]);
   const app = await startApp(t, project, cluster);
   assert.equal((await app.pay(7)).status, 500);
   await assertPaid(t, cluster, app, 7, 0);

@@ -102,38 +102,3 @@ func TestLastingDifferencesAreReported(t *testing.T) {
 		after(2, "2")
 	})
 }
-
-func TestGrantPauseIsReported(t *testing.T) {
-	t.Parallel()
-	until := time.Date(2026, 6, 1, 0, 0, 40, 0, time.UTC) // a virtual cluster starts at midnight on that day
-	byNode := map[string]time.Time{"n1": until, "n2": until.In(time.FixedZone("", 3600)), "n3": until.Add(-time.Hour)}
-	tune := func(cfg *node.Config) { cfg.FrontEnd.NoGrantsUntil = byNode[cfg.Cluster.NodeID] }
-	virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
-		n1 := c.Nodes[0]
-		shows := func(path, want string) {
-			t.Helper()
-			if _, body := n1.Get(path); !strings.Contains(body, want) {
-				t.Errorf("%s lacks %q:\n%s", path, want, body)
-			}
-		}
-		time.Sleep(time.Until(until) - 29900*time.Millisecond)
-		shows("/", "Grants are paused</h2>")
-		shows("/metrics", "\nholdfast_grant_pause_remaining_seconds 29.")
-
-		time.Sleep(2 * drift.Interval)
-		operator{t: t, c: c}.at(n1).exits(0, "status --expect-voters 3",
-			`warning: node n1 grants no new locks until 2026-06-01T00:00:40Z .* in 19s by its clock`,
-			`--no-grants-until differs between nodes \(n1, n2: 2026-06-01T00:00:40Z; n3: unset\)`)
-
-		c.Nodes[1].Kill() // its last report must expire too
-		time.Sleep(time.Until(until) + 2*drift.Interval)
-		shows("/", "is the leader</h2>")
-		shows("/metrics", "\nholdfast_grant_pause_remaining_seconds 0\n")
-		shows("/metrics", "\nholdfast_settings_differing 0\n")
-		for _, line := range []string{"grants are paused", "grants are no longer paused"} {
-			if strings.Count(n1.Log(), line) != 1 || strings.Contains(c.Nodes[2].Log(), line) {
-				t.Errorf("want %q once from n1, and never from n3", line)
-			}
-		}
-	})
-}

@@ -20,10 +20,7 @@ and release their locks. The pause replaces any earlier one, even a longer one.
 It is stored in the cluster's data, and time without a leader does not count.
 
 "holdfast pause end" ends the pause. After a recovery or a restore, first make
-sure that no job still works under a lost grant: see "Pause grants" in the manual.
-
-The command fails if the leader's --no-grants-until pauses grants for longer
-than you ask.`,
+sure that no job still works under a lost grant: see "Pause grants" in the manual.`,
 		Example: `  holdfast pause 2h
   holdfast pause end`,
 		Args: cli.ExactArgs("DURATION|end"),

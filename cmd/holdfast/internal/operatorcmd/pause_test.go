@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,15 @@ func (o operator) wantPaused(want bool) {
 	}
 	if errors.Is(err, client.ErrBusy) != want || (!want && err != nil) {
 		o.t.Fatalf("want a pause: %v, but an acquire reports %v", want, err)
+	}
+}
+
+// wantPauseMetric checks the start of the leader's value for the time left.
+func (o operator) wantPauseMetric(pattern string) {
+	o.t.Helper()
+	_, metrics := o.c.Leader().Get("/metrics")
+	if !regexp.MustCompile(`\nholdfast_grant_pause_remaining_seconds ` + pattern).MatchString(metrics) {
+		o.t.Errorf("the time left does not match %s:\n%s", pattern, metrics)
 	}
 }
 
@@ -63,8 +73,10 @@ func TestPauseCommand(t *testing.T) {
 		all.exits(0, "pause 20s")
 		time.Sleep(19 * time.Second)
 		all.wantPaused(true)
+		all.wantPauseMetric(`[1-9]`)
 		time.Sleep(2 * time.Second)
 		all.wantPaused(false)
+		all.wantPauseMetric(`0\n`)
 		if err := held.Err(); err != nil {
 			t.Errorf("the holder has lost its lock: %v", err)
 		}
@@ -85,21 +97,6 @@ func TestBadPauseChangesNothing(t *testing.T) {
 				all.t.Errorf("an invalid length: %v", err)
 			}
 		}
-		all.wantPaused(true)
-	})
-}
-
-func TestPauseEndReportsTheLeadersSetting(t *testing.T) {
-	operate(t, func(all operator, c *virtual.Cluster) {
-		for _, n := range c.Nodes {
-			n.Stop()
-			n.Config.FrontEnd.NoGrantsUntil = time.Now().Add(time.Hour)
-		}
-		c.Nodes[0].Start()
-		c.Nodes[1].Start()
-		c.WaitLeader()
-		all.exits(0, "pause 2h")
-		all.exits(exit.Refused, "pause end", "ended the pause.*--no-grants-until still pauses")
 		all.wantPaused(true)
 	})
 }

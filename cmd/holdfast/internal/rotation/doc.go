@@ -8,6 +8,11 @@
 //	             -> another holder's lease is nearly over -> retreat -> clients not tested
 //	             -> the voter hands over -> retreat -> for slowness: a note; for another reason: the voter fails
 //
+// The package infers from the renewals whether the clients can reach a voter. The followers' lists of clients cannot replace
+// that inference. A job that has only one endpoint is as absent from a follower's list as a job that a firewall keeps out,
+// although the first would follow a redirect. And a job that is listed has dialed its own endpoint, so the lists miss a
+// wrong advertised address.
+//
 // # Invariants
 //
 //  1. No request goes to a voter's client port until the awaited holders have renewed under it. A leader that serves any client

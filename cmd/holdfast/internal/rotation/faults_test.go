@@ -311,11 +311,17 @@ func TestRefusals(t *testing.T) {
 		"warning: --max-waiters differs":          {func(cfg *node.Config) { cfg.FrontEnd.MaxWaiters++ }, allPass},
 		"not safe: the disk of n3":                {free(15 << 20), ""},
 		"warning: the disk of n3":                 {free(17 << 20), allPass},
-		"not safe: node n3 grants no new locks":   {func(cfg *node.Config) { cfg.FrontEnd.NoGrantsUntil = time.Now().Add(time.Hour) }, ""},
 		"not safe: n3 is not ready":               {func(cfg *node.Config) { cfg.Admin.ReadyDelay = time.Hour }, ""},
 	} {
 		t.Run(want, func(t *testing.T) {
 			onSite(t, withN3(c.tune), func(s *site) { s.expect(c.outcomes, want) })
 		})
 	}
+
+	t.Run("pause", func(t *testing.T) {
+		onSite(t, virtual.Config{}, func(s *site) {
+			s.PauseGrants(time.Hour)
+			s.expect("", "not safe: the cluster grants no new locks")
+		})
+	})
 }

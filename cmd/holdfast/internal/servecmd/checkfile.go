@@ -24,7 +24,7 @@ func CheckFile(ctx context.Context, file, user string, staged map[string]string)
 		return nil, err
 	}
 
-	warnings = slices.Concat(c.prefixWarnings(), c.grantPauseWarnings(), c.reachabilityWarnings(),
+	warnings = slices.Concat(c.prefixWarnings(), c.obsoleteWarnings(), c.reachabilityWarnings(),
 		c.loopbackNameWarnings(ctx, net.DefaultResolver.LookupIP),
 		sandboxWarnings(properties, file, absolute(c.node.DataDir)))
 	var groups []string

@@ -64,7 +64,7 @@ configuration" for environment variables and the configuration file.`,
 		if err := cfg.finish(); err != nil {
 			return err
 		}
-		warnings = slices.Concat(warnings, cfg.prefixWarnings(), cfg.grantPauseWarnings(), cfg.reachabilityWarnings(),
+		warnings = slices.Concat(warnings, cfg.prefixWarnings(), cfg.obsoleteWarnings(), cfg.reachabilityWarnings(),
 			cfg.loopbackNameWarnings(cmd.Context(), net.DefaultResolver.LookupIP))
 		if strings.HasPrefix(cfg.node.DataDir, "./~/") { // see settings.ExpandPath
 			warnings = append(warnings, `--data-dir is under a directory named "~" in the working directory, not in the home directory; stop the node and move it`)

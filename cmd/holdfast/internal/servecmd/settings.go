@@ -37,6 +37,8 @@ type serveConfig struct {
 
 	prefixEntries []string
 	prefixes      []holds.Prefix // parsed from prefixEntries
+
+	noGrantsUntil time.Time // obsolete; see rejectObsoletePause
 }
 
 // Values of --admin-changes.
@@ -71,6 +73,8 @@ func serveSettings(c *serveConfig) *settings.Table {
 	t.List(&c.prefixEntries, "metrics-prefixes", "prefixes", "Key prefixes whose holders, waiters and oldest grant "+
 		"are exported as metrics, such as cron/=1h,deploy/. With a duration, a grant that is older fires the alert "+
 		"HoldfastHeldTooLong")
+	t.Group("Obsolete")
+	t.Time(&c.noGrantsUntil, "no-grants-until", `Remove this setting, and use "holdfast pause". A past time has no effect, and a future time is refused`)
 	return t
 }
 
@@ -90,7 +94,6 @@ func nodeSettings(t *settings.Table, c *serveConfig) {
 	t.Int(&c.node.Founders, "founders", "Number of initial members: the first N of --peers bootstrap the cluster. The rest are added when they start, and may be listed in advance. Must be more than half of the list; 0 = all")
 	t.Bool(&c.node.JoinOnly, "join-only", `Whether a node with an empty --data-dir only joins an existing cluster. Unset, nodes beyond loopback form one at "holdfast init". true refuses that, and false forms one at each empty start, which suits only throwaway clusters`)
 	t.Rows()[len(t.Rows())-1].Default = "" // unset differs from false
-	t.Time(&c.frontend.NoGrantsUntil, "no-grants-until", "As leader, grant no new lock until this time, such as 2026-01-31T03:15:00Z; renewals and releases go on. An acquire whose wait ends sooner is rejected as Busy. Set it on every node. A time in the past has no effect")
 	t.String(&c.node.PeerNamespace, "peer-namespace", "name", "Exchange no Raft traffic with, and never give way to, a peer that states another namespace, such as a copy of this cluster elsewhere in Kubernetes. A peer that states none is accepted. It is not stored, so it can change when all nodes restart together")
 	t.String(&c.adminAddr, "admin-addr", "host:port", "Listen address for the admin API (HTTP): health, status and metrics")
 	t.String(&c.httpAddr, "http-addr", "host:port", "Listen address for the HTTP API for locks, usually port 7423; off unless set. It has the client port's TLS settings, access rules and limits")
@@ -148,6 +151,9 @@ func limitSettings(t *settings.Table, c *serveConfig) {
 
 // finish fills in derived settings and validates the configuration.
 func (c *serveConfig) finish() error {
+	if err := c.rejectObsoletePause(); err != nil {
+		return err
+	}
 	if c.node.NodeID == "" {
 		return exit.Configf("--node-id is missing: name this node, for example --node-id n1")
 	}

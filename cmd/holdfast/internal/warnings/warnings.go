@@ -59,8 +59,8 @@ func problems(statuses []adminclient.NodeStatus) (found []Warning) {
 
 	for _, s := range statuses {
 		for _, p := range s.Problems {
-			if p == adminapi.StoredPauseProblem(s.PauseLeft()) {
-				p = adminapi.StoredPauseProblem(longestPause)
+			if p == adminapi.PauseProblem(s.PauseLeft()) {
+				p = adminapi.PauseProblem(longestPause)
 			}
 			w := Warning{Blocking, escape.Text(p.Text)}
 			if !slices.Contains(found, w) {

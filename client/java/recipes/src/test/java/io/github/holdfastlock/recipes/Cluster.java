@@ -6,7 +6,6 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Path;
-import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -23,26 +22,43 @@ final class Cluster implements AutoCloseable {
 
     private final Path dir;
     private final int port = freePorts();
-    private Program dev;
+    private final Program dev;
 
-    Cluster(Path dir, String... serveFlags) throws IOException, InterruptedException {
+    Cluster(Path dir) throws IOException, InterruptedException {
         this.dir = dir;
-        start(serveFlags);
+        dev = holdfast(List.of("dev", "--base-port=" + port, "--data-dir=nodes"));
+        try {
+            status();
+        } catch (Throwable e) {
+            close();
+            throw e;
+        }
     }
 
     /** Starts nodes whose pause of grants ends by itself, within the default wait of 30 s. */
     static Cluster brieflyPaused(Path dir) throws IOException, InterruptedException {
-        return new Cluster(dir, "--no-grants-until=" + Instant.now().plusSeconds(25));
+        return pausedFor(dir, "25s");
     }
 
     /** Starts nodes whose pause of grants outlasts the test. A campaign waits even longer, so it stays queued. */
     static Cluster pausedForAnHour(Path dir) throws IOException, InterruptedException {
-        return new Cluster(dir, "--no-grants-until=" + Instant.now().plusSeconds(3600));
+        return pausedFor(dir, "1h");
     }
 
     /** Starts nodes whose pause of grants outlasts every wait. */
     static Cluster paused(Path dir) throws IOException, InterruptedException {
-        return new Cluster(dir, "--no-grants-until=2200-01-01T00:00:00Z");
+        return pausedFor(dir, "30d");
+    }
+
+    private static Cluster pausedFor(Path dir, String length) throws IOException, InterruptedException {
+        var cluster = new Cluster(dir);
+        try {
+            cluster.admin("pause", length);
+        } catch (Throwable e) {
+            cluster.close();
+            throw e;
+        }
+        return cluster;
     }
 
     private static int freePorts() {
@@ -57,23 +73,6 @@ final class Cluster implements AutoCloseable {
                 // Try the next range.
             }
         }
-    }
-
-    private void start(String... serveFlags) throws IOException, InterruptedException {
-        dev = holdfast(List.of("dev", "--base-port=" + port, "--data-dir=nodes", "--"), serveFlags);
-        try {
-            status();
-        } catch (Throwable e) {
-            close();
-            throw e;
-        }
-    }
-
-    /** Restarts all nodes without flags. */
-    void restart() throws IOException, InterruptedException {
-        dev.terminate();
-        dev.process.waitFor();
-        start();
     }
 
     String endpoints() {

@@ -119,7 +119,7 @@ class JavaTest {
             leaving.terminate();
             leaving.await("handed over");
 
-            cluster.restart();
+            cluster.admin("pause", "end");
             staying.await("scheduling");
             assertFalse(leaving.output().contains("scheduling"), leaving.output());
         }

@@ -141,7 +141,7 @@ class SpringTest {
             application.await("acquire \"billing/leader\"");
             assertFalse(application.output().contains("working: "), application.output());
             assertFalse(application.output().contains(ELECTED), application.output());
-            cluster.restart();
+            cluster.admin("pause", "end");
             assertEquals(NONE, harm(cluster, application, (_, program) -> program.terminate()));
         }
     }
