@@ -110,11 +110,15 @@ func endPauseWithAbsentHost(r *recoveryRun) {
 	r.expect(0, "(?s)paused grants for [78]h.*voters: n1 n2 n3\n", "rm 10.0.0.3/off; "+addHosts+" --no-grants-until $(cat until)")
 }
 
-// endEarlierSetting has the no-grants-until that a recovery of release 0.17 leaves in cluster.yaml.
+// endEarlierSetting has the no-grants-until that a recovery of release 0.17 leaves in cluster.yaml and on the hosts.
 func endEarlierSetting(r *recoveryRun) {
-	r.run(`sed -i '/^settings:/,$d' prod/cluster.yaml; echo "settings: {no-grants-until: $(cat until)}" >>prod/cluster.yaml`)
-	r.expect(0, "pause +7h5.*earlier pause", "touch 10.0.0.3/off; "+recoverLost)
-	r.fails("rm 10.0.0.3/off; "+addHosts+" --no-pause", 78, "(?s)voters: n1 n2 n3\n.*no-grants-until still pauses")
-	r.run(`sed -i 's/no-grants-until: [^,]*, //' prod/cluster.yaml` + "\n" + shellBlocks(r.t, "pause.md", endPause)[0])
-	r.run("holdfast lock free -- true; holdfast pause 1h")
+	const setting = "no-grants-until: $(cat until)"
+	r.run(`cp prod/cluster.yaml before; sed -i '/^settings:/,$d' prod/cluster.yaml; echo "settings: {` + setting + `}" >>prod/cluster.yaml`)
+	r.run(`touch 10.0.0.3/off; echo "` + setting + `" >>10.0.0.1/etc/holdfast/holdfast.yaml`)
+	r.fails(recoverLost, 78, "cluster.yaml.*no longer pauses grants")
+	r.fails("cp before prod/cluster.yaml; "+recoverLost, 78, "nothing was stopped: n1: .*no longer pauses grants")
+
+	r.on("10.0.0.1", 0, "", "sed -i /^no-grants-until/d /etc/holdfast/holdfast.yaml")
+	r.expect(0, "pause +7h5.*as you have chosen", recoverLost+" --no-grants-until $(cat until)")
+	r.run("rm 10.0.0.3/off; " + addHosts)
 }

@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"testing"
 )
 
-// These slips of TestRecoverySlips use "cluster.sh recover". Package recovery tests many more on simulated hosts.
+// These tests, mostly slips of TestRecoverySlips, use "cluster.sh recover". Package recovery tests many more on simulated hosts.
 
 // killingSSH kills the whole command just before, and in a later run just after, each distinct call that changes a host.
 const killingSSH = `#!/bin/sh
@@ -110,4 +111,40 @@ func recoverFromOlderCopy(r *recoveryRun) {
 	r.run(recoverLost)
 	r.run(`holdfast status --expect-access current/access.yaml
 for client in billing reports; do . current/clients/$client/holdfast.env; holdfast ping; done`)
+}
+
+// TestScriptRebuildsWithoutBackup loses every lock under a job and its rival. n1 and n2 are new machines, and n3 returns later
+// with its old data.
+func TestScriptRebuildsWithoutBackup(t *testing.T) {
+	t.Parallel()
+	if !inNetworkNamespace(t) {
+		return
+	}
+	h := startRecoveryHosts(t)
+	const command = "prod/cluster.sh recover --empty --lost n1,n2,n3 --yes"
+	start := func(script string) { StartProcess(t, h.env, "sh", "-c", `cd "$HOSTS"; `+asOps+script) }
+	start(`holdfast lock key --lease 30s -- sh -c 'echo $HOLDFAST_TOKEN >job.token; exec sleep 600'; echo $? >job.code`)
+	h.eventually(0, "", "test -s job.token")
+	start(`until [ -e rival.code ]; do
+	holdfast lock key --wait 24h -- sh -c 'test -e job.code && test $HOLDFAST_TOKEN -gt $(cat job.token); echo $? >rival.code'; sleep 1
+done`)
+	h.expect(78, "nothing was stopped: n. is the leader, so the quorum is not lost", command)
+
+	for _, host := range []string{"10.0.0.1", "10.0.0.2"} {
+		h.on(host, 0, "", crash+newDisk+"rm -r /etc/holdfast; cp -r /usr/share/holdfast /etc; chmod -R a+rX /etc/holdfast")
+	}
+	h.on("10.0.0.3", 0, "", crash)
+	h.expect(78, "nothing was stopped: these nodes have usable data.*: n3", command)
+	h.expect(78, "nothing was stopped: .*backup with 2 locks.*--from-backup", "touch 10.0.0.3/off; "+command)
+
+	h.expect(0, `(?s)every lock is lost.*voters: n1 n2\n.*resume by themselves in 24h`, "mv prod/rescue unused; "+command)
+	h.eventually(0, "^74", "cat job.code")
+
+	h.on("10.0.0.3", 0, "", "systemctl start holdfast")
+	h.eventually(0, "n3 +superseded", "holdfast status")
+	h.expect(0, `(?s)already.*voters: n1 n2 n3\n`, "rm 10.0.0.3/off; "+command)
+	h.on("10.0.0.1", 0, "^1\n$", "find /var/lib/holdfast -name 'recovered*' | wc -l")
+
+	h.expect(0, "", asOps+"test ! -e rival.code; holdfast pause end")
+	h.eventually(0, "^0", "cat rival.code")
 }

@@ -24,8 +24,8 @@ const (
 
 var writtenSettings = []string{dataDirSetting, joinOnlySetting}
 
-// pauseSetting is only read. An operator may have set it.
-const pauseSetting = "no-grants-until"
+// obsoletePauseSetting has paused grants up to release 0.19.
+const obsoletePauseSetting = "no-grants-until"
 
 // imageDataDir is the data directory unless the template names one.
 const imageDataDir = "/var/lib/holdfast"
@@ -128,7 +128,7 @@ func (c container) settings() (nodeSettings, error) {
 	t.List(&s.peers, "peers", "list", "")
 	t.String(&s.dataDir, dataDirSetting, "name", "")
 	t.Bool(&s.joinOnly, joinOnlySetting, "")
-	t.Time(&s.noGrantsUntil, pauseSetting, "")
+	t.Time(&s.noGrantsUntil, obsoletePauseSetting, "")
 	t.Duration(&s.maxLease, "max-lease", "")
 
 	var environ []string

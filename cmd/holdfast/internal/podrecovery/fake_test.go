@@ -316,9 +316,6 @@ func (f *fake) pause(p pod, length string) error {
 		return errors.New("no leader")
 	}
 	f.pauseEnds[f.dataOf(p).ClusterID] = time.Now().Add(d)
-	if time.Until(p.settings().noGrantsUntil) > d {
-		return errors.New("the leader's --no-grants-until still pauses grants")
-	}
 	return nil
 }
 

@@ -39,11 +39,8 @@ func TestReleasedAnnotations(t *testing.T) {
 			if got := set.usesRevertedDir(); got != want.usesRevertedDir {
 				t.Errorf("a pod would use a reverted directory: %t", got)
 			}
-
-			// That release's pause is a setting, which another start must keep.
-			set.Spec.Template.Spec.Containers[set.Spec.Template.containerIndex()].Env = set.running(3, "").env
 			if got := set.settings().noGrantsUntil; got.Unix() != want.pauseEnd {
-				t.Errorf("after another start, the pause ends at %v", got)
+				t.Errorf("no-grants-until is %v", got)
 			}
 		})
 	}

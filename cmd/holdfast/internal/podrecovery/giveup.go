@@ -3,12 +3,11 @@ package podrecovery
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
-// giveUp starts the stopped nodes with the data that last served. Any pause in that data or in the settings stays.
+// giveUp starts the stopped nodes with the data that last served. Any pause in that data stays, and so do the other settings.
 func (s *site) giveUp() error {
 	if !s.set.isStopped() {
 		return recovery.Refuse("%s is not scaled to 0, so there is nothing to give up: without --give-up, the command says what it finds", s.name)
@@ -43,9 +42,6 @@ func (s *site) giveUp() error {
 	}
 
 	s.Say("scaled %s to %d, with the data in %s", s.name, len(s.ids), dir)
-	if config.noGrantsUntil.After(time.Now()) {
-		s.Say(`Grants stay paused until %s: see "Pause grants" in the manual.`, recovery.FormatTime(config.noGrantsUntil))
-	}
 	s.Say("The cluster serves once a quorum of the pods runs. If they stay Pending, add machines.")
 	s.Say("Or relax their anti-affinity, and delete the Pending pods, which keep the old one.")
 	s.Say("The nodes keep join-only, so that those with empty volumes form no new cluster.")

@@ -90,7 +90,7 @@ func (s *site) askNodes() error {
 	s.nodes = make(recovery.Nodes, len(s.ids))
 	inParallel(s.ids, func(i int, id string) {
 		n := &s.nodes[i]
-		*n = recovery.Node{ID: id, DataDir: config.dataDir, NoGrantsUntil: config.noGrantsUntil, MemoryBudget: config.memoryBudget, RevertedDir: reverted[id]}
+		*n = recovery.Node{ID: id, DataDir: config.dataDir, MemoryBudget: config.memoryBudget, RevertedDir: reverted[id]}
 		n.NoDisk = s.claimOf(id).volume() == ""
 		if s.runs(s.pods[id]) {
 			n.Status, n.StatusError = s.status(id)
@@ -126,7 +126,7 @@ func (s *site) installed(n recovery.Node) recovery.Host {
 	}
 	return recovery.Host{
 		Running: n.Status != nil,
-		DataDir: config.dataDir, JoinOnly: config.joinOnly, NoGrantsUntil: config.noGrantsUntil, MaxLease: config.maxLease,
+		DataDir: config.dataDir, JoinOnly: config.joinOnly, MaxLease: config.maxLease,
 	}
 }
 

@@ -134,33 +134,35 @@ func TestPauseFlagsRestartNoPod(t *testing.T) {
 	}
 }
 
-// Release 0.17 has stored no pause, and has put no-grants-until in the StatefulSet.
-func TestRecoveryOfRelease017(t *testing.T) {
+func TestObsoletePause(t *testing.T) {
 	const until = "2000-01-01T05:00:00Z"
-	interrupt := func(f *fake) {
-		f.at("Recover?", func() { f.crashing = []string{"h-0"} })
-		f.run(lost+" --no-pause", "scaling h to 3.*exit 70$")
-		f.node().Env = f.node().Env.with(pauseSetting, until)
-		f.at("", func() {})
-	}
+	const removal = `set env statefulset/h HOLDFAST_NO_GRANTS_UNTIL-", and repeat the command`
+	set := func(f *fake, value string) { f.node().Env = f.node().Env.with(obsoletePauseSetting, value) }
 	withLostMachines(t, func(f *fake) {
-		interrupt(f)
-		f.at("Recover?", func() { f.crashing = nil })
-		f.run(lost, "pause +4h5.*earlier pause.*NO_GRANTS_UNTIL.*"+until+".*exit 0$")
-		f.run("--no-pause", "JOIN_ONLY.*still pauses grants.*exit 78$")
+		set(f, until)
+		f.run(lost, "saved rescue.*"+removal+" with --no-grants-until "+until+".*exit 78$")
+		checkNothingChanged(f)
 
-		// The manual's way to end the setting while pods are Pending.
-		f.node().Env = f.node().Env.with(pauseSetting, "")
-		f.scale(0)
-		f.run(lost+" --no-pause --replicas 3", "already.*"+recovered)
-		if p := f.pods["h-0"]; f.pauseLeft(f.dataOf(p)) > 0 || !p.settings().noGrantsUntil.IsZero() {
-			f.Error("grants are still paused")
-		}
+		set(f, "")
+		f.run(lost+" --no-grants-until "+until, "until "+until+" as you have chosen.*"+recovered)
+
+		set(f, "2000-01-01T07:00:00Z")
+		f.run("", `exec h-0 -c holdfast -- /holdfast pause 6h5\w+", then .*`+removal+"\nexit 78$")
+		checkNothingChanged(f)
 	})
 	withLostMachines(t, func(f *fake) {
-		interrupt(f)
+		set(f, "1999-12-31T23:59:00Z")
+		f.run(lost, recovered)
+	})
+
+	// Giving up keeps the setting, so a node either honors it or refuses to start.
+	withLostMachines(t, func(f *fake) {
+		set(f, until)
 		f.scale(0)
-		f.run(lost+" --give-up --replicas 3", "with the data in /var/lib/holdfast\n.*stay paused until "+until)
+		f.run("--give-up --replicas 3", "exit 0$")
+		if f.set.settings().noGrantsUntil.IsZero() {
+			f.Error("the setting was dropped")
+		}
 	})
 }
 

@@ -18,6 +18,11 @@ func (t target) kubectlLine() string {
 	return fmt.Sprintf("kubectl --context %s -n %s", escape.ShellWord(t.context), t.namespace)
 }
 
+// execLine begins a holdfast command that runs in a pod.
+func (t target) execLine(id string) string {
+	return fmt.Sprintf("%s exec %s -c %s -- %s", t.kubectlLine(), id, containerName, program)
+}
+
 func (t target) retainLine(volume string) string {
 	return fmt.Sprintf(`%s patch pv %s -p '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}'`, t.kubectlLine(), volume)
 }
@@ -56,7 +61,7 @@ func (s *site) showResult(now recovery.Situation) error {
 	for _, line := range missing {
 		s.Say("  still missing is %s", line)
 	}
-	inPod := fmt.Sprintf("%s exec %s -c %s -- %s", s.kubectlLine(), voters[0], containerName, program)
+	inPod := s.execLine(voters[0])
 	now.ShowPause(s.nodes, inPod)
 
 	s.Say("")
@@ -90,13 +95,10 @@ const (
 	releaseAnnotation = "meta.helm.sh/release-name" // absent if a reconciler has only rendered the chart
 )
 
-// printedSettings includes a pause that only the StatefulSet may have, so that new values do not drop it.
-var printedSettings = []string{dataDirSetting, joinOnlySetting, pauseSetting}
-
 func (s *site) showValues() {
 	values := []string{"settings:"}
 	var assignments []string
-	for _, setting := range printedSettings {
+	for _, setting := range writtenSettings {
 		v := s.set.container().Env.get(setting)
 		if v.Name == "" {
 			continue
@@ -130,7 +132,7 @@ func (s *site) showVariables() {
 	var lines []string
 	place := "first"
 	for _, v := range env {
-		if slices.ContainsFunc(printedSettings, func(setting string) bool { return variableName(setting) == v.Name }) {
+		if slices.ContainsFunc(writtenSettings, func(setting string) bool { return variableName(setting) == v.Name }) {
 			lines = append(lines, fmt.Sprintf("- {name: %s, value: %q} # %s", v.Name, v.Value, place))
 		}
 		place = "after " + v.Name

@@ -20,6 +20,6 @@
 //     stray is removed before it is stopped. It gets the new directory only once a leader has confirmed
 //     after the stop that it has no vote, so a restart can always bring the quorum back.
 //   - No cluster starts before all nodes that are to start have the new directory and join-only. The pause is in that
-//     directory, and no-grants-until is only read.
+//     directory.
 //   - No data or backup is deleted, moved or overwritten.
 package recovery

@@ -36,11 +36,10 @@ type Backup struct {
 
 // Node is what is known of one node.
 type Node struct {
-	ID            string
-	DataDir       string    // according to cluster.yaml or the StatefulSet
-	NoGrantsUntil time.Time // likewise
-	MemoryBudget  int       // likewise; 0 = that of Host
-	RevertedDir   string    // stands for Data.Reverted at a site that keeps the mark outside the directory
+	ID           string
+	DataDir      string // according to cluster.yaml or the StatefulSet
+	MemoryBudget int    // likewise; 0 = that of Host
+	RevertedDir  string // stands for Data.Reverted at a site that keeps the mark outside the directory
 
 	Host      *Host // nil unless the host has reported
 	HostError string
@@ -69,7 +68,7 @@ type Host struct {
 	// The installed settings. DataDir is empty on a new host.
 	DataDir       string        `json:"data_dir"`
 	JoinOnly      bool          `json:"join_only"`
-	NoGrantsUntil time.Time     `json:"no_grants_until"`
+	NoGrantsUntil time.Time     `json:"no_grants_until"` // only from release 0.19
 	MaxLease      time.Duration `json:"max_lease"`
 
 	MemoryBudget int `json:"memory_budget"` // as installed, or else the default for its memory

@@ -120,7 +120,7 @@ func checkInstalled(now, pushed Nodes, want Lineage) error {
 func warnOfOldGrants(site Hosts, s Situation, now, added Nodes) {
 	for _, n := range now.reached().where(func(n Node) bool { return added.has(n.ID) }) {
 		left := timeLeft(n.oldGrantsEnd(s.clusterID()), n.Host.Clock)
-		if left > max(now.storedPause(), now.settingPause()) {
+		if left > now.storedPause() {
 			site.Say(`warning: by the old data of %s, a lost grant can outlast the pause: to protect it, run "holdfast pause %v"`, n.ID, left+margin)
 		}
 	}

@@ -7,7 +7,21 @@ import (
 	"strings"
 )
 
-func (hostSite) Check(s Situation) error { return cmp.Or(s.checkCopy(), s.checkHosts()) }
+func (hostSite) Check(s Situation) error {
+	return cmp.Or(s.checkObsoletePause(), s.checkCopy(), s.checkHosts())
+}
+
+// checkObsoletePause refuses while a host of release 0.19 has a pause in its settings, which a push would drop.
+// The host of a later release refuses to report such settings.
+func (s Situation) checkObsoletePause() error {
+	paused := s.nodes.reached().where(func(n Node) bool { return n.Host.NoGrantsUntil.After(n.Host.Clock) })
+	if len(paused) == 0 {
+		return nil
+	}
+	last := slices.MaxFunc(paused, func(a, b Node) int { return a.Host.NoGrantsUntil.Compare(b.Host.NoGrantsUntil) })
+	removal := "delete the setting from /etc/holdfast/holdfast.yaml on " + paused.String()
+	return s.RefuseObsoletePause(last.Host.NoGrantsUntil, last.Host.Clock, "holdfast", removal)
+}
 
 // checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host that was lost or
 // reverted may itself be the outdated side, so there only a revocation counts.
@@ -88,7 +102,7 @@ func (s Situation) undoAdvice() string {
 		return ""
 	}
 	return fmt.Sprintf(`cluster.yaml or a host has the settings of a recovery; if that has never served, set data-dir back to %s, `+
-		`remove any no-grants-until, run "holdfast setup" and push; then `, s.nodes[0].dir(s.current))
+		`run "holdfast setup" and push; then `, s.nodes[0].dir(s.current))
 }
 
 // startAdvice says how to start voters with the data that has their votes. "cluster.sh start" would push another data-dir.

@@ -16,24 +16,11 @@ func resume(site Hosts, s Situation) error {
 	// The pause comes first, because it may run out while a host is added.
 	errPause := s.ApplyChosenPause(s.nodes)
 	starting := s.nodes.reached().where(func(n Node) bool { return !s.isStoppedMember(n) })
-	if err := s.storeDroppedPause(starting); err != nil {
-		return err
-	}
 	if err := addNodes(site, s, starting); err != nil {
 		return errors.Join(errPause, err)
 	}
 	showResult(site, s, starting)
 	return cmp.Or(errPause, refuseStoppedMembers(s.nodes.where(s.isStoppedMember)))
-}
-
-// storeDroppedPause keeps a new node from granting while the others still have the no-grants-until of an earlier recovery.
-func (s Situation) storeDroppedPause(starting Nodes) error {
-	addsNode := slices.ContainsFunc(starting, func(n Node) bool { return !n.runsFrom(s.current) })
-	left := s.nodes.droppedPause()
-	if !addsNode || s.ChoosesPause() || left <= s.nodes.storedPause() {
-		return nil
-	}
-	return s.setPause(s.nodes, left)
 }
 
 func (s Situation) isStoppedMember(n Node) bool {

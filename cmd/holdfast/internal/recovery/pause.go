@@ -24,7 +24,7 @@ func (s Situation) checkUntil() error {
 // earlierPause returns the most that is left of a pause, which may protect the grants that an earlier recovery has lost.
 // An interrupted plan counts too, because the operator may have chosen its pause.
 func (s Situation) earlierPause(rescued []Backup) time.Duration {
-	left := max(s.source().PauseLeft, s.nodes.settingPause())
+	left := s.source().PauseLeft
 	for _, n := range s.nodes.reached() {
 		for l, d := range n.Host.Data {
 			isPlan := d.IsUnstarted() && l.Includes(s.current)
@@ -45,7 +45,7 @@ func (s Situation) restartPause() time.Duration {
 	if s.ChoosesPause() {
 		return timeLeft(s.Until, s.nodes.clock())
 	}
-	left := s.nodes.droppedPause()
+	var left time.Duration
 	for _, n := range s.nodes.reached() {
 		left = max(left, timeLeft(n.oldGrantsEnd(s.clusterID()).Add(margin), n.Host.Clock))
 	}
@@ -57,10 +57,7 @@ func (s Situation) ApplyChosenPause(now Nodes) error {
 	if !s.ChoosesPause() {
 		return nil
 	}
-	return s.setPause(now, timeLeft(s.Until, now.clock()))
-}
 
-func (s Situation) setPause(now Nodes, d time.Duration) error {
 	members := now.where(func(n Node) bool { return n.Status != nil && n.runsFrom(n.installed()) })
 	if led := now.where(Node.HasLeader); len(led) > 0 {
 		members = led
@@ -68,7 +65,7 @@ func (s Situation) setPause(now Nodes, d time.Duration) error {
 	if len(members) == 0 {
 		return Refuse("cannot change the pause, because no member answers: repeat the command")
 	}
-	if err := s.site.Pause(members.ids(), d); err != nil {
+	if err := s.site.Pause(members.ids(), timeLeft(s.Until, now.clock())); err != nil {
 		return Refuse(`change the pause: %v; see "Pause grants" in the manual`, err)
 	}
 	return nil
@@ -82,24 +79,16 @@ func (list Nodes) storedPause() (left time.Duration) {
 	return left
 }
 
-// settingPause returns the most that is left of any no-grants-until.
-func (list Nodes) settingPause() (left time.Duration) {
-	for _, n := range list.reached() {
-		left = max(left, timeLeft(n.NoGrantsUntil, n.Host.Clock), timeLeft(n.Host.NoGrantsUntil, n.Host.Clock))
+// RefuseObsoletePause is the refusal of a setting no-grants-until that lies in the future. program is the command with which
+// the operator runs holdfast, and removal says how to remove the setting.
+func (s Situation) RefuseObsoletePause(until, now time.Time, program, removal string) error {
+	const cause = "the setting no-grants-until is %s, but it no longer pauses grants: "
+	if slices.ContainsFunc(s.nodes, Node.HasLeader) {
+		pause := max(timeLeft(until, now), s.nodes.storedPause()) // the command replaces a stored pause
+		return Refuse(cause+`run "%s pause %v", then %s, and repeat the command`, FormatTime(until), program, pause, removal)
 	}
-	return left
-}
-
-// droppedPause is settingPause if some node would be started without that setting, as from an older cluster.yaml.
-func (list Nodes) droppedPause() time.Duration {
-	var installed time.Time
-	for _, n := range list.reached() {
-		installed = later(installed, n.Host.NoGrantsUntil)
-	}
-	if slices.ContainsFunc(list, func(n Node) bool { return n.NoGrantsUntil.Before(installed) }) {
-		return list.settingPause()
-	}
-	return 0
+	return Refuse(cause+"%s, and repeat the command with --no-grants-until %[1]s. Choose a later time if the plan warns that this pause is too short",
+		FormatTime(until), removal)
 }
 
 // clock returns the latest of the hosts' clocks.
@@ -133,7 +122,7 @@ type shorterPause struct {
 // ShowPause says when grants resume, and what to do until then. program is the command with which the operator runs holdfast.
 func (s Situation) ShowPause(now Nodes, program string) {
 	o := s.site
-	left := max(now.storedPause(), now.settingPause())
+	left := now.storedPause()
 	if left == 0 {
 		return
 	}

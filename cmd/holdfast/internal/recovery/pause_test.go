@@ -80,43 +80,29 @@ func TestLongerPauseHoldsFromTheRestart(t *testing.T) {
 	s.wantPause(time.Hour)
 }
 
-// Release 0.17 has stored no pause, and has written no-grants-until to cluster.yaml.
-func TestRecoveryOfRelease017IsFinished(t *testing.T) {
-	whole, r := lostQuorum(t)
-	_ = whole.run(r, "OK$")
-	for failAt := 1; failAt <= len(whole.changes); failAt++ {
-		for _, isOlderCopy := range []bool{false, true} {
-			s, r := lostQuorum(t)
-			s.safeFrom = s.now.Add(lease)
-			s.onSave = func() { s.setting = s.now.Add(lease + margin) }
-			s.failAt = failAt
-			old := r
-			old.NoPause = true
-			_ = s.run(old, "interrupted$")
-
-			s.onSave = nil
-			if isOlderCopy {
-				s.saved = ""
-				s.setting = time.Time{}
-			}
-			s.host("n5").noSSH = false
-			s.wipe("n5")
-			_ = s.run(r, "voters: n1 n2 n3 n4 n5\n.*in 6m0s.*OK$")
-			s.wantPause(lease + margin)
+func TestObsoletePauseOfAHost(t *testing.T) {
+	paused := func(change func(*fakeSite, *Request)) func(*fakeSite, *Request) {
+		return func(s *fakeSite, r *Request) {
+			change(s, r)
+			s.host("n1").NoGrantsUntil = s.now.Add(time.Minute)
+			s.host("n2").NoGrantsUntil = s.now.Add(time.Hour)
+			s.host("n3").NoGrantsUntil = s.now.Add(-time.Hour)
 		}
 	}
-}
-
-func TestSettingOfAnEarlierRecoveryCanBeEnded(t *testing.T) {
-	s, r := lostQuorum(t)
-	s.setting = s.now.Add(time.Hour)
-	r.NoPause = true
-	_ = s.run(r, "voters: n1 n2 n3 n4\n.*no-grants-until still pauses grants.*Pause grants")
-
-	s.setting = time.Time{}
-	for _, id := range []string{"n1", "n2", "n3", "n4"} {
-		_ = s.Push(id)
+	recoverWith := func(pause time.Duration) func(*fakeSite, *Request) {
+		return func(s *fakeSite, r *Request) { _ = s.run(Request{Lost: r.Lost, Until: s.now.Add(pause)}, "OK$") }
 	}
-	_ = s.run(Request{}, "OK$")
-	s.wantPause(0)
+	const withoutLeader = "holdfast.yaml on n1 n2, and repeat the command with --no-grants-until 2030-01-01T01:00:00Z"
+	runVariants(t, map[string]variant{
+		"recovery":             {withoutLeader, paused(unchanged)},
+		"rebuild":              {withoutLeader, paused(withoutBackup(unchanged))},
+		"no pause":             {withoutLeader, paused(func(_ *fakeSite, r *Request) { r.NoPause = true })},
+		"stopped quorum":       {withoutLeader, paused(func(s *fakeSite, _ *Request) { s.host("n5").noSSH = false })}, // "cluster.sh start" would push
+		"shorter stored pause": {`run "holdfast pause 1h0m0s", then delete .* on n1 n2,`, paused(recoverWith(time.Minute))},
+		"longer stored pause":  {`run "holdfast pause 2h0m0s", then`, paused(recoverWith(2 * time.Hour))},
+	}, checkNothingStopped)
+
+	runVariants(t, map[string]variant{
+		"past time": {"in 6m0s.*OK$", func(s *fakeSite, _ *Request) { s.host("n1").NoGrantsUntil = s.now }},
+	}, checkOneFormed)
 }

@@ -139,7 +139,6 @@ func TestPlans(t *testing.T) {
 			s.host("n2").copy = Comparison{OtherRules: true, OtherSecrets: []string{"has another secret"}}
 		}},
 		"wrong clock":       {"in 6m0s", func(s *fakeSite, _ *Request) { s.host("n4").skew = time.Hour }},
-		"earlier pause":     {"earlier pause has that much left.*in 3h0m0s", func(s *fakeSite, _ *Request) { s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour) }},
 		"backup's lease":    {"in 1h1m0s", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "old", 100, s.now) }},
 		"ancestor's backup": {"warning: b.tar has cluster ID older", func(s *fakeSite, r *Request) { r.Backups = backups("n5", "older", 999, s.now.Add(-time.Hour)) }},
 		"own time":          {"warning: for 6m0s.*themselves in 2m0s", func(s *fakeSite, r *Request) { r.Until = s.now.Add(2 * time.Minute) }},
@@ -158,7 +157,7 @@ func TestPlans(t *testing.T) {
 		}},
 		"reverted in a pause": {"longer one\n +pause +24h1m0s", func(s *fakeSite, r *Request) {
 			r.Reverted = []string{"n1"}
-			s.host("n2").NoGrantsUntil = s.now.Add(3 * time.Hour)
+			s.edit("n2", "", func(d *Data) { d.PauseLeft = 3 * time.Hour })
 		}},
 		"replaced voter": {"survivor +n1", func(s *fakeSite, r *Request) {
 			r.Lost = r.Lost[:2]

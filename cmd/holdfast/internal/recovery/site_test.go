@@ -46,8 +46,7 @@ type fakeSite struct {
 	*testing.T
 	hosts   []*fakeHost
 	now     time.Time
-	saved   Lineage   // in cluster.yaml
-	setting time.Time // no-grants-until in cluster.yaml
+	saved   Lineage // in cluster.yaml
 	rescued []Backup
 
 	output       strings.Builder
@@ -190,7 +189,7 @@ func (s *fakeSite) Confirm(string) error {
 
 func (s *fakeSite) Look() (nodes []Node) {
 	for _, h := range s.hosts {
-		n := Node{ID: h.id, DataDir: s.saved.In(base), NoGrantsUntil: s.setting, Absent: h.noSSH, HostError: "no report"}
+		n := Node{ID: h.id, DataDir: s.saved.In(base), Absent: h.noSSH, HostError: "no report"}
 		report := h.Host
 		report.Clock = s.now.Add(h.skew)
 		report.Data = map[Lineage]Data{}
@@ -270,16 +269,12 @@ func (s *fakeSite) Pause(members []string, d time.Duration) error {
 	if !s.hasLeader(h) {
 		return errors.New("no leader")
 	}
-	err := s.change("pause", func() { s.pauseEnds[h.Data[h.from].ClusterID] = s.now.Add(d) })
-	if err == nil && timeLeft(h.NoGrantsUntil, s.now) > d {
-		return errors.New("the leader's --no-grants-until still pauses grants")
-	}
-	return err
+	return s.change("pause", func() { s.pauseEnds[h.Data[h.from].ClusterID] = s.now.Add(d) })
 }
 
 // grantsFrom returns when the node would grant as the leader.
 func (s *fakeSite) grantsFrom(h *fakeHost) time.Time {
-	return later(s.now, later(h.NoGrantsUntil, s.pauseEnds[h.Data[h.from].ClusterID]))
+	return later(s.now, s.pauseEnds[h.Data[h.from].ClusterID])
 }
 
 func (s *fakeSite) Save(l Lineage) error {
@@ -294,7 +289,6 @@ func (s *fakeSite) Push(id string) error {
 	return s.change("push "+id, func() {
 		h.DataDir = s.saved.In(base)
 		h.JoinOnly = !h.ignoresPush
-		h.NoGrantsUntil = s.setting
 	})
 }
 

@@ -23,7 +23,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
-	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // revertedFile marks a data directory that the operator has named in --reverted. Only "cluster.sh recover" reads it.
@@ -98,11 +97,9 @@ func installedSettings(clusterName, id string) (recovery.Host, error) {
 		return recovery.Host{}, exit.Configf("the host has %s of cluster %s: correct its address in %s or ~/.ssh/config",
 			node.NodeID, node.ClusterName, planFile)
 	}
-	config, err := textfile.Read(servecmd.ServiceConfig)
 	return recovery.Host{
-		DataDir: filepath.Clean(node.DataDir), JoinOnly: node.JoinOnly, NoGrantsUntil: configuredPause(string(config)), MaxLease: frontend.MaxLease,
-		MemoryBudget: frontend.MemoryBudget,
-	}, err
+		DataDir: filepath.Clean(node.DataDir), JoinOnly: node.JoinOnly, MaxLease: frontend.MaxLease, MemoryBudget: frontend.MemoryBudget,
+	}, nil
 }
 
 // examineTree describes the data directories in and under base, except those that were moved aside.

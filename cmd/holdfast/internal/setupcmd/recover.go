@@ -77,7 +77,7 @@ func (s *sshSite) load() (err error) {
 	for _, n := range s.plan.nodes {
 		config := s.configs[n.id]
 		budget, _ := bytesize.Parse(configured(config, "memory-budget")) // 0 if it is unset
-		s.nodes = append(s.nodes, recovery.Node{ID: n.id, DataDir: configuredDir(config), NoGrantsUntil: configuredPause(config), MemoryBudget: budget})
+		s.nodes = append(s.nodes, recovery.Node{ID: n.id, DataDir: configuredDir(config), MemoryBudget: budget})
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package setupcmd
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -17,18 +16,6 @@ func configured(config, name string) string { return parseAssignments(config).ge
 
 // configuredDir returns the data-dir in a holdfast.yaml.
 func configuredDir(config string) string { return configured(config, "data-dir") }
-
-// configuredPause returns no-grants-until in a valid holdfast.yaml, in any form that a node accepts.
-func configuredPause(config string) (until time.Time) {
-	const name = "no-grants-until"
-	var mapping yaml.Node
-	_ = mapping.Encode(map[string]string{name: configured(config, name)})
-
-	table := settings.New()
-	table.Time(&until, name, "")
-	_ = table.LoadMapping(configFile, &mapping)
-	return until
-}
 
 // withRecovery returns a valid cluster.yaml with the settings of a recovery. It keeps the comments.
 func withRecovery(text []byte, l recovery.Lineage) ([]byte, error) {

@@ -3,6 +3,7 @@ package setupcmd
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -58,14 +59,22 @@ func TestRecoveryEditsAnyClusterFile(t *testing.T) {
 }
 
 // Up to release 0.17, a recovery wrote its pause to cluster.yaml.
-func TestRecoveryKeepsAnEarlierSetting(t *testing.T) {
+func TestObsoletePauseInClusterYAML(t *testing.T) {
 	s := newScriptSite(t)
-	s.check(os.WriteFile("prod/cluster.yaml", []byte(s.read("prod/cluster.yaml")+"settings: {no-grants-until: 2036-01-02T03:04:05Z}\n"), 0o600))
-	hosts := s.saveRecovery(dataDir)
-	s.check(hosts.load())
-	if until := hosts.nodes[1].NoGrantsUntil; until.Year() != 2036 {
-		t.Errorf("a repeat finds the pause %v", until)
+	plan := s.read("prod/cluster.yaml")
+	config := s.read("prod/nodes/n2/holdfast.yaml")
+	for _, section := range []string{"settings: {no-grants-until: %s}\n", "node-settings: {n2: {no_grants_until: %s}}\n"} {
+		s.check(os.WriteFile("prod/cluster.yaml", fmt.Appendf([]byte(plan), section, "2136-01-02T03:04:05Z"), 0o600))
+		for _, command := range []string{"setup prod", "recover-hosts --dir prod --lost n2,n3 --yes"} {
+			s.run(78, command, `cluster.yaml.*no-grants-until is 2136.*"holdfast pause `)
+		}
 	}
+	if s.read("prod/nodes/n2/holdfast.yaml") != config {
+		t.Error("a refused setting has reached a node's file")
+	}
+
+	s.check(os.WriteFile("prod/cluster.yaml", []byte(plan+"settings: {no-grants-until: 2001-01-02T03:04:05Z}\n"), 0o600))
+	s.check(s.saveRecovery(dataDir).load())
 }
 
 func TestRecoverChecksItsInputFirst(t *testing.T) {
