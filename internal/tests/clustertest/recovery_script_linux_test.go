@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -121,7 +122,7 @@ func TestScriptRebuildsWithoutBackup(t *testing.T) {
 		return
 	}
 	h := startRecoveryHosts(t)
-	const command = "prod/cluster.sh recover --empty --lost n1,n2,n3 --yes"
+	command := strings.TrimSpace(shellBlocks(t, "rebuild.md", "Without a backup")[0]) + " --yes"
 	start := func(script string) { StartProcess(t, h.env, "sh", "-c", `cd "$HOSTS"; `+asOps+script) }
 	start(`holdfast lock key --lease 30s -- sh -c 'echo $HOLDFAST_TOKEN >job.token; exec sleep 600'; echo $? >job.code`)
 	h.eventually(0, "", "test -s job.token")
