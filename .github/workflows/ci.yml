@@ -23,7 +23,7 @@ jobs:
       fail-fast: false
       matrix:
         targets:
-          - lint api
+          - lint api site
           - vulncheck
           - test test-virtual
           - test-processes

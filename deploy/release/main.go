@@ -3,6 +3,7 @@
 //	release all          every release artifact of the current commit, in bin/release
 //	release deb FILE     the Debian package of the working tree
 //	release image NAME   the container image of the working tree
+//	release manual DIR   the packaged manual of the working tree, in a new directory
 //
 // Release artifacts depend only on the commit, the release tags and the versions of Go, Python, Node.js and the JDK.
 // To keep it so, the source pins the build tools, every step works on an export of the commit in a temporary
@@ -76,8 +77,10 @@ func main() {
 		err = withWorkingTree(ctx, *goTool, *root, *described, func(t *tree) error { return t.deb(ctx, *arch, target) })
 	case what == "image" && flag.NArg() == 2:
 		err = withWorkingTree(ctx, *goTool, *root, *described, func(t *tree) error { return t.image(ctx, *arch, target) })
+	case what == "manual" && flag.NArg() == 2:
+		err = withWorkingTree(ctx, *goTool, *root, *described, func(t *tree) error { return t.writeManual(ctx, target) })
 	default:
-		err = errors.New("usage: release [flags] all | deb FILE | image NAME")
+		err = errors.New("usage: release [flags] all | deb FILE | image NAME | manual DIR")
 	}
 	stop()
 	if err != nil {

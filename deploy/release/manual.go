@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"testing/fstest"
 )
 
 const repository = "https://github.com/holdfast-lock/holdfast"
@@ -54,10 +55,24 @@ func (t *tree) manual(ctx context.Context) (archive, error) {
 	return a, nil
 }
 
+// writeManual writes the manual's files to dir, and overwrites none.
+func (t *tree) writeManual(ctx context.Context, dir string) error {
+	manual, err := t.manual(ctx)
+	if err != nil {
+		return err
+	}
+
+	files := fstest.MapFS{}
+	for name, m := range manual {
+		files[name] = &fstest.MapFile{Data: m.data}
+	}
+	return os.CopyFS(dir, files)
+}
+
 // linkTarget matches an inline link's target up to its fragment.
 var linkTarget = regexp.MustCompile(`\]\([^)#:\s]+`)
 
-// linkToSource rewrites a page's links to files that are not part of the manual.
+// linkToSource rewrites a page's links to files that are not part of the manual, and to directories, which a site cannot show.
 func (t *tree) linkToSource(page string, text []byte) []byte {
 	revision := t.commit
 	if revision == "" {
@@ -68,7 +83,7 @@ func (t *tree) linkToSource(page string, text []byte) []byte {
 		shipped := !strings.HasSuffix(target, ".go") &&
 			slices.ContainsFunc(manualPaths, func(p string) bool { return strings.HasPrefix(target+"/", p+"/") })
 		info, err := os.Stat(filepath.Join(t.dir, target))
-		if shipped || err != nil { // Code such as f[i](x) only looks like a link.
+		if err != nil || (shipped && !info.IsDir()) { // Code such as f[i](x) only looks like a link.
 			return link
 		}
 		view := "/blob/"

@@ -53,14 +53,14 @@ func TestManualLinksToTheSourceThatItLacks(t *testing.T) {
 	dir := t.TempDir()
 	writeFiles(t, dir, map[string]string{
 		"README.md": "", "docs/a_test.go": "", "fsm/fsm.go": "", "wire/PROTOCOL.md": "",
-		"docs/guide.md": "[a](../README.md#x) [b](../wire) [c](../fsm/fsm.go#L1) [d](a_test.go) [e](#x) [f](https://a.example) `f[i](x)`",
+		"docs/guide.md": "[a](../README.md#x) [b](../wire) [c](../fsm/fsm.go#L1) [d](a_test.go) [e](#x) [f](https://a.example) `f[i](x)` [g](../docs)",
 	})
 	a, err := (&tree{dir: dir, commit: "abc"}).manual(t.Context())
 	if want := []string{"README.md", "docs/guide.md", "wire/PROTOCOL.md"}; err != nil || !slices.Equal(a.names(), want) {
 		t.Fatalf("got %v and the error %v, want %v", a.names(), err, want)
 	}
 	want := "[a](../README.md#x) [b](@/tree/abc/wire) [c](@/blob/abc/fsm/fsm.go#L1) [d](@/blob/abc/docs/a_test.go) " +
-		"[e](#x) [f](https://a.example) `f[i](x)`"
+		"[e](#x) [f](https://a.example) `f[i](x)` [g](@/tree/abc/docs)"
 	if got := strings.ReplaceAll(string(a["docs/guide.md"].data), repository, "@"); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
