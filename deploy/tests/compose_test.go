@@ -360,9 +360,21 @@ func TestComposeRecovers(t *testing.T) {
 		run(start, true, "grants no new locks")
 		run(start, true, "grants no new locks")
 	}
+	// The pause outlasts the rival's wait, so the rival is refused, and has to be started again.
+	endPause := func() {
+		t.Helper()
+		eventually(t, func() error {
+			if state := docker(t, "inspect", "-f", "{{.State.Status}}", rival); state != "exited" {
+				return fmt.Errorf("the rival is %s:\n%s", state, containerLog(rival))
+			}
+			return nil
+		})
+		docker(t, "exec", c.container("n1"), "/holdfast", "pause", "end")
+		docker(t, "start", rival)
+	}
 	expectOnlyTheJob := func() {
 		t.Helper()
-		docker(t, "exec", c.container("n1"), "/holdfast", "pause", "end")
+		endPause()
 		docker(t, "exec", c.container("n1"), "/holdfast", "query", "job") // fails if the key is free
 		if log := containerLog(job) + containerLog(rival); strings.Count(log, "job started") != 1 || strings.Contains(log, "job stopped") {
 			t.Fatalf("want only the first job to run:\n%s", log)
@@ -384,10 +396,7 @@ func TestComposeRecovers(t *testing.T) {
 	c.loseVolumes()
 	recoverAs("empty", "--empty", "without a backup")
 	awaitLog(t, job, "job stopped")
-	if log := containerLog(rival); strings.Contains(log, "job started") {
-		t.Fatalf("the rival has started during the pause:\n%s", log)
-	}
-	docker(t, "exec", c.container("n1"), "/holdfast", "pause", "end")
+	endPause()
 	awaitLog(t, rival, "job started")
 }
 
