@@ -148,10 +148,11 @@ func TestUnsupportedPackagesSaySo(t *testing.T) {
 	}
 }
 
-// TestGoExamplesAreCopies checks that the manual's Go code is the code that examples_test.go runs. The recipe for gocron
-// is tested in a module that may import it.
+// TestGoExamplesAreCopies checks that the manual's Go code is the code that examples_test.go runs. The first program and
+// the recipe for gocron are tested in client/examples.
 func TestGoExamplesAreCopies(t *testing.T) {
 	source := read(t, "docs/tests/examples_test.go") + strings.ReplaceAll(read(t, "client/examples/once/main.go"), "\n\t", "\n")
+	source += read(t, "client/examples/report/main.go")
 	for _, page := range []string{"client/README.md", "docs/fencing.md"} {
 		blocks := codeBlocks(read(t, page), "go")
 		if len(blocks) == 0 {
@@ -167,9 +168,25 @@ func TestGoExamplesAreCopies(t *testing.T) {
 
 func TestIntegrationsQuoteTheirExamples(t *testing.T) {
 	source := read(t, "client/examples/gocron/main.go") + read(t, "client/examples/shards/main.go")
-	for _, b := range codeBlocks(read(t, "client/gocronlock/README.md")+read(t, "client/shards/README.md"), "go") {
+	pages := read(t, "client/gocronlock/README.md") + read(t, "client/shards/README.md")
+	for _, b := range codeBlocks(pages, "go") {
 		if !strings.Contains(strings.ReplaceAll(source, "\n\t", "\n"), b.code) {
 			t.Errorf("this code is not in client/examples:\n%s", b.code)
+		}
+	}
+
+	for _, name := range files(t, ".go") {
+		if path.Dir(name) == "client/gocronlock" {
+			source += read(t, name)
+		}
+	}
+	messages := matches(`(?m) INFO (.*?)(?: \w+=\S+)*$`, pages)
+	if len(messages) == 0 {
+		t.Error("the pages show no output")
+	}
+	for _, message := range messages {
+		if !strings.Contains(source, `Info("`+message+`"`) {
+			t.Errorf("the examples do not log %q", message)
 		}
 	}
 }

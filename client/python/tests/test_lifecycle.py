@@ -94,7 +94,7 @@ def test_an_endless_job_warns_after_close_and_lets_the_process_exit(cluster: Clu
 
 @pytest.mark.parametrize("causes", ["loss", "cancel", "loss cancel", "cancel cancel", "shutdown"])
 def test_the_manuals_thread_keeps_its_key(cluster: Cluster, client: Client, causes: str) -> None:
-    example, = re.findall(r"# threaded.py\n(.*?)```", (PROJECT / "README.md").read_text(), re.DOTALL)
+    example, = re.findall(r"# threaded.py\n(.*?)```", (PROJECT / "reference.md").read_text(), re.DOTALL)
     recipe: dict = {}
     exec(example, recipe)
     started, stopping, may_end = threading.Event(), threading.Event(), threading.Event()

@@ -6,6 +6,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import tarfile
 import zipfile
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from conftest import PROJECT, Cluster, finish, start_cluster
 import holdfast
 
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "GIT_"))}
+PAGES = ["README.md", "frameworks.md", "reference.md"]
 
 
 def run(directory: Path, *command: str | Path) -> str:
@@ -22,8 +24,8 @@ def run(directory: Path, *command: str | Path) -> str:
                           timeout=300).stdout
 
 
-def examples(page: Path, cluster: Cluster) -> list[str]:
-    text = page.read_text().replace("127.0.0.1:7420,127.0.0.1:7430,127.0.0.1:7440", ",".join(cluster.endpoints))
+def examples(page: str) -> list[str]:
+    text = (PROJECT / page).read_text()
     return re.findall(r"```python\n(?!# )(.*?)```", text, re.DOTALL)  # tests/recipes runs those that name a file
 
 
@@ -51,12 +53,16 @@ def test_wheel_runs_the_manual(tmp_path: Path, cluster: Cluster) -> None:
     with zipfile.ZipFile(wheel) as archive:
         assert "holdfast/py.typed" in archive.namelist()
         assert b"Requires-Dist" not in archive.read(next(n for n in archive.namelist() if n.endswith("METADATA")))
-    first, *others = examples(PROJECT / "README.md", cluster) + examples(PROJECT / "frameworks.md", cluster)
+    sdist, = tmp_path.glob("dist/*.tar.gz")
+    with tarfile.open(sdist) as source:
+        assert set(PAGES) <= {Path(name).name for name in source.getnames()}
+
+    first, *others = (example for page in PAGES for example in examples(page))
     program = "\n".join([export_endpoints(cluster), first, f"client = holdfast.Client({cluster.endpoints})", *others])
     output = run(tmp_path, install(tmp_path, wheel), "-W", "error", "-c", program)
-    assert output.count("writing with token") == 2 and "the primary is at 10.0.0.5:5432" in output
-    assert "exported ['row 1', 'row 2']" in output and output.count("sending") == 2
-    assert "measured acquire report" in output and "sent 12 invoices" in output
+    assert output.count("writing with token") == 2 and output.count("sending") == 2
+    promises = re.findall(r"# prints: ([^…\n]*)", program)
+    assert len(promises) >= 10 and [promise for promise in promises if promise not in output] == []
 
 
 def install_as_the_readme_says(directory: Path, source: str, offline: bool) -> Path:
@@ -84,8 +90,9 @@ offline_and_as_printed = pytest.mark.parametrize(
 @offline_and_as_printed
 def test_git_url_runs_the_first_example(tmp_path: Path, cluster: Cluster, offline: bool) -> None:
     installed = install_as_the_readme_says(tmp_path, "git", offline)
-    example = export_endpoints(cluster) + examples(PROJECT / "README.md", cluster)[0]
-    assert re.fullmatch(r"writing with token \d+\n", run(tmp_path, installed, "-c", example))
+    example = export_endpoints(cluster) + examples("README.md")[0]
+    shown, = re.findall(r"\$ python report.py\n(.*?)```", (PROJECT / "README.md").read_text(), re.DOTALL)
+    assert re.sub(r"\d+", "TOKEN", run(tmp_path, installed, "-c", example)) == re.sub(r"\d+", "TOKEN", shown)
 
 
 HOLDER = """

@@ -80,9 +80,9 @@ def test_suite_of_tooz(installed: Path, cluster: Cluster) -> None:
 
 def test_example_of_the_manual(installed: Path, cluster: Cluster) -> None:
     example, = re.findall(r"```python\n(.*?)```", (PROJECT / "adapters/tooz/README.md").read_text(), re.DOTALL)
-    example, replaced = re.subn(r"holdfast://[^?]*", url(cluster), example)
-    assert replaced == 1
-    assert python(installed, cluster, "-c", example) == "resizing\n"
+    assert "holdfast://?" in example
+    for code in example, example.replace("holdfast://", url(cluster)):
+        assert python(installed, cluster, "-c", code) == "resizing\n"
 
 
 def test_released_api_still_holds(installed: Path) -> None:

@@ -13,7 +13,8 @@ import { Client } from "../dist/index.js";
 
 export const packageDir = fileURLToPath(new URL("..", import.meta.url));
 export const root = join(packageDir, "../..");
-export const manual = join(packageDir, "README.md");
+/** The text of the client's pages. */
+export const manual = ["README.md", "reference.md"].map((page) => readFileSync(join(packageDir, page), "utf8")).join("\n");
 export const binary = process.env.HOLDFAST_TEST_BINARY || join(root, "bin/holdfast");
 /** Returns the path of one of the development dependencies, or of a file among them. */
 export const tool = (name) => join(packageDir, "node_modules", name);

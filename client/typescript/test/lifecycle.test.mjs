@@ -1,12 +1,10 @@
 // Shutdown, campaigns and short waits. The conformance suite has what all clients share.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ClosedError } from "../dist/index.js";
-import { eventually, packageDir, runScript, startCluster, tokens } from "./harness.mjs";
+import { eventually, manual, runScript, startCluster, tokens } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
 
 const cluster = await startCluster();
@@ -15,7 +13,7 @@ describe("a client", { concurrency: true }, () => {
   after(() => cluster.stop());
 
   it("frees its key on SIGTERM as the manual shows", async (t) => {
-    const [, example] = /## Shutting down.*?```js\n(.*?)```/s.exec(readFileSync(join(packageDir, "README.md"), "utf8"));
+    const [, example] = /## Shut down.*?```js\n(.*?)```/s.exec(manual);
     const { stdout } = await runScript(cluster, `
       async function schedule() {
         process.kill(process.pid, "SIGTERM");
@@ -28,7 +26,7 @@ describe("a client", { concurrency: true }, () => {
   });
 
   it("finishes unreferenced work after close as the manual shows", async () => {
-    const [, example] = /Node does not count.*?```js\n(.*?)```/s.exec(readFileSync(join(packageDir, "README.md"), "utf8"));
+    const [, example] = /Node does not count.*?```js\n(.*?)```/s.exec(manual);
     const { stdout } = await runScript(cluster, `
       async function exportInWorker() {
         await client.close();

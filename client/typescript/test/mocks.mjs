@@ -1,6 +1,5 @@
 // A program that holds a lock while the timers and the clocks are mocked.
 
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { manual, packageDir } from "./harness.mjs";
 
@@ -12,7 +11,7 @@ export const MOCKS = {
     const tick = (ms) => mock.timers.tick(ms);`,
   "Sinon": `
     const sinon = require("sinon");
-    const { tick } = ${/sinon\.useFakeTimers\(.*?\)/.exec(readFileSync(manual, "utf8"))};`,
+    const { tick } = ${/sinon\.useFakeTimers\(.*?\)/.exec(manual)};`,
   // Jest uses Sinon's fake timers for everything, in a sandbox whose process object is a copy. Jest itself runs nightly.
   "Jest": `
     const real = process;

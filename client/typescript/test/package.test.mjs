@@ -37,6 +37,11 @@ async function listedJob(key) {
 describe("the package", { concurrency: true }, () => {
   it("has no dependencies", () => assert.deepEqual(installed, ["holdfast"]));
 
+  it("has its pages", () => {
+    const pages = readdirSync(join(project.dir, "node_modules/holdfast")).filter((name) => name.endsWith(".md"));
+    assert.deepEqual(pages, ["README.md", "reference.md"]);
+  });
+
   it("can be unpacked and installed as a folder", async (t) => {
     const other = new Project();
     t.after(() => other.remove());
@@ -98,6 +103,14 @@ describe("the package", { concurrency: true }, () => {
 });
 
 const CLIENT = 'import { Client } from "holdfast";\nexport const client = Client.fromEnv();\n';
+
+describe("the manual's first program", () => {
+  it("prints what the manual shows", async () => {
+    const shown = recipe("$ node report.ts").replace(/.*\n/, "");
+    const output = await node("first/report.ts", recipe("billing/nightly-report"));
+    assert.equal(output.replace(/\d+/, "TOKEN"), shown.replace(/\d+/, "TOKEN"));
+  });
+});
 
 describe("the manual's recipe", () => {
   it("to skip a job skips it on a later machine", async () => {

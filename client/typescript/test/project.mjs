@@ -3,27 +3,27 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, dirname, join } from "node:path";
 import { binary, eventually, manual, packageDir, root, run, tokens, waiters } from "./harness.mjs";
 
-export const blocks = (page, language) => [...readFileSync(page, "utf8").matchAll(/```(\w+)\n(.*?)```/gs)]
+const blocks = (language) => [...manual.matchAll(/```(\w+)\n(.*?)```/gs)]
   .filter((match) => match[1] === language).map((match) => match[2]);
 
 /** Returns the one block of the manual that contains the text. */
 export function recipe(text) {
-  const found = ["text", "js", "ts"].flatMap((language) => blocks(manual, language)).filter((code) => code.includes(text));
+  const found = ["text", "console", "js", "ts"].flatMap((language) => blocks(language)).filter((code) => code.includes(text));
   assert.equal(found.length, 1, `blocks with ${text}`);
   return found[0];
 }
 
 /** Returns the first code span of the manual that starts with the text. */
-export const inlineCode = (text) => readFileSync(manual, "utf8").split("`").find((code) => code.startsWith(text));
+export const inlineCode = (text) => manual.split("`").find((code) => code.startsWith(text));
 
 /** Returns the manual's TypeScript examples as whole programs. */
 export function examples() {
-  const [first, ...rest] = blocks(manual, "ts");
+  const [first, ...rest] = blocks("ts");
   const setup = 'import { Client } from "holdfast";\nconst client = new Client("127.0.0.1:7420");\n';
   return [first, ...rest.map((code) => setup + code)];
 }

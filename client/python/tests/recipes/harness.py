@@ -16,6 +16,7 @@ from conftest import BINARY, PROJECT, ROOT, reserved_ports, start_node, until
 
 README = PROJECT / "README.md"
 FRAMEWORKS = PROJECT / "frameworks.md"
+MANUAL = README.read_text() + FRAMEWORKS.read_text() + (PROJECT / "reference.md").read_text()
 UVICORN = "{python} -m uvicorn --fd {fd}"
 GUNICORN = "{python} -m gunicorn --bind fd://{fd}"
 
@@ -29,8 +30,7 @@ class Project:
         self.env = {**cluster.environment(), "PATH": f"{BINARY.parent}:{os.environ['PATH']}"}
         self.python = sys.executable
         shutil.copy(Path(__file__).with_name("work.py"), self.directory)
-        manual = README.read_text() + FRAMEWORKS.read_text()
-        for text, name in re.findall(r"```\w+\n(# (\w+\.\w+).*?)```", manual, re.DOTALL):
+        for text, name in re.findall(r"```\w+\n(# (\w+\.\w+).*?)```", MANUAL, re.DOTALL):
             self.write(name, text)
 
     def use_packages(self, pins):

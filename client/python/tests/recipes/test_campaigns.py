@@ -1,4 +1,4 @@
-"""The README's three campaigns, each in several processes."""
+"""The manual's three campaigns, each in several processes."""
 
 from contextlib import ExitStack, nullcontext
 

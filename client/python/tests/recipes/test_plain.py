@@ -1,4 +1,4 @@
-"""The README's recipes that need no framework."""
+"""The manual's recipes that need no framework."""
 
 import asyncio
 import re
@@ -10,7 +10,7 @@ from contextlib import closing
 import anyio
 import pytest
 from conftest import start_cluster, until
-from harness import GUNICORN, README, Project, await_release, frozen_leader, paused_node
+from harness import GUNICORN, MANUAL, Project, await_release, frozen_leader, paused_node
 
 import holdfast
 import holdfast.aio
@@ -37,7 +37,7 @@ assert campaigns
 
 
 def example(text):
-    block, = (block for block in re.findall(r"```python\n(.*?)```", README.read_text(), re.DOTALL) if text in block)
+    block, = (block for block in re.findall(r"```python\n(.*?)```", MANUAL, re.DOTALL) if text in block)
     return block
 
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 import pytest
 from conftest import BINARY, until
-from harness import FRAMEWORKS, Project, broker
+from harness import FRAMEWORKS, README, Project, broker
 
 WORKERS = 3
 # The first run waits for the test, and then fails.
@@ -31,7 +31,7 @@ LOG_SKIPS = "import logging\nlogging.basicConfig(level=logging.INFO)\n"
 def prepare(directory, cluster, name, key):
     project = Project(directory, cluster)
     project.write("job.py", JOB)
-    project.replace(name, '"hourly-report"', repr(key))
+    project.replace(name, '"billing/report"', repr(key))
     project.replace(name, 'print("writing the report")', "import job; job.run()")
     return project
 
@@ -96,6 +96,13 @@ def test_apscheduler(tmp_path, cluster, client, key, change):
         change(project)
     with workers(project, client, key, ["{python} clock.py"] * WORKERS):
         assert_each_period_completes_once(project, cluster, key)
+
+
+def test_the_job_prints_what_the_readme_shows_on_one_machine(tmp_path, cluster, key):
+    project = Project(tmp_path, cluster)
+    project.replace("clock.py", '"billing/report"', repr(key))
+    shown, = re.findall(r"python clock.py\n(.*?)```", README.read_text(), re.DOTALL)
+    assert [project.run("-c", "import clock; clock.report()") for _ in range(2)] == [shown, ""]
 
 
 def celery_command(number):

@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
 import { after, it } from "node:test";
 import { IndeterminateError, TimeoutError } from "../../dist/index.js";
 import { startApp } from "../express.mjs";
@@ -76,7 +75,7 @@ it("Express works under SuperTest with the manual's fixture", async (t) => {
 it("a signal ends an immediate attempt before its deadline, and not as a conflict", async (t) => {
   const cluster = await start(t, { replicated: true });
   const client = cluster.client(t);
-  const options = new Function(`return ${/`(\{ waitMs: 0, signal.*?)`/.exec(readFileSync(manual, "utf8"))[1]}`);
+  const options = new Function(`return ${/`(\{ waitMs: 0, signal.*?)`/.exec(manual)[1]}`);
   await client.ping();
   for (const failure of ["STOP", "KILL"]) {
     for (const node of ["n1", "n2", "n3"]) cluster.signal(node, failure);

@@ -100,7 +100,7 @@ fun serve(recipe: Recipe, prepare: (Job) -> Unit): Unit = runBlocking {
     awaitCancellation()
 }
 
-/** Keeps the process alive after the README's hook has given up, as a framework's slower hook would. */
+/** Keeps the process alive after the manual's hook has given up, as a framework's slower hook would. */
 fun addSlowHook(callers: Job) = Runtime.getRuntime().addShutdownHook(Thread {
     while (runCatching { client.holders(keys[0]) }.exceptionOrNull() !is ClientClosedException) Thread.sleep(100)
     println("closed")

@@ -40,6 +40,8 @@ class ReadmeTest extends NodeTestBase {
         }
         assertEquals(List.of(), client.holders("scheduler").list());
         String output = Files.readString(log);
+        String shown = matches("(?s)Report.java\n(.*?)```", readme).getFirst();
+        assertTrue(output.replaceAll("\\d+", "TOKEN").contains(shown.replaceAll("\\d+", "TOKEN")), output);
         List<String> promises = matches("// prints: (.*)", readme);
         assertFalse(promises.isEmpty());
         promises.forEach(promise -> assertTrue(output.contains(promise), promise + " is not in:\n" + output));

@@ -16,7 +16,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Runs the README's functions for coroutines, and what the README warns of, under the callers of Callers.kt. */
+/** Runs the manual's functions for coroutines, and what the manual warns of, under the callers of Callers.kt. */
 @Tag("nightly")
 class KotlinTest {
     private static final String CLASS_PATH = Program.classPath(library -> !library.contains("springframework"));
@@ -30,7 +30,7 @@ class KotlinTest {
     static void compile(@TempDir Path output) throws Exception {
         classes = output;
         Files.writeString(classes.resolve("Recipe.kt"), Manual.CLIENT.block("suspend fun"));
-        Files.writeString(classes.resolve("Shutdown.kt"), Manual.CLIENT.block("cancelAndJoin"));
+        Files.writeString(classes.resolve("Shutdown.kt"), Manual.REFERENCE.block("cancelAndJoin"));
         Files.copy(Path.of("src/test/resources/Callers.kt"), classes.resolve("Callers.kt"));
         Program.java(classes, "", CLASS_PATH, "org.jetbrains.kotlin.cli.jvm.K2JVMCompiler", "-no-stdlib", "-no-reflect",
                 "-cp", CLASS_PATH, "Recipe.kt", "Shutdown.kt", "Callers.kt").succeed();

@@ -13,6 +13,7 @@ import java.util.regex.Pattern;
 record Manual(Path page) {
     static final Path ROOT = Path.of("../../..").toAbsolutePath().normalize();
     static final Manual CLIENT = new Manual(ROOT.resolve("client/java/README.md"));
+    static final Manual REFERENCE = new Manual(ROOT.resolve("client/java/reference.md"));
     static final Manual ADAPTERS = new Manual(ROOT.resolve("client/java/adapters/README.md"));
 
     /** Returns the only block that contains the text. */
