@@ -72,7 +72,7 @@ func TestReleaseIsReproducible(t *testing.T) {
 
 // checkFileNames requires dir to have exactly the files that the manual lists.
 func checkFileNames(t *testing.T, dir string, v version) {
-	_, section, _ := strings.Cut(read(t, filepath.Join(checkout, "docs/install.md")), "\n## Release files\n")
+	_, section, _ := strings.Cut(read(t, filepath.Join(checkout, "docs/reference/install.md")), "\n## Release files\n")
 	section, _, _ = strings.Cut(section, "\n#")
 
 	var want []string

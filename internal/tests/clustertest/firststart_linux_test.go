@@ -21,10 +21,16 @@ func TestFirstStartByHand(t *testing.T) {
 			"holdfast status")
 	}
 
+	h.on("10.0.0.1", 0, sampleOf(t, "install.md", "Get the program"), inlineCommand(t, "install.md", "Get the program", "version"))
+	for _, step := range transcriptOf(t, "install.md", "systemd") {
+		h.on("10.0.0.1", 0, step.output, step.command)
+	}
+	h.on("10.0.0.1", 0, "", "systemctl stop holdfast")
+
 	bootEmpty()
 	h.expect(77, "may not make this change", ". prod/clients/billing/holdfast.env; holdfast init")
 	firstStart := ". /etc/holdfast/holdfast.env\n" + shellBlocks(t, "install.md", "The first start")[0]
-	h.on("10.0.0.2", 0, "has formed, and its leader", firstStart)
+	h.on("10.0.0.2", 0, sampleOf(t, "install.md", "The first start"), firstStart)
 	h.on("10.0.0.3", 0, "formed already", firstStart)
 	h.expect(0, "", asOps+"holdfast acquire held --lease 1h")
 

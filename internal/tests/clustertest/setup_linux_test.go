@@ -77,11 +77,12 @@ var setupProcedures = []procedure{
 grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml
 console 10.0.0.1 'sed -i "s/^# http-addr/http-addr/" /etc/holdfast/holdfast.yaml
 	echo "max-sessions: 999" >>/etc/holdfast/holdfast.yaml'`},
+	{"connect.md", "Install the credentials", ""},
 	{"setup.md", "Connect a client", `
 ssh app@10.0.0.9 '. /etc/holdfast/clients/billing/holdfast.env
 	holdfast lock billing/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & job=$!
 until holdfast locks | grep billing/job; do sleep 0.1; done`},
-	{"setup.md", "Add, change or remove a client", `
+	{"settings.md", "Add a client", `
 cp -r prod/clients/reports leaked; cp -r prod colleague; grep -x 'reports 10.0.0.9' prod/client-hosts
 ssh app@10.0.0.9 '. /etc/holdfast/clients/reports/holdfast.env
 	holdfast lock reports/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & revoked_job=$!
@@ -92,7 +93,11 @@ laptop/prod/cluster.sh push 2>&1 | grep 'nothing was installed'
 for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file leaked/secret"; do
 	until [ $(holdfast status $old | grep -c refused) = 3 ]; do sleep 0.2; done
 done`},
-	{"setup.md", "Change the nodes' settings", "grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml"},
+	{"settings.md", "Change what a client may do", ""},
+	{"security.md", "Access rules", ""},
+	{"production.md", "Lower the maximum lease", `
+holdfast lock too-long --lease 3h -- true 2>&1 | grep -e --max-lease`},
+	{"settings.md", "Change the nodes' settings", "grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml"},
 	{"operations.md", "Reboot the hosts", ""},
 	{"certificates.md", "Rotate certificates", `
 holdfast leader transfer n3
@@ -116,19 +121,29 @@ until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pe
 holdfast status --wait 1m --expect-voters 3`},
 	{"nodes.md", "Add nodes", `
 touch 10.0.0.9/home/finish; wait $job; wait $revoked_job; holdfast history billing/job`},
-	{"setup.md", "Add a shard", `
+	{"reference/setup.md", "Add a shard", `
 prod2/cluster.sh check # in the environment of prod
 . prod2/clients/ops/holdfast.env; holdfast status --wait 1m --expect-voters 3
 . prod/clients/ops/holdfast.env; holdfast ping --cluster-name prod2 --endpoints 10.0.0.11,10.0.0.12,10.0.0.13`},
 }
 
+// pagesWithSamples show the output of each of their procedures.
+var pagesWithSamples = []string{"setup.md", "connect.md", "settings.md", "security.md", "certificates.md", "production.md"}
+
 // followSetupProcedures runs the examples in one shell. A job holds a lock during all changes of the cluster.
 func followSetupProcedures(t *testing.T, h *hosts) {
 	var blocks []string
-	for _, p := range setupProcedures {
-		blocks = append(blocks, p.example(t)+"[ $? = 0 ]\n"+p.then+"\n") // sh -e ignores a failure before &&
+	for i, p := range setupProcedures {
+		// The status is tested explicitly, because sh -e ignores a failure before &&.
+		const keepOutput = "status=0; {\n%s} >output%d 2>&1 || status=$?; cat output%[2]d; [ $status = 0 ]\n%s\n"
+		blocks = append(blocks, fmt.Sprintf(keepOutput, p.example(t), i, p.then))
 	}
 	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released +succeeded\n`, strings.Join(blocks, nextPart))
+	for i, p := range setupProcedures {
+		if slices.Contains(pagesWithSamples, p.page) {
+			h.expect(0, sampleOf(t, p.page, p.heading), fmt.Sprint("cat output", i))
+		}
+	}
 	h.expect(0, "^$", "find 10.*/home -name key.pem")
 	h.expect(0, "Accepted publickey for root", "cat 10.0.0.1/home/sshd.log")
 }
@@ -224,11 +239,16 @@ func addSecuredShard(t *testing.T, h *hosts) {
 // checkCredentials runs the manual's checks before and after a renewal and a revocation reach the nodes.
 func checkCredentials(t *testing.T, h *hosts) {
 	const ops = ". prod/clients/ops/holdfast.env; "
-	const revoke = "Revoke a client's credentials"
-	h.expect(77, "authentication required", ops+inlineCommand(t, "security.md", "Turn on TLS", "status --tls-cert="))
-	h.expect(77, "certificate required", ops+inlineCommand(t, "security.md", "Turn on TLS", "ping --tls-cert="))
-	command := func(heading, part string) string { return ops + inlineCommand(t, "certificates.md", heading, part) }
-	h.expect(77, "rejected the TLS handshake", "cp -r outdated old; "+command("Replace the CA", "old/cert.pem"))
+	const revoke = "Revoke credentials by hand"
+	const threeNodes = "HOLDFAST_ADMIN_ENDPOINTS=10.0.0.1,10.0.0.2,10.0.0.8 " // as many as the sample has
+	for _, step := range transcriptOf(t, "security.md", "Turn on TLS") {
+		h.expect(77, step.output, ops+threeNodes+step.command)
+		h.expect(77, "(authentication|certificate) required", ops+step.command)
+	}
+	command := func(heading, part string) string {
+		return ops + inlineCommand(t, "reference/security.md", heading, part)
+	}
+	h.expect(77, "rejected the TLS handshake", "cp -r outdated old; "+command("Replace the CA by hand", "old/cert.pem"))
 
 	h.expect(0, "", `cp prod/clients/billing/* old; holdfast setup prod --revoke billing --reissue n1
 cp -r prod/clients/billing new; cp prod/access.yaml prod/certs/n1.pem .`)
@@ -237,7 +257,7 @@ cp -r prod/clients/billing new; cp prod/access.yaml prod/certs/n1.pem .`)
 		before, after int
 	}{
 		{ops + strings.TrimSpace(shellBlocks(t, "security.md", "Check a change")[0]) + noWait, 69, 0},
-		{command("Rotate certificates", "n1.pem"), 77, 0},
+		{command("Rotate certificates by hand", "n1.pem"), 77, 0},
 		{command(revoke, "old/cert.pem"), 0, 77},
 		{command(revoke, "new/cert.pem"), 0, 0},
 		{command(revoke, "old/secret"), 0, 77},
@@ -294,6 +314,8 @@ func TestSecuredSetup(t *testing.T) {
 	h := startHosts(t, 1, 2, 3, 4, 8, 9, 11, 12, 13)
 	h.startSSH()
 	followSetupProcedures(t, h)
+	allowOtherKeys(t, h)
+	t.Run("proxy", func(t *testing.T) { signInThroughProxy(t, h) })
 	addSecuredShard(t, h)
 	scrapeWithTLS(t, h)
 	checkCredentials(t, h)

@@ -31,7 +31,7 @@ func TestBootWithoutVolumes(t *testing.T) {
 	h.expect(0, "no node is ready", impatient+"older/cluster.sh start")
 	allWait()
 
-	const page, heading = "setup.md", "Prevent a second cluster"
+	const page, heading = "reference/setup.md", "Prevent a second cluster"
 	loseVolumes()
 	h.expect(0, "", "echo 'settings: {join-only: false}' >>prod/cluster.yaml; "+inlineCommand(t, page, heading, "start"))
 	h.expect(0, "", asOps+"holdfast status --wait 1m; sed -i /join-only/d prod/cluster.yaml; "+inlineCommand(t, page, heading, "push"))

@@ -55,7 +55,7 @@ func TestExampleQuotaOverridesTheDefault(t *testing.T) {
 }
 
 func TestExampleRevocationKeepsTheNewSecret(t *testing.T) {
-	access := exampleAccess(t, "certificates.md", "revoked-certificates:")
+	access := exampleAccess(t, "reference/security.md", "revoked-certificates:")
 	if got := access.RevokedBefore("reports"); !got.Equal(time.Date(2030, 1, 31, 12, 0, 0, 0, time.UTC)) {
 		t.Errorf("certificates are revoked before %v", got)
 	}
