@@ -26,7 +26,7 @@ const (
 // shells run each script. Many entrypoints begin with "set -e".
 var shells = []string{"sh", "bash", "sh -e", "bash -e"}
 
-// A trappingJob is a script that runs under the key "mail", and is in the middle of a step.
+// A trappingJob is a script that runs under the key "billing/mail", and is in the middle of a step.
 type trappingJob struct {
 	script
 	r   recipe
@@ -41,7 +41,7 @@ func startTrappingJob(r recipe, shell, code, flags string) trappingJob {
 		r.check(os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+text+"\n"), 0o700))
 	}
 
-	s := r.start(fmt.Sprintf(`cd '%s'; exec env --default-signal holdfast lock mail %s -- %s job.sh`, dir, flags, shell))
+	s := r.start(fmt.Sprintf(`cd '%s'; exec env --default-signal holdfast lock billing/mail %s -- %s job.sh`, dir, flags, shell))
 	s.prints("started")
 	return trappingJob{s, r, dir}
 }
@@ -50,7 +50,7 @@ func startTrappingJob(r recipe, shell, code, flags string) trappingJob {
 func (j trappingJob) finishStep() {
 	j.Helper()
 	time.Sleep(signalTime)
-	j.r.await("mail", 1, 0)
+	j.r.await("billing/mail", 1, 0)
 	j.r.check(os.WriteFile(filepath.Join(j.dir, "done"), nil, 0o600))
 	j.prints("finished")
 }
@@ -74,23 +74,23 @@ func (j trappingJob) exits(want int) {
 	if got := j.cmd.ProcessState.ExitCode(); got != want {
 		j.Errorf("exit code %d, want %d", got, want)
 	}
-	j.r.await("mail", 0, 0)
+	j.r.await("billing/mail", 0, 0)
 }
 
-// advisedFlag returns the flag in the row of the guide's table that begins with the given words.
+// advisedFlag returns the flag in the row of the table of kill modes that begins with the given words.
 func advisedFlag(t *testing.T, job string) string {
-	flags := matches(`(?m)^\| `+regexp.QuoteMeta(job)+".* add `(.*)` \\|$", read(t, "docs/guide.md"))
+	flags := matches(`(?m)^\| `+regexp.QuoteMeta(job)+".* add `(.*)` \\|$", read(t, "docs/reference/lock.md"))
 	if len(flags) != 1 {
-		t.Fatalf("the guide has %d rows for a job that %s, want 1", len(flags), job)
+		t.Fatalf("the reference has %d rows for a job that %s, want 1", len(flags), job)
 	}
 	return flags[0]
 }
 
-// testChildProcesses stops scripts in the middle of a step, with the flags that the guide gives them.
+// testChildProcesses stops scripts in the middle of a step, with the flags that the manual gives them.
 func testChildProcesses(r recipe) {
 	example := r.start(r.blocks[0])
 	example.prints("./worker.sh")
-	r.await("mail", 1, 0)
+	r.await("billing/mail", 1, 0)
 	example.finish()
 
 	const forwards = `sh master.sh & trap 'kill $!; wait $!' TERM; wait $! || true; ./clean-up.sh`

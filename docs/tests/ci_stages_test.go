@@ -58,7 +58,7 @@ func (s script) mustNotWork() {
 func (r recipe) mustFollow(running script, code string) {
 	r.Helper()
 	next := r.start(code)
-	r.await("staging.step", 1, 1)
+	r.await("billing/staging.step", 1, 1)
 	running.finish()
 	next.works().finish()
 }
@@ -66,7 +66,7 @@ func (r recipe) mustFollow(running script, code string) {
 var pipelineSlips = map[string]func(p pipeline){
 	"a stage is started twice": func(p pipeline) {
 		first := p.start(p.work).works()
-		if left := p.await("staging", 1, 0)[0].Remaining; left < 50*time.Minute {
+		if left := p.await("billing/staging", 1, 0)[0].Remaining; left < 50*time.Minute {
 			p.Errorf("%v of the lease remain", left)
 		}
 		p.mustFollow(first, p.work)
@@ -89,7 +89,7 @@ var pipelineSlips = map[string]func(p pipeline){
 	"a stage is still queued at the cleanup": func(p pipeline) {
 		running := p.start(p.work).works()
 		queued := p.start(p.work)
-		p.await("staging.step", 1, 1)
+		p.await("billing/staging.step", 1, 1)
 		p.start(p.cleanup).finish()
 		running.finish()
 		queued.mustNotWork()
@@ -97,14 +97,14 @@ var pipelineSlips = map[string]func(p pipeline){
 	"another job follows the cleanup": func(p pipeline) {
 		running := p.start(p.work).works()
 		p.start(p.cleanup).finish()
-		p.mustFollow(running, matches("`(holdfast lock staging [^`]*)`", read(p.T, "docs/guide.md"))[0])
+		p.mustFollow(running, matches("`(holdfast lock billing/staging [^`]*)`", read(p.T, pipelinesPage))[0])
 	},
 	"a stage is canceled in the queue": func(p pipeline) {
 		running := p.start(p.work).works()
 		canceled := p.start(p.work)
-		p.await("staging.step", 1, 1)
+		p.await("billing/staging.step", 1, 1)
 		p.check(canceled.cmd.Process.Signal(syscall.SIGTERM))
-		p.await("staging.step", 1, 0)
+		p.await("billing/staging.step", 1, 0)
 		running.finish()
 		canceled.mustNotWork()
 	},
@@ -113,7 +113,7 @@ var pipelineSlips = map[string]func(p pipeline){
 		p.node.Kill()
 		time.Sleep(14 * time.Second) // it would stop a job with the default lease
 		p.node.Start()
-		p.await("staging", 1, 0)
+		p.await("billing/staging", 1, 0)
 		p.mustFollow(running, p.work)
 	},
 }

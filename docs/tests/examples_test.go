@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
-// TestExamples runs the examples of the README, the guide and the Go client's page against a real node.
+// TestExamples runs the examples of the README, the pages on commands and the Go client's page against a real node.
 func TestExamples(t *testing.T) {
 	c := clustertest.StartHTTP(t, 1)
 	c.WaitReady()
@@ -41,8 +41,12 @@ func TestExamples(t *testing.T) {
 func runShellExamples(t *testing.T, node *clustertest.Node) {
 	usesLock := regexp.MustCompile(`holdfast (lock|acquire) |curl .*/(acquire|holders)`)
 	ran := 0
-	for _, page := range []string{"README.md", "docs/guide.md", scheduledJobsPage, "docs/reference/http-api.md"} {
-		for _, b := range codeBlocks(read(t, page), "sh", "console") {
+	for _, page := range append([]string{"README.md", scheduledJobsPage, "docs/reference/http-api.md"}, commandPages...) {
+		languages := []string{"sh"}
+		if page == "README.md" { // The other pages have tests that compare their samples.
+			languages = append(languages, "console")
+		}
+		for _, b := range codeBlocks(read(t, page), languages...) {
 			if !usesLock.MatchString(b.code) {
 				continue
 			}

@@ -119,39 +119,39 @@ func (r recipe) await(key string, holders, waiters int) []client.Holder {
 }
 
 var recipes = map[string]func(r recipe){
-	"Queue deploys": func(r recipe) {
-		first := r.hold("production")
+	"Run one deploy at a time": func(r recipe) {
+		first := r.hold("billing/production")
 
 		// A CI system signals only the step's shell. The added line keeps that shell from using exec by itself.
 		canceled := r.start(r.blocks[0] + "exit\n")
-		r.await("production", 1, 1)
+		r.await("billing/production", 1, 1)
 		r.check(canceled.cmd.Process.Signal(syscall.SIGTERM))
-		r.await("production", 1, 0)
+		r.await("billing/production", 1, 0)
 
 		deploy := r.start(r.blocks[0])
-		r.await("production", 1, 1)
+		r.await("billing/production", 1, 1)
 		r.check(first.Release(r.Context()))
 		deploy.prints("./deploy.sh")
-		if label := r.await("production", 1, 0)[0].Label; label != "pipeline 812" {
+		if label := r.await("billing/production", 1, 0)[0].Label; label != "pipeline 812" {
 			r.Errorf("label %q", label)
 		}
 		deploy.finish()
 	},
 	"Freeze deploys": func(r recipe) {
-		running := r.hold("production")
-		queued := r.start("holdfast lock production -- ./deploy.sh")
-		r.await("production", 1, 1)
+		running := r.hold("billing/production")
+		queued := r.start("holdfast lock billing/production -- ./deploy.sh")
+		r.await("billing/production", 1, 1)
 		freeze := r.start(r.blocks[0] + r.blocks[1])
-		r.await("production", 1, 2)
+		r.await("billing/production", 1, 2)
 		r.check(running.Release(r.Context()))
 		queued.prints("./deploy.sh")
 		queued.finish()
 		freeze.prints("./announce-freeze.sh")
-		if holder := r.await("production", 1, 0)[0]; !strings.HasPrefix(holder.Label, "freeze: ") || holder.Remaining < 23*time.Hour {
+		if holder := r.await("billing/production", 1, 0)[0]; !strings.HasPrefix(holder.Label, "freeze: ") || holder.Remaining < 23*time.Hour {
 			r.Errorf("the freeze is %+v", holder)
 		}
 		freeze.finish()
-		r.await("production", 0, 0)
+		r.await("billing/production", 0, 0)
 	},
 	"Run a job with child processes": testChildProcesses,
 	"Hold a lock between CI stages":  testCIStages,
@@ -247,7 +247,7 @@ var recipes = map[string]func(r recipe){
 			workers[slot].prints(fmt.Sprint("./train --gpu ", slot))
 		}
 		fifth := r.start(r.blocks[0])
-		r.await("gpus", 4, 1)
+		r.await("billing/gpus", 4, 1)
 		workers[2].finish()
 		fifth.prints("./train --gpu 2")
 		for _, w := range []script{workers[0], workers[1], workers[3], fifth} {
@@ -255,31 +255,33 @@ var recipes = map[string]func(r recipe){
 		}
 	},
 	"Let readers share a lock": func(r recipe) {
-		reader := r.hold("dataset", client.WithShared())
+		reader := r.hold("billing/dataset", client.WithShared())
 		readThenWrite := r.start(r.blocks[0])
 		readThenWrite.prints("./export.sh")
-		r.await("dataset", 2, 0)
+		r.await("billing/dataset", 2, 0)
 		r.check(readThenWrite.stdin.Close())
-		r.await("dataset", 1, 1)
+		r.await("billing/dataset", 1, 1)
 		r.check(reader.Release(r.Context()))
 		readThenWrite.prints("./rebuild.sh")
 		readThenWrite.finish()
 	},
-	"Elect a primary and find it": func(r recipe) {
-		watch := r.start(r.blocks[1])
-		watch.prints("none")
-		primary := r.start(r.blocks[0])
-		watch.prints("10.0.0.5:5432")
+	"Find the primary": func(r recipe) {
+		page := read(r.T, primaryPage)
+		lines := strings.Fields(codeBlocks(sectionOf(page, "Find the primary"), "text")[0].code)
+		watch := r.start(r.blocks[0])
+		watch.prints(lines[0])
+		primary := r.start(codeBlocks(sectionOf(page, "Elect a primary"), "sh")[0].code)
+		watch.prints(lines[1])
 		primary.finish()
-		watch.prints("none")
+		watch.prints(lines[2])
 	},
 	"Lock several keys": func(r recipe) {
-		other := r.hold("accounts/9")
+		other := r.hold("billing/accounts/9")
 		transfer := r.start(r.blocks[0])
-		r.await("accounts/9", 1, 1)
-		seven := r.await("accounts/7", 1, 0)[0].Token
+		r.await("billing/accounts/9", 1, 1)
+		seven := r.await("billing/accounts/7", 1, 0)[0].Token
 		r.check(other.Release(r.Context()))
-		transfer.prints(fmt.Sprint("./transfer.sh ", r.await("accounts/9", 1, 0)[0].Token, seven))
+		transfer.prints(fmt.Sprint("./transfer.sh ", r.await("billing/accounts/9", 1, 0)[0].Token, seven))
 		transfer.finish()
 	},
 }
@@ -294,7 +296,7 @@ func TestRecipes(t *testing.T) {
 	defer cl.Close()
 	for heading, test := range recipes {
 		t.Run(heading, func(t *testing.T) {
-			section := sectionOf(read(t, scheduledJobsPage)+read(t, "docs/guide.md"), heading)
+			section := sectionOf(read(t, scheduledJobsPage)+readCommandPages(t), heading)
 			r := recipe{T: t, node: c.Nodes[0], cl: cl}
 			for _, b := range codeBlocks(section, "sh") {
 				r.blocks = append(r.blocks, b.code)

@@ -52,6 +52,16 @@ func shellExamples(t *testing.T) (all []example) {
 	return all
 }
 
+const (
+	guidePage     = "docs/guide.md"
+	leasesPage    = "docs/leases.md"
+	pipelinesPage = "docs/pipelines.md"
+	primaryPage   = "docs/primary.md"
+)
+
+// commandPages have the recipes for "holdfast lock", apart from scheduled jobs.
+var commandPages = []string{guidePage, leasesPage, pipelinesPage, primaryPage}
+
 // The blocks of the tutorial depend on each other, so TestTutorial runs them.
 const tutorial = "docs/tutorial.md"
 
@@ -130,7 +140,7 @@ func TestRecipesAreFound(t *testing.T) {
 		}
 		found[r.source] = true
 	}
-	for _, page := range []string{"README.md", "docs/guide.md", "docs/reference/cli.md", "docs/reference/http-api.md"} {
+	for _, page := range append([]string{"README.md", "docs/reference/cli.md", "docs/reference/http-api.md"}, commandPages...) {
 		if !found[page] {
 			t.Errorf("%s: found no command that takes a lock", page)
 		}

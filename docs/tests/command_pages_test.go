@@ -1,0 +1,145 @@
+//go:build integration
+
+package tests
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+)
+
+func readCommandPages(t *testing.T) (text string) {
+	for _, page := range commandPages {
+		text += "\n" + read(t, page)
+	}
+	return text
+}
+
+// variesBetweenRuns matches a default label, a cluster's name, and any number, address, time or duration.
+var variesBetweenRuns = regexp.MustCompile(`\S+/holdfast/\d+|\(cluster \w+\)|\d[\d.:hmµs-]*`)
+
+// stableLines returns the lines of an output, without their padding and the parts that vary between runs.
+func stableLines(output string) (lines []string) {
+	for line := range strings.Lines(variesBetweenRuns.ReplaceAllString(output, "#")) {
+		lines = append(lines, strings.Join(strings.Fields(line), " "))
+	}
+	return lines
+}
+
+// hasSampleLines checks that each line of a page's sample is in the output.
+func hasSampleLines(output, sample string) error {
+	for _, line := range stableLines(sample) {
+		if !slices.Contains(stableLines(output), line) {
+			return fmt.Errorf("want a line %q in:\n%s", line, output)
+		}
+	}
+	return nil
+}
+
+// A billingShell runs scripts with the credentials and the access rules that "holdfast setup" writes for the client billing.
+type billingShell struct {
+	*testing.T
+	dir string
+}
+
+func (s billingShell) start(code string) script {
+	s.Helper()
+	r := recipe{T: s.T, node: new(clustertest.Node)} // holdfast.env has the addresses
+	return r.start(fmt.Sprintf(". '%s/clients/billing/holdfast.env'\n%s", s.dir, code))
+}
+
+// TestCommandPagesWithTheRulesOfSetup runs each section's recipe, and each command that its text quotes.
+func TestCommandPagesWithTheRulesOfSetup(t *testing.T) {
+	t.Parallel()
+	sh := billingShell{t, startSecured(t)}
+	for section := range strings.SplitSeq(readCommandPages(t), "\n## ") {
+		var code string
+		for _, b := range codeBlocks(section, "sh", "text") {
+			// The HTTP API is off by default, and "holdfast watch" never ends.
+			if strings.Contains(b.code, "holdfast ") && !strings.HasPrefix(b.code, "holdfast: ") && !strings.Contains(b.code, "holdfast watch") {
+				code += b.code
+			}
+		}
+		for _, span := range matches(inlineCode.String(), fencedCode.ReplaceAllString(section, "")) {
+			if commandLine.MatchString(span) && userProgram.MatchString(span) {
+				code += span + "\n"
+			}
+		}
+		if code == "" {
+			continue
+		}
+
+		// One shell runs all stages of a pipeline, and has no file with which to run itself again.
+		code = strings.NewReplacer("exec holdfast", "holdfast", `"$0" "$@"`, "true").Replace(code)
+		if out := sh.start("key=billing/job\n" + code).finish(); !strings.Contains(out, "./") {
+			t.Errorf("no program has run:\n%s", code)
+		}
+	}
+}
+
+// A sampleScene is the state that a section's samples show. Its numbers are lines of the section's first shell example.
+type sampleScene struct{ holders, waiters []int }
+
+var sampleScenes = map[string]sampleScene{
+	"Run one command at a time": {holders: []int{0}},
+	"Limit a pool of workers":   {holders: []int{0, 0, 0, 0}, waiters: []int{0}},
+	"Let readers share a lock":  {holders: []int{0, 0}, waiters: []int{1}},
+	"Run one deploy at a time":  {holders: []int{0}, waiters: []int{0}},
+	"Freeze deploys":            {waiters: []int{0}}, // it gets the key at once, but runs no program
+	"Elect a primary":           {holders: []int{0}, waiters: []int{0}},
+}
+
+// TestCommandPageSamples compares each sample with the real output.
+func TestCommandPageSamples(t *testing.T) {
+	t.Parallel()
+	dir, pages := startSecured(t), readCommandPages(t)
+	compared := 0
+	for heading, scene := range sampleScenes {
+		t.Run(heading, func(t *testing.T) {
+			sh := billingShell{t, dir}
+			// Two sections use the same key.
+			ownKeys := strings.NewReplacer("billing/", "billing/"+strings.Fields(heading)[0]+"/")
+			section := ownKeys.Replace(sectionOf(pages, heading))
+			lines := strings.Split(codeBlocks(section, "sh")[0].code, "\n")
+			var callers []script
+			for _, i := range scene.holders {
+				callers = append(callers, sh.start(lines[i]).works())
+			}
+			for _, i := range scene.waiters {
+				callers = append(callers, sh.start(lines[i]))
+			}
+
+			for _, sample := range codeBlocks(section, "console") {
+				compared++
+				command, want, _ := strings.Cut(strings.TrimPrefix(sample.code, "$ "), "\n")
+				clustertest.Eventually(t, func() error {
+					got := sh.start(command + " 2>&1 || true").finish()
+					if !slices.Equal(stableLines(got), stableLines(want)) {
+						return fmt.Errorf("%s has printed:\n%swant:\n%s", command, got, want)
+					}
+					return nil
+				})
+			}
+			for _, caller := range callers {
+				caller.finish()
+			}
+		})
+	}
+	if all := len(codeBlocks(pages, "console")); compared != all {
+		t.Errorf("compared %d of %d samples", compared, all)
+	}
+
+	t.Run("a process is left", func(t *testing.T) {
+		// The process ends when holdfast has named it.
+		const leavesProcess = `CI=true holdfast lock billing/mail -- sh -c 'sleep 60 & echo $! >pid' 2>&1 | { head -n 1; kill "$(cat pid)"; cat; }`
+		got := billingShell{t, dir}.start(leavesProcess).finish()
+		sample := codeBlocks(sectionOf(pages, "Run a job with child processes"), "text")[0]
+		if err := hasSampleLines(got, sample.code); err != nil {
+			t.Error(err)
+		}
+	})
+}
