@@ -37,7 +37,7 @@ func TestTutorialShowsWhyItCannotStart(t *testing.T) {
 	}
 }
 
-// TestTutorial runs the page in one shell, on other ports. Each block must print what the text after it quotes.
+// TestTutorial runs the page in one shell, on other ports. Each block must print the sample after it.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
 	const separator = "END OF BLOCK"
@@ -60,15 +60,13 @@ func TestTutorial(t *testing.T) {
 	}, "sh", "-ec", script, t.TempDir())
 	code := shell.Wait(3 * time.Minute)
 	t.Log(shell.Out, shell.Err)
-	outputs, texts := strings.Split(shell.Out.String(), separator), fencedCode.Split(page, -1)[1:]
-	if code != 0 || len(outputs) != len(texts)+1 {
-		t.Fatalf("exit code %d after %d blocks", code, len(outputs)-1)
+	outputs, samples := strings.Split(shell.Out.String(), separator), codeBlocks(page, "text")
+	if code != 0 || len(outputs) != len(samples)+1 {
+		t.Fatalf("exit code %d after %d blocks, for %d samples", code, len(outputs)-1, len(samples))
 	}
-	for i, text := range texts {
-		for _, want := range matches(inlineCode.String(), text) {
-			if !strings.Contains(outputs[i], want) {
-				t.Errorf("block %d did not print %q", i+1, want)
-			}
+	for i, sample := range samples {
+		if err := hasSampleLines(outputs[i], sample.code); err != nil {
+			t.Errorf("block %d: %v", i+1, err)
 		}
 	}
 	if !shell.Out.Has("first is done\nsecond is done\n") {
