@@ -16,10 +16,12 @@ func (c *serveConfig) rejectObsoletePause() error {
 		return nil
 	}
 
+	// The node knows neither the stored pause nor the one that a recovery needs. Either may be longer, so the remedy replaces neither.
 	pause := min(left, fsm.MaxPause-time.Minute).Truncate(time.Minute) + time.Minute
-	return exit.Configf(`no-grants-until is %s, but that setting no longer pauses grants: run "holdfast pause %s", and then remove the setting. `+
-		`If the cluster has no leader, wait until that time, or remove the setting and recover with that pause: `+
-		`"holdfast recover --pause %[2]s" or "cluster.sh recover --no-grants-until %[1]s"`,
+	return exit.Configf(`no-grants-until is %s, but that setting no longer pauses grants: run "holdfast pause %s" `+
+		`unless "holdfast status" shows a longer pause, and then remove the setting. `+
+		`If the nodes are stopped, wait until that time, or first start them with the release that they last ran. `+
+		`If the quorum is lost, remove the setting, recover, and then pause at once unless the recovery's own pause is longer`,
 		c.noGrantsUntil.Format(time.RFC3339), settings.FormatDuration(pause))
 }
 

@@ -23,7 +23,8 @@ time may come from outdated values.
 {{- $left := sub (max $running $next) $now -}}
 {{- if and (gt $left 0) (not $isConfirmed) -}}
 {{- $minutes := add (div $left 60) 1 -}}
-{{- fail (printf "no-grants-until is %d min away, but that setting no longer pauses grants: run \"/holdfast pause %dm\" in a pod, and then upgrade with settings.no-grants-until=%s. A later upgrade can remove the setting" $minutes $minutes (dateInZone "2006-01-02T15:04:05Z" $now "UTC")) -}}
+{{- $maxPauseMinutes := mul 30 24 60 -}}
+{{- fail (printf "no-grants-until is %d min away, but that setting no longer pauses grants: run \"/holdfast pause %dm\" in a pod, unless \"/holdfast status\" shows a longer pause. Then upgrade with settings.no-grants-until=%s. A later upgrade can remove the setting" $minutes (min $minutes $maxPauseMinutes) (dateInZone "2006-01-02T15:04:05Z" $now "UTC")) -}}
 {{- end -}}
 {{- end }}
 
