@@ -63,7 +63,7 @@ func (s *site) checkObsoletePause(now recovery.Situation) error {
 	member := s.ids[max(slices.IndexFunc(now.Nodes(), recovery.Node.HasLeader), 0)]
 	removal := fmt.Sprintf(`remove the setting from your values or manifests, run "%s set env statefulset/%s %s-"`,
 		s.kubectlLine(), s.name, variableName(obsoletePauseSetting))
-	return now.RefuseObsoletePause(until, time.Now(), s.execLine(member), removal)
+	return now.RefuseObsoletePause(until, time.Now(), s.execLine(member), removal, s.Advice(now).Start(now.Survivors()))
 }
 
 // checkNotCordoned refuses if a node's pod could not return to its machine.

@@ -20,7 +20,7 @@ func (s Situation) checkObsoletePause() error {
 	}
 	last := slices.MaxFunc(paused, func(a, b Node) int { return a.Host.NoGrantsUntil.Compare(b.Host.NoGrantsUntil) })
 	removal := "delete the setting from /etc/holdfast/holdfast.yaml on " + paused.String()
-	return s.RefuseObsoletePause(last.Host.NoGrantsUntil, last.Host.Clock, "holdfast", removal)
+	return s.RefuseObsoletePause(last.Host.NoGrantsUntil, last.Host.Clock, "holdfast", removal, s.startAdvice(s.survivors))
 }
 
 // checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host that was lost or

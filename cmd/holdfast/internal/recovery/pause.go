@@ -80,15 +80,24 @@ func (list Nodes) storedPause() (left time.Duration) {
 }
 
 // RefuseObsoletePause is the refusal of a setting no-grants-until that lies in the future. program is the command with which
-// the operator runs holdfast, and removal says how to remove the setting.
-func (s Situation) RefuseObsoletePause(until, now time.Time, program, removal string) error {
+// the operator runs holdfast. removal says how to remove the setting, and start how to start the survivors without removing it.
+func (s Situation) RefuseObsoletePause(until, now time.Time, program, removal, start string) error {
 	const cause = "the setting no-grants-until is %s, but it no longer pauses grants: "
 	if slices.ContainsFunc(s.nodes, Node.HasLeader) {
 		pause := max(timeLeft(until, now), s.nodes.storedPause()) // the command replaces a stored pause
 		return Refuse(cause+`run "%s pause %v", then %s, and repeat the command`, FormatTime(until), program, pause, removal)
 	}
-	return Refuse(cause+"%s, and repeat the command with --no-grants-until %[1]s. Choose a later time if the plan warns that this pause is too short",
-		FormatTime(until), removal)
+
+	// An intact quorum is not recovered, but started. Without the setting, it would grant at once.
+	if !s.isCommitted() && s.checkQuorum() != nil {
+		return Refuse(cause+"keep it for now, because a quorum still has its data. If a node was reverted or is damaged, name it in --reverted. "+
+			"Otherwise start the nodes with the release that they last ran: %s. Once they have a leader, repeat the command", FormatTime(until), start)
+	}
+
+	end := later(until, now.Add(s.earlierPause(nil))) // the flag replaces a stored pause
+	return Refuse(cause+"%s, and repeat the command with --no-grants-until %s. "+
+		"Leave --yes out, and choose a later time if the plan warns that this pause is too short",
+		FormatTime(until), removal, FormatTime(end))
 }
 
 // clock returns the latest of the hosts' clocks.

@@ -93,11 +93,22 @@ func TestObsoletePauseOfAHost(t *testing.T) {
 		return func(s *fakeSite, r *Request) { _ = s.run(Request{Lost: r.Lost, Until: s.now.Add(pause)}, "OK$") }
 	}
 	const withoutLeader = "holdfast.yaml on n1 n2, and repeat the command with --no-grants-until 2030-01-01T01:00:00Z"
+	addThirdVoter := func(s *fakeSite, _ *Request) { s.host("n5").noSSH = false }
 	runVariants(t, map[string]variant{
-		"recovery":             {withoutLeader, paused(unchanged)},
-		"rebuild":              {withoutLeader, paused(withoutBackup(unchanged))},
-		"no pause":             {withoutLeader, paused(func(_ *fakeSite, r *Request) { r.NoPause = true })},
-		"stopped quorum":       {withoutLeader, paused(func(s *fakeSite, _ *Request) { s.host("n5").noSSH = false })}, // "cluster.sh start" would push
+		"recovery":       {withoutLeader, paused(unchanged)},
+		"rebuild":        {withoutLeader, paused(withoutBackup(unchanged))},
+		"no pause":       {withoutLeader, paused(func(_ *fakeSite, r *Request) { r.NoPause = true })},
+		"stopped quorum": {"keep it for now, because a quorum .* on n5 systemctl restart", paused(addThirdVoter)},
+		"reverted quorum": {withoutLeader, paused(func(s *fakeSite, r *Request) {
+			addThirdVoter(s, r)
+			r.Reverted = []string{"n5"}
+		})},
+		"stopped after a recovery with a longer pause": {"--no-grants-until 2030-01-01T02:00:00Z", paused(func(s *fakeSite, r *Request) {
+			s.turnOff("n2", "n3", "n4")
+			r.Lost = append(r.Lost, "n2")
+			recoverWith(2*time.Hour)(s, r)
+			s.host("n1").Running = false
+		})},
 		"shorter stored pause": {`run "holdfast pause 1h0m0s", then delete .* on n1 n2,`, paused(recoverWith(time.Minute))},
 		"longer stored pause":  {`run "holdfast pause 2h0m0s", then`, paused(recoverWith(2 * time.Hour))},
 	}, checkNothingStopped)
