@@ -18,7 +18,7 @@ import (
 // jobRules returns the manual's two rule files for a cluster: that for a prefix, and that for a single job.
 func jobRules(t *testing.T, cluster string) []string {
 	t.Helper()
-	rules := documented(t, "scheduled-jobs.md", "### With Prometheus", "```yaml\n(groups:[^`]*)")
+	rules := documented(t, "watch-jobs.md", "## With Prometheus", "```yaml\n(groups:[^`]*)")
 	for i := range rules {
 		rules[i] = strings.ReplaceAll(rules[i], "prod", cluster)
 	}

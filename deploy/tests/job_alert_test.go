@@ -44,11 +44,11 @@ func TestJobAlert(t *testing.T) {
 		admins = append(admins, n.Admin)
 	}
 
-	const heading = "### With Prometheus"
+	const heading = "## With Prometheus"
 	shell(t, `"$0" setup "$1" --cluster-name "$2" --peers "$3" --clients billing,prometheus --admins ops
 		sed -i "/^  prometheus:/a\\    $4" "$1/access.yaml"
 		"$0" setup "$1"`,
-		program(t), dir, c.Name, strings.Join(peers, ","), documented(t, "scheduled-jobs.md", heading, "add `([^`]*)` under")[0])
+		program(t), dir, c.Name, strings.Join(peers, ","), documented(t, "watch-jobs.md", heading, "add `([^`]*)` under")[0])
 	c.Start()
 	as := func(identity, script string) error {
 		cmd := exec.Command("sh", "-ec", `. "$0"; export HOLDFAST_ENDPOINTS="$1" HOLDFAST_ADMIN_ENDPOINTS="$2"; `+script,
@@ -68,7 +68,7 @@ func TestJobAlert(t *testing.T) {
 	const ready = "holdfast status --wait 1m --expect-voters 3"
 	must("ops", ready)
 
-	blocks := documented(t, "scheduled-jobs.md", heading, "```yaml\n([^`]*)")
+	blocks := documented(t, "watch-jobs.md", heading, "```yaml\n([^`]*)")
 	manualRules := jobRules(t, c.Name)
 	rule := strings.Replace(manualRules[1], "for: 5m", "for: 0s", 1)
 	impatient := strings.NewReplacer("groups:\n", "", "name: single-jobs", "name: impatient", "JobOverdue", "Impatient", "26 * 3600", "5").Replace(rule)
@@ -114,7 +114,7 @@ func TestJobAlert(t *testing.T) {
 	}
 
 	// The manual's check runs with a job's own credentials, and is silent after a success.
-	check := documented(t, "scheduled-jobs.md", "## Get an alert if a job stops succeeding", "```sh\n(line=[^`]*)")[0]
+	check := documented(t, "watch-jobs.md", "## Get an alert if a job stops succeeding", "&& (line=.*)")[0]
 	must("billing", `test -z "$(exec 2>&1; `+check+`)"`)
 	for _, n := range c.Nodes {
 		n.Kill()

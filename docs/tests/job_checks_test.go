@@ -5,6 +5,7 @@ package tests
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -13,7 +14,13 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
-// A jobHost runs the scripts of the page on scheduled jobs against a secured node of its own.
+const (
+	watchJobsPage   = "docs/watch-jobs.md"
+	jobsReference   = "docs/reference/jobs.md"
+	jobAlertHeading = "Get an alert if a job stops succeeding"
+)
+
+// A jobHost runs the scripts of the pages on jobs against a secured node of its own.
 type jobHost struct {
 	t           *testing.T
 	credentials string // stands for /etc/holdfast
@@ -61,41 +68,104 @@ func asClient(name, script string) string {
 	return ". /etc/holdfast/clients/" + name + "/holdfast.env\n" + script
 }
 
-// jobRecipe returns the first block in a language under a heading of the page.
-func jobRecipe(t *testing.T, heading, language string) string {
+// jobRecipe returns the first block in a language under a heading of a page.
+func jobRecipe(t *testing.T, page, heading, language string) string {
 	t.Helper()
-	blocks := codeBlocks(sectionOf(read(t, scheduledJobsPage), heading), language)
+	blocks := codeBlocks(sectionOf(read(t, page), heading), language)
 	if len(blocks) == 0 {
 		t.Fatalf("%q has no %s block", heading, language)
 	}
 	return blocks[0].code
 }
 
+// consoleSample returns the command of a console block, and a pattern for the output below it.
+func consoleSample(block string) (command, pattern string) {
+	command, output, _ := strings.Cut(strings.TrimSpace(block), "\n")
+	return strings.TrimPrefix(command, "$ "), outputPattern(output)
+}
+
+// outputPattern matches a sample of output, with any padding. Words with a digit, and the cluster's name, may differ.
+func outputPattern(sample string) string {
+	words := strings.Fields(sample)
+	for i, word := range words {
+		if strings.ContainsAny(word, "0123456789") || word == "prod)" {
+			words[i] = `\S+`
+		} else {
+			words[i] = regexp.QuoteMeta(word)
+		}
+	}
+	return `^\s*` + strings.Join(words, `\s+`) + `\s*$`
+}
+
+// TestJobSamples follows a job through both pages, and compares each sample of output with the real one.
+func TestJobSamples(t *testing.T) {
+	t.Parallel()
+	h := newJobHost(t)
+	expectSample := func(client, block string) {
+		t.Helper()
+		command, pattern := consoleSample(block)
+		h.expect(0, pattern, asClient(client, command))
+	}
+	expectSample("billing", jobRecipe(t, scheduledJobsPage, "cron", "console"))
+
+	// The output of the crontab's command is cron's mail.
+	crontab := jobRecipe(t, watchJobsPage, jobAlertHeading, "crontab")
+	alert := matches(`(?m)^(CREDENTIALS=.*\n)`, crontab)[0] + matches(`(?m)^(?:[\d*]+ ){5}app ([^%]*)$`, crontab)[0]
+	h.expect(0, `"billing/report"`, alert)
+
+	job := "CI=true " + strings.Replace(jobRecipe(t, scheduledJobsPage, "Scheduled jobs", "sh"), "./report.sh", "echo ran 2>&1", 1)
+	h.expect(0, "^ran\n$", asClient("billing", job))
+	h.expect(0, outputPattern(jobRecipe(t, scheduledJobsPage, "Scheduled jobs", "text")), asClient("billing", job))
+	h.expect(0, "^$", alert)
+	expectSample("billing", jobRecipe(t, watchJobsPage, jobAlertHeading, "console"))
+
+	h.runJob("billing/backup", 3)
+	for _, block := range codeBlocks(sectionOf(read(t, watchJobsPage), "See what has run"), "console") {
+		expectSample("billing", block.code)
+	}
+
+	expectSample("ops", jobRecipe(t, scheduledJobsPage, "Run a completed job again", "console"))
+	h.expect(0, "^ran\n$", asClient("billing", job))
+
+	python, err := exec.LookPath("python3")
+	if err != nil {
+		t.Skip(err)
+	}
+	library, err := filepath.Abs("../../client/python/src")
+	if err != nil {
+		t.Fatal(err)
+	}
+	program := jobRecipe(t, scheduledJobsPage, "Inside a program", "python")
+	for _, output := range []string{"^sending invoices\nran\n$", "^skipped\n$"} {
+		h.expect(0, output, asClient("billing", `PYTHONPATH=$1 "$2" -B -c "$3"`), library, python, program)
+	}
+}
+
 // TestCheckOfAPrefix compares the check's line with the sample, and then retires the overdue job.
 func TestCheckOfAPrefix(t *testing.T) {
-	const heading = "Get an alert if a job stops succeeding"
+	const heading = "Check many jobs at once"
 	// The node's records must cover the age, so the test shortens it.
 	shorten := strings.NewReplacer("26h", "5s")
-	succeedAndCheck := asClient("billing", "holdfast lock billing/report --at-least 1s --wait 1m -- true &&\n"+shorten.Replace(jobRecipe(t, heading, "sh")))
-	sample := shorten.Replace(jobRecipe(t, heading, "text"))
+	succeedAndCheck := asClient("billing", "holdfast lock billing/report --at-least 1s --wait 1m -- true &&\n"+shorten.Replace(jobRecipe(t, watchJobsPage, heading, "sh")))
+	sample := shorten.Replace(jobRecipe(t, watchJobsPage, heading, "text"))
 
 	h := newJobHost(t)
 	h.runJob("billing/backup", 3)
 	h.expect(1, "^"+regexp.QuoteMeta(sample)+"$", succeedAndCheck)
 
-	forget := jobRecipe(t, "Retire a job", "sh")
+	forget, forgotten := consoleSample(jobRecipe(t, watchJobsPage, "Retire a job", "console"))
 	h.expect(77, "", asClient("billing", forget))
-	h.expect(0, "billing/backup", asClient("ops", forget))
+	h.expect(0, forgotten, asClient("ops", forget))
 	h.expect(0, "^ok: ", succeedAndCheck)
 }
 
 // TestCheckOnWeekdays runs the crontab's command, whose output is cron's mail.
 func TestCheckOnWeekdays(t *testing.T) {
-	command, isOnWeekdays := strings.CutPrefix(jobRecipe(t, "A job that runs only on weekdays", "crontab"), "0 6 * * 1-5 app ")
+	command, isOnWeekdays := strings.CutPrefix(jobRecipe(t, watchJobsPage, "A job that runs only on weekdays", "crontab"), "0 6 * * 1-5 app ")
 	if !isOnWeekdays || strings.Contains(command, "%") { // cron turns % into a newline
 		t.Fatalf("the crontab's line is %q", command)
 	}
-	check := matches(`(?m)^(CREDENTIALS=.*\n)`, jobRecipe(t, "cron", "crontab"))[0] + command
+	check := matches(`(?m)^(CREDENTIALS=.*\n)`, jobRecipe(t, watchJobsPage, jobAlertHeading, "crontab"))[0] + command
 
 	h := newJobHost(t)
 	h.expect(0, "no job", check)
@@ -113,7 +183,7 @@ func TestCheckOnWeekdays(t *testing.T) {
 // TestNagiosPlugin checks each state, and that Nagios always gets a line on standard output.
 func TestNagiosPlugin(t *testing.T) {
 	const ok, critical, unknown = 0, 2, 3
-	plugin := jobRecipe(t, "With Nagios", "sh")
+	plugin := jobRecipe(t, watchJobsPage, "With Nagios", "sh")
 
 	h := newJobHost(t)
 	h.expect(critical, "^overdue: .*no job", plugin, "billing/", "26h")
@@ -135,7 +205,7 @@ func TestNagiosPlugin(t *testing.T) {
 
 // TestWarningCountsAsSuccess checks that the warning's code completes the job, and that another code stays a failure.
 func TestWarningCountsAsSuccess(t *testing.T) {
-	job := asClient("billing", jobRecipe(t, "Accept a warning's exit code", "sh"))
+	job := asClient("billing", jobRecipe(t, jobsReference, "Accept a warning's exit code", "sh"))
 	for _, success := range []int{24, 0} {
 		h := newJobHost(t)
 		for _, run := range []struct {

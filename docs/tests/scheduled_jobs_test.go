@@ -97,7 +97,7 @@ func TestScheduledJobs(t *testing.T) {
 	}
 	bin := filepath.Dir(clustertest.Binary(t))
 	page := read(t, scheduledJobsPage)
-	find := func(pattern string) string { return strings.Join(matches("(?m)^"+pattern+"$", page), "\n") }
+	find := func(pattern string) string { return strings.Join(matches("(?m)^ *"+pattern+"$", page), "\n") }
 	stopped, err := strconv.Atoi(find(`SuccessExitStatus=(.*)`))
 	if err != nil {
 		t.Fatalf("the unit's SuccessExitStatus: %v", err)
