@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -107,5 +108,24 @@ func TestLatestPodOfTheCronJobEndsItsWaitWithinTheHold(t *testing.T) {
 	late := latestStart(manifest, wait) + wait
 	if late >= hold || !strings.Contains(manifest, fmt.Sprintf(" %.0f s late", late.Seconds())) {
 		t.Errorf("a pod can ask for the key %v late, which the manifest must say and its hold of %v must exceed", late, hold)
+	}
+}
+
+func TestEachScheduleOfTheCronJobFitsItsHold(t *testing.T) {
+	row := regexp.MustCompile(`(?m)^\| every (\d*).* \| (\w+) \| (\d+) \| (\d+) \|$`)
+	page := strings.ReplaceAll(read(t, "deploy/kubernetes/application/README.md"), "`", "")
+	rows := row.FindAllStringSubmatch(page, -1)
+	if len(rows) == 0 {
+		t.Fatal("the page has no table of schedules")
+	}
+
+	for _, m := range rows {
+		minutes, _ := strconv.Atoi(cmp.Or(m[1], "1"))
+		hold, _ := time.ParseDuration(m[2])
+		wait := clientconf.DefaultWait(client.DefaultWait, hold)
+		late := latestStart(fmt.Sprintf("startingDeadlineSeconds: %s\nbackoffLimit: %s", m[3], m[4]), wait) + wait
+		if late >= hold || 2*hold > time.Duration(minutes)*time.Minute {
+			t.Errorf("%s: the hold must exceed %v, and be at most half the interval", m[0], late)
+		}
 	}
 }
