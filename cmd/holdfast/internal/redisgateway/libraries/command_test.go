@@ -27,10 +27,14 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
-// example returns one of the manual's examples in a language.
+// example returns one of the manual's examples in a language. Those of the reference follow those of the task page.
 func example(t *testing.T, language string, index int) string {
-	manual, err := os.ReadFile("../../../../../docs/redis.md")
-	check(t, err)
+	var manual []byte
+	for _, name := range []string{"redis.md", "reference/redis-gateway.md"} {
+		page, err := os.ReadFile("../../../../../docs/" + name)
+		check(t, err)
+		manual = append(manual, page...)
+	}
 	return string(regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllSubmatch(manual, -1)[index][1])
 }
 
