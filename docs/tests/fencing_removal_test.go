@@ -62,7 +62,7 @@ func (s sqlServer) owner(t *testing.T) {
 			t.Errorf("the upgrade from %s has changed the timeout from %s to %s", fixture, before, after)
 		}
 
-		owner.must(t, codeBlocks(read(t, fencingPage), "sql")[3].code, schema)
+		owner.must(t, codeBlocks(read(t, "docs/reference/fencing.md"), "sql")[0].code, schema)
 		paused := app.runUntilStopped(t, s.fenced("k", 1, 1), stop, "COMMIT;")
 		app.must(t, s.fenced("k", 2, 60), "COMMIT;")
 		if resume(paused) == 0 {

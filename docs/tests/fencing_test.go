@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -151,7 +152,7 @@ const fencingPage = "docs/fencing.md"
 func TestFencingADatabase(t *testing.T) {
 	t.Parallel()
 	c := clustertest.Start(t, 3)
-	examples := codeBlocks(read(t, fencingPage), "sql") // one for each database, then MariaDB's event and timeout
+	examples := codeBlocks(read(t, fencingPage), "sql") // one for each database, then MariaDB's event
 	for i, db := range databases {
 		t.Run(db.name, func(t *testing.T) {
 			t.Parallel()
@@ -159,6 +160,9 @@ func TestFencingADatabase(t *testing.T) {
 			s.install(t)
 			s.must(t, "CREATE TABLE invoices (id integer, sent boolean);",
 				strings.ReplaceAll(examples[i].code, ":token", "395199588793726"))
+			if db.name == "postgresql" {
+				t.Run("steps", func(t *testing.T) { s.followSteps(t, c) })
+			}
 			t.Run("misuse", func(t *testing.T) { db.misuse(s, t) })
 			if db.name == "mariadb" {
 				t.Run("migration", func(t *testing.T) { s.migrate(t, c) })
@@ -240,10 +244,38 @@ func (s sqlServer) node(t *testing.T) {
 	}
 }
 
+// followSteps runs the page's script for PostgreSQL under a lock, and then with a stale token.
+func (s sqlServer) followSteps(t *testing.T, c *clustertest.Cluster) {
+	section := sectionOf(read(t, fencingPage), "PostgreSQL")
+	scripts := codeBlocks(section, "sh")
+	dir := t.TempDir()
+	for name, block := range map[string]codeBlock{"invoices.sql": codeBlocks(section, "sql")[0], "invoices.sh": scripts[0]} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(strings.TrimSpace(block.code)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	env := append([]string{"HOLDFAST_ENDPOINTS=" + c.Endpoints(), "PGUSER=postgres"}, s.env...)
+	run := func(command string) (code int, output string) {
+		const prelude = `exec 2>&1; export PGHOST="$DIR" PATH="${0%/*}:$PATH"; cd "$1" && `
+		p := clustertest.StartProcess(t, env, "sh", "-c", prelude+command, clustertest.Binary(t), dir)
+		return p.Wait(time.Minute), p.Out.String()
+	}
+	s.must(t, "TRUNCATE holdfast_fences; INSERT INTO invoices VALUES (7, false);")
+
+	if code, output := run(scripts[1].code); code != 0 || !strings.HasSuffix(output, "UPDATE 1\nCOMMIT\n") {
+		t.Fatalf("the holder got exit code %d and %q", code, output)
+	}
+
+	stale, pattern := consoleSample(codeBlocks(section, "console")[0].code)
+	if code, output := run(stale); code != 3 || !regexp.MustCompile(pattern).MatchString(output) {
+		t.Errorf("the stale holder got exit code %d and %q, want %s", code, output, pattern)
+	}
+}
+
 // In psql, \; joins statements into one query.
 func (s sqlServer) misusePostgreSQL(t *testing.T) {
 	recipe := codeBlocks(read(t, fencingPage), "sql")[0].code
-	s.mustFail(t, "only be used in transaction blocks", strings.TrimPrefix(recipe, "BEGIN;"))
+	s.mustFail(t, "only be used in transaction blocks", strings.Replace(recipe, "BEGIN;", "", 1))
 	for _, unprotected := range []string{
 		`SELECT holdfast_fence('k', 9, 60);`,
 		`LOCK holdfast_fences IN ROW EXCLUSIVE MODE\; SELECT holdfast_fence('k', 9, 60);`,
@@ -303,7 +335,7 @@ func (s sqlServer) misuseMariaDB(t *testing.T) {
 // migrate tests MariaDB's fence for a whole connection.
 func (s sqlServer) migrate(t *testing.T, c *clustertest.Cluster) {
 	example := strings.NewReplacer("holdfast lock", `"$0" lock`, "mariadb", s.client).
-		Replace(codeBlocks(read(t, fencingPage), "sh")[0].code)
+		Replace(codeBlocks(sectionOf(read(t, fencingPage), "Migrations and scripts"), "sh")[0].code)
 	run := func(migration string) *clustertest.Process {
 		env := append([]string{"HOLDFAST_ENDPOINTS=" + c.Endpoints()}, s.env...)
 		return clustertest.StartProcess(t, env, "sh", "-c", `cd "$DIR" && echo "$1" > migration.sql && `+example,
@@ -312,7 +344,7 @@ func (s sqlServer) migrate(t *testing.T, c *clustertest.Cluster) {
 	if p := run("CREATE TABLE migrated (n integer); INSERT INTO migrated VALUES (1);"); p.Wait(time.Minute) != 0 {
 		t.Fatal(p.Err)
 	}
-	s.must(t, "CALL holdfast_fence_session('db-migration', 1 << 62, 60);")
+	s.must(t, "CALL holdfast_fence_session('billing/migration', 1 << 62, 60);")
 	if p := run("DROP TABLE migrated;"); p.Wait(time.Minute) == 0 || !p.Err.Has("HF001") {
 		t.Fatalf("a stale migration got %q", p.Err)
 	}
