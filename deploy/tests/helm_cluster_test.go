@@ -272,7 +272,7 @@ func TestChartScales(t *testing.T) {
 	}
 	c := newHelmCluster(t, release("replicas: 1"))
 	dir := t.TempDir()
-	script := regexp.MustCompile("(?s)\nn=locks-holdfast .*?\nholdfast certs [^\n]*").FindString(read(t, chartDir+"/README.md"))
+	script := regexp.MustCompile("(?s)\nn=locks-holdfast .*?\nholdfast certs [^\n]*").FindString(read(t, installPage))
 	cmd := exec.Command("sh", "-ec", strings.Replace(script, "holdfast certs certs", program(t)+" certs "+dir, 1))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

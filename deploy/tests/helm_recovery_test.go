@@ -18,7 +18,7 @@ func startCommands(t *testing.T) string {
 
 // helmNames returns the commands that set the names of a Helm release.
 func helmNames(t *testing.T) string {
-	return documented(t, "kubernetes.md", "## Set the names", "```sh\n([^`]*)")[1]
+	return documented(t, "kubernetes.md", "## Set the names", "```sh\n([^`]*)")[0]
 }
 
 func pauseValues(until string) string {

@@ -58,7 +58,7 @@ func TestChartDisruptionBudgets(t *testing.T) {
 func TestChartGatewayCertificate(t *testing.T) {
 	t.Parallel()
 	const readme = chartDir + "/README.md"
-	script := `holdfast() { "$0" "$@"; }; kubectl() { :; }; ` + example(t, readme, "## TLS", "sh") +
+	script := `holdfast() { "$0" "$@"; }; kubectl() { :; }; ` + example(t, installPage, ownCertificatesHeading, "sh") +
 		"cp certs/ca.pem nodes-ca.pem\n" + example(t, readme, "## Redis gateway", "sh")
 	cmd := exec.Command("sh", "-ec", script, program(t))
 	cmd.Dir = t.TempDir()

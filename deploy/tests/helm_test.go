@@ -448,12 +448,12 @@ func TestChartRenamesChangedJob(t *testing.T) {
 	}
 }
 
-// The README's values for one machine leave a machine with two CPUs and 2 GiB half free for the control plane.
+// The manual's values for one machine leave a machine with two CPUs and 2 GiB half free for the control plane.
 func TestChartFitsOneMachine(t *testing.T) {
 	t.Parallel()
-	values := regexp.MustCompile("antiAffinity: soft\n[^`]*").FindString(read(t, chartDir+"/README.md"))
+	values := regexp.MustCompile("antiAffinity: soft\n[^`]*").FindString(read(t, installPage))
 	if values == "" {
-		t.Fatal("the README has no values for one machine")
+		t.Fatal("the manual has no values for one machine")
 	}
 	set := helmRelease{values: values}.render(t).set(t)
 	n, requests := int64(*set.Spec.Replicas), set.Spec.Template.Spec.Containers[0].Resources.Requests

@@ -213,10 +213,10 @@ func TestChartSchemaListsSettings(t *testing.T) {
 	}
 }
 
-// Every values file in the chart's README renders.
+// Every values file in the chart's README and on the installation's page renders.
 func TestChartReadmeExamples(t *testing.T) {
 	t.Parallel()
-	examples := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(read(t, chartDir+"/README.md"), -1)
+	examples := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(read(t, chartDir+"/README.md")+read(t, installPage), -1)
 	if len(examples) == 0 {
 		t.Fatal("the README has no examples")
 	}

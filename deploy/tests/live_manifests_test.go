@@ -64,14 +64,14 @@ func installManifests(r *liveRelease) {
 
 // initManifests forms the cluster with the manual's command.
 func initManifests(r *liveRelease) {
-	command := regexp.MustCompile(`until .* init;.*`).FindString(r.commands(kubernetesPage, "## Install"))
+	command := regexp.MustCompile(`until .* init;.*`).FindString(r.commands(installPage, "## Install with the manifests"))
 	r.run(r.edit(command, "-n holdfast", "-n locks"))
 }
 
 // configureManifests fits the checkout's manifests to the test's namespace, image and machine.
 func configureManifests(r *liveRelease) {
 	r.manifests = true
-	r.names = r.edit(r.scripts("kubernetes.md", namesHeading)[0], "ns=holdfast", "ns=locks")
+	r.names = r.edit(r.scripts("kubernetes.md", namesHeading)[1], "ns=holdfast", "ns=locks")
 
 	customize := func(file string, edits ...string) {
 		r.write("deploy/kubernetes/"+file, r.edit(read(r.t, "kubernetes/"+file), edits...))

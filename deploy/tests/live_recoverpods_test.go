@@ -14,7 +14,7 @@ import (
 // recoverPods returns a command of docs/kubernetes-recovery.md for the release, with edits.
 func recoverPods(r *liveRelease, heading string, edits ...string) string {
 	edits = append([]string{"locks-holdfast", "$name", "prod", `"$(kubectl config current-context)"`}, edits...)
-	return strings.TrimSpace(r.commands("../docs/kubernetes-recovery.md", heading, edits...))
+	return strings.TrimSpace(r.commands(recoverPodsPage, heading, edits...))
 }
 
 // recoverWith returns the command for a survivor, with other flags in place of --lost.
@@ -161,8 +161,8 @@ func recoverFiveNodes(r *liveRelease) {
 // fetchNewBackup returns the command that rebuilds from a new backup, and the name of its file.
 func fetchNewBackup(r *liveRelease) (command, file string) {
 	file = takeBackup(r)
-	r.run(r.commands(recoveryFile, fetchHeading))
-	return recoverPods(r, "## Recover with no disk left", "locks.tar", "backups/"+file), file
+	r.run(r.commands(recoverPodsPage, fetchHeading))
+	return recoverPods(r, "## Recover with no disk left", "FILE", file), file
 }
 
 // rebuildFromBackup begins without claims. The backup lacks one grant, whose key the pause must protect.

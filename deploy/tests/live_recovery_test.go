@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	recoveryFile = "../docs/" + recoveryPage
-	fetchHeading = "## Fetch the backups"
+	recoveryFile    = "../docs/" + recoveryPage
+	recoverPodsPage = "../docs/kubernetes-recovery.md"
+	fetchHeading    = "### Fetch the backups"
 )
 
 // livePause is shorter than the manual's pause, so that a test sees it end.
@@ -122,7 +123,7 @@ func replaceBackupsVolume(r *liveRelease) {
 	loseVolume(r, "$name-backup")
 	r.run("kubectl -n $ns delete jobs --all && kubectl -n $ns wait --timeout=2m --for=delete pvc/$name-backup && apply")
 	r.await("kubectl -n $ns get pvc $name-backup", "Bound +"+r.prefix) // an earlier pod would get it another volume
-	r.fails(r.commands(recoveryFile, fetchHeading, "2m", "never"), "timed out")
+	r.fails(r.commands(recoverPodsPage, fetchHeading, "2m", "never"), "timed out")
 	r.fails(r.commands(kubernetesPage, "## Backups", "5m", "5s"), "timed out")
 	r.await("kubectl -n $ns get pods -l $backups -o jsonpath='{..reason}'", "Unschedulable")
 

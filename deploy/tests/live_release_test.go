@@ -56,7 +56,7 @@ func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 			"namespace/%slocks namespace/%[1]sbilling priorityclass/holdfast-locks.%[1]slocks", prefix))
 	})
 	r.run("kubectl create namespace " + prefix + "billing")
-	r.set(regexp.MustCompile("antiAffinity: soft\n[^`]*").FindString(read(t, chartPage))) // for one machine
+	r.set(regexp.MustCompile("antiAffinity: soft\n[^`]*").FindString(read(t, installPage))) // for one machine
 	r.set("backup: {enabled: true}")
 	return r
 }

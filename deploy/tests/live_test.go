@@ -126,9 +126,9 @@ const (
 	replaceHeading = "## Replace a lost node"
 )
 
-// installCommands returns the README's first commands, without the one that writes locks.yaml.
+// installCommands returns the commands that install the release and test it.
 func installCommands(r *liveRelease) string {
-	return regexp.MustCompile("helm install [^`]*").FindString(read(r.t, chartPage))
+	return r.commands(installPage, "## Install with Helm")
 }
 
 func installRelease(r *liveRelease) {
@@ -141,7 +141,7 @@ func installRelease(r *liveRelease) {
 
 // prepareTLS creates the Secrets and sets the values of the application's example.
 func prepareTLS(r *liveRelease) {
-	r.run(r.commands(chartPage, "## TLS"))
+	r.run(r.commands(installPage, ownCertificatesHeading))
 	out := r.run(r.commands(applicationPage, credentialsHeading, "locks-holdfast-nodes", "nodes-tls"))
 	r.set(r.edit(example(r.t, applicationPage, credentialsHeading, "yaml"),
 		"sha256:HASH", regexp.MustCompile(`sha256:\w+`).FindString(out),
@@ -222,7 +222,7 @@ func rollBackRefusedUpgrade(r *liveRelease) {
 
 func upgradeRelease(r *liveRelease) {
 	r.setImage(r.image)
-	r.run(r.commands(chartPage, "## Upgrade"))
+	r.run(r.commands(kubernetesPage, "## Upgrade"))
 	awaitRollout(r, r.image)
 }
 
@@ -299,7 +299,7 @@ func rollBackStuckRollout(r *liveRelease) {
 		"exec $name-1", "exec $name-2", "pod=$name-2", "pod=$name-1"), "container")
 	r.await("kubectl -n locks get pvc data-locks-holdfast-1", "Bound")
 
-	rollBack := r.commands(chartPage, "## Roll back", "REVISION", "1", "holdfast-0", "holdfast-2")
+	rollBack := r.commands(kubernetesPage, "## Roll back", "REVISION", "1", "holdfast-0", "holdfast-2")
 	// A rollback that leaves the stuck pod in place can cost the quorum, so a wrong name must not start one.
 	history := r.run("helm -n locks history locks")
 	r.fails(r.edit(rollBack, "holdfast-2", "holdfast2"), "NotFound")
@@ -307,7 +307,7 @@ func rollBackStuckRollout(r *liveRelease) {
 		r.t.Fatal("the rollback has started with a wrong name")
 	}
 	// The StatefulSet's controller races with the deletion, which may then find no pod.
-	r.run("stuck=gone\n" + documented(r.t, "../deploy/"+chartPage, "## Roll back", `(kubectl.* delete pod [^&]*)`)[0])
+	r.run("stuck=gone\n" + documented(r.t, "kubernetes.md", "## Roll back", `(kubectl.* delete pod [^&]*)`)[0])
 	r.overwrite(rollBack)
 }
 
@@ -323,7 +323,7 @@ func uninstallCopy(r *liveRelease) {
 	r.set(insecureValues)
 	r.run("apply --install --create-namespace")
 	r.run(copyAll)
-	advice := documented(r.t, "kubernetes.md", "## Several installations", "`(kubectl -n COPY [^`]*)")[0]
+	advice := documented(r.t, "reference/kubernetes.md", "## Several installations", "`(kubectl -n COPY [^`]*)")[0]
 	r.run(r.edit(advice, "COPY", "billing"))
 	r.fails(uninstall, "not found")
 	r.run("kubectl -n billing delete statefulset/$name")

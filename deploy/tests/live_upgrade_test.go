@@ -31,7 +31,7 @@ func upgradeChartThenImage(r *liveRelease) {
 // downgradeRelease returns to the last release's chart and image, and requires a backup from those nodes.
 func downgradeRelease(r *liveRelease) {
 	r.setImage(r.releasedImage)
-	r.run(withLastChart(r, r.commands(chartPage, "## Upgrade")))
+	r.run(withLastChart(r, r.commands(kubernetesPage, "## Upgrade")))
 	awaitRollout(r, r.releasedImage)
 }
 
@@ -43,7 +43,7 @@ func upgradeWithNoGrantsUntil(r *liveRelease) {
 	r.fails(rival, "exit code 73")
 
 	r.setImage(r.image)
-	r.fails(upgradeCommand+" --set settings.no-grants-until=null", "no longer pauses grants")
+	r.fails(upgradeCommand+" --set settings.no-grants-until=", "no longer pauses grants")
 	out, _ := r.try(upgradeCommand)
 	remedy := regexp.MustCompile(`"(/holdfast pause \w+)" .* (settings.no-grants-until=\S+Z)`).FindStringSubmatch(out)
 	if remedy == nil {
@@ -62,7 +62,7 @@ func upgradeWithNoGrantsUntil(r *liveRelease) {
 
 // installLastReleaseWithPlainAdminPort takes a lock in place of a job, because the application's example needs access rules.
 func installLastReleaseWithPlainAdminPort(r *liveRelease) {
-	r.run(r.commands(chartPage, "## TLS"))
+	r.run(r.commands(installPage, ownCertificatesHeading))
 	r.set("{tls: {secretName: nodes-tls}, operator: {tlsSecretName: ops-tls}}")
 	installLastReleaseAsItIs(r)
 	r.run("kubectl -n $ns exec $name-0 -- /holdfast acquire held --lease 1h")

@@ -6,6 +6,14 @@
 // The nodes' data is read and written in workers: idle pods that mount one volume each. Nothing that loads a lock table
 // runs in a node's container, where it could get the node killed for memory.
 //
+// A worker copies the labels of the nodes' pods, because an admission policy may require them. It leaves out those by which
+// the StatefulSet, its anti-affinity or its spread constraints would select it. If that pod is denied, the command tries
+// again without the copied labels. The idle pods also ask Cluster Autoscaler and Karpenter to spare their machines.
+//
+// Under hard anti-affinity, an empty pod could take the survivor's machine while the nodes start. A placeholder, which is
+// another idle pod, keeps such pods off it. The placeholder is small unless a policy requires a node's size. If only the
+// placeholder is denied, the nodes start without it. If no pod is admitted, they stay stopped until a repeat.
+//
 // Invariants:
 //
 //   - Every patch and every look tests the StatefulSet's generation, so no node starts unnoticed between the stop and the start.
