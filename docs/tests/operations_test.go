@@ -15,42 +15,71 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
-// TestOperationsSamples frees a stuck lock as the page says, and compares each sample of output with the real one.
+// TestOperationsSamples runs the operator's commands that the pages show, and compares each sample of output with the real one.
 func TestOperationsSamples(t *testing.T) {
 	t.Parallel()
-	c := clustertest.StartHTTP(t, 1)
+	c := clustertest.StartHTTP(t, 1, "--metrics-prefixes", matches(`metrics-prefixes: (.*)`, read(t, "docs/monitoring.md"))[0])
 	c.WaitReady()
-	lock, err := openClient(t, c.Nodes[0]).Acquire(t.Context(), "jobs/report", client.WithLease(5*time.Minute))
-	if err != nil {
-		t.Fatal(err)
+	node, dir := c.Nodes[0], t.TempDir()
+	cl := openClient(t, node)
+	hold := func(key string) (token string) {
+		lock, err := cl.Acquire(t.Context(), key, client.WithLease(5*time.Minute))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprint(lock.Token())
 	}
-
-	page := read(t, "docs/operations.md")
-	_, section, _ := strings.Cut(page, "## Free a stuck lock\n")
-	steps := codeBlocks(section, "sh")
-	find := steps[0].code
-	plainBreak := regexp.MustCompile(`--token \d+`).ReplaceAllString(steps[1].code, fmt.Sprint("--token ", lock.Token()))
-	breakGracefully := strings.Replace(plainBreak, " --token", " --graceful --token", 1) // it prints the same, and does not wait
-	breakAtOnce := strings.Replace(plainBreak, " --token", " --now --token", 1)
-
-	commands := []string{
-		"holdfast status", "holdfast member list", find, breakGracefully, find,
-		breakAtOnce + "holdfast lock jobs/report -- true; holdfast history jobs/report",
-	}
-	samples := codeBlocks(page, "text")
-	if len(samples) != len(commands) {
-		t.Fatalf("the page has %d samples, want %d", len(samples), len(commands))
-	}
-	for i, command := range commands {
+	compare := func(command, sample string) {
+		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "sh", "-ec", command)
-		cmd.Env = shellEnv(t, c.Nodes[0])
+		cmd.Env, cmd.Dir = shellEnv(t, node), dir
 		out, err := cmd.Output()
-		want := heading(samples[i].code)
+		want := heading(strings.Replace(sample, " prod\n", " test\n", 1)) // the cluster's name
 		hasHeading := slices.ContainsFunc(strings.Split(string(out), "\n"), func(line string) bool { return heading(line) == want })
-		if err != nil || !hasHeading {
+		if err != nil || want == "" || !hasHeading {
 			t.Errorf("%s: error %v, want a line %q in:\n%s", command, err, want, out)
 		}
 	}
+	// follow runs a section's console sample, after the pairs of edits to its command.
+	follow := func(page, title string, edits ...string) {
+		t.Helper()
+		samples := codeBlocks(sectionOf(read(t, "docs/"+page), title), "console")
+		if len(samples) != 1 {
+			t.Fatalf("%q in %s has %d samples, want 1", title, page, len(samples))
+		}
+		command, output, _ := strings.Cut(samples[0].code, "\n")
+		command = strings.TrimPrefix(strings.TrimSpace(command), "$ ")
+		compare(strings.NewReplacer(edits...).Replace(command), output)
+	}
+
+	inspect := sectionOf(read(t, "docs/operations.md"), "Inspect a cluster")
+	compare(codeBlocks(inspect, "sh")[0].code, codeBlocks(inspect, "text")[0].code)
+	follow("operations.md", "Inspect a cluster")
+	follow("upgrading.md", "Upgrade a cluster")
+	follow("load-balancers.md", "Give all nodes one name", "locks.example.com", node.Client)
+
+	prefixes := codeBlocks(sectionOf(read(t, "docs/monitoring.md"), "Watch for hung jobs"), "sh", "text")
+	scrape, want := strings.Replace(prefixes[0].code, "127.0.0.1:7422", node.Admin, 1), prefixes[1].code
+	got, err := exec.CommandContext(t.Context(), "sh", "-ec", scrape).Output()
+	if string(got) != want {
+		t.Errorf("%s: error %v, output:\n%s\nwant:\n%s", scrape, err, got, want)
+	}
+
+	const stuck, token = "stuck-lock.md", "398006160136000"
+	held := hold("jobs/report")
+	follow(stuck, "Find the holder")
+	follow(stuck, "Break the grant", token, held+" --graceful") // it prints the same, and does not wait
+	follow(stuck, "Check the key")
+	atOnce := codeBlocks(sectionOf(read(t, "docs/"+stuck), "Free the key at once"), "sh", "text")
+	compare(strings.NewReplacer("jobs/report", "jobs/other", token, hold("jobs/other")).Replace(atOnce[0].code), atOnce[1].code)
+	hold("tmp/a")
+	follow(stuck, "Clear up after a runaway client")
+
+	follow("backups.md", "Save a backup")
+	follow("backups.md", "Check a backup", "locks.tar", "backups/*.tar")
+	follow("backups.md", "Restore a backup", "holdfast snapshot restore", "holdfast snapshot save locks.tar; holdfast snapshot restore")
+	follow("operations.md", "Find out who did what", "holdfast history", "holdfast lock nightly -- true; holdfast history")
+	follow("performance.md", "Measure it yourself", "256", "1", "3s", "100ms")
 }
 
 // heading returns the first line of an output, without its padding and the words that vary between runs.

@@ -37,6 +37,10 @@ func TestDrillOnHosts(t *testing.T) {
 		if code != 0 || !regexp.MustCompile(want).MatchString(p.Out.String()) {
 			t.Fatalf("%s: exit code %d, want 0 and %s", heading, code, want)
 		}
+		sample := drillSample(t)
+		if strings.Contains(script, "cluster.sh drill") && !regexp.MustCompile(sample).MatchString(p.Out.String()) {
+			t.Errorf("%s: the output does not match the manual's sample %s", heading, sample)
+		}
 		if strings.Contains(p.Err.String(), "the drill would restart it") {
 			t.Errorf("%s: the script takes the running version for another", heading)
 		}
@@ -71,6 +75,14 @@ func TestDrillOnHosts(t *testing.T) {
 	h.on("10.0.0.1", 0, "passed: n2, n3, n1;", eachVoter)
 	h.on("10.0.0.3", 0, "", `nft 'table ip test { chain input { type filter hook input priority 0; ip saddr 10.0.0.100 drop; }; }'`)
 	h.on("10.0.0.1", 1, "failed: n3; passed: n2;", eachVoter)
+}
+
+// drillSample matches the last three lines of the drill's output in the manual, with any counts.
+func drillSample(t *testing.T) string {
+	sample := regexp.MustCompile("(?s)```text\n(.*?)\n```").FindStringSubmatch(section(t, "drills.md", "On hosts"))[1]
+	lines := strings.Split(regexp.QuoteMeta(sample), "\n")
+	ending := strings.Join(lines[len(lines)-3:], "\n")
+	return regexp.MustCompile(`\b\d+( grants?)?`).ReplaceAllString(ending, `\d+( grants?)?`)
 }
 
 // startContestedJobs starts jobs with the default lease, and a rival for each. All have their own clients. The test fails
