@@ -21,6 +21,7 @@ var manualPaths = []string{
 	"client/python/README.md", "client/typescript/README.md", "client/java/README.md", "client/conformance/README.md",
 	"client/gocronlock/README.md", "client/shards/README.md", "client/python/adapters/tooz/README.md",
 	"client/java/adapters/README.md", "client/README.md", "client/python/frameworks.md", "deploy/bench/results.md",
+	"client/reference.md", "client/python/reference.md", "client/typescript/reference.md", "client/java/reference.md",
 	"deploy/compose", "deploy/haproxy", "deploy/helm/holdfast", "deploy/kubernetes", "deploy/monitoring", "deploy/systemd",
 }
 

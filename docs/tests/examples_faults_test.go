@@ -260,7 +260,7 @@ func TestGoProgramsThroughFaults(t *testing.T) {
 	program := buildReadmeProgram(t, `
 		request, _ := http.NewRequestWithContext(ctx, "GET", os.Getenv("RESOURCE"), nil)
 		_, err := http.DefaultClient.Do(request)
-		return err`, "net/http")
+		return err`, "net/http", "os")
 
 	t.Run("frozen leader", func(t *testing.T) {
 		c := clustertest.Start(t, 3)
@@ -325,7 +325,8 @@ func startNightlyReports(t *testing.T, c *clustertest.Cluster, program string) (
 	var functions sync.WaitGroup
 	t.Cleanup(functions.Wait)
 	for range 2 {
-		processes = append(processes, clustertest.StartProcess(t, []string{"RESOURCE=" + server.URL}, program, endpoints...))
+		env := []string{"RESOURCE=" + server.URL, "HOLDFAST_ENDPOINTS=" + c.Endpoints()}
+		processes = append(processes, clustertest.StartProcess(t, env, program))
 		functions.Go(func() {
 			cl, err := client.Open(t.Context(), endpoints)
 			if err == nil {

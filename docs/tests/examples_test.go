@@ -78,24 +78,22 @@ func shellEnv(t *testing.T, node *clustertest.Node) []string {
 
 func runReadmeProgram(t *testing.T, node *clustertest.Node) {
 	program := buildReadmeProgram(t, "syscall.Kill(syscall.Getpid(), syscall.SIGTERM); <-ctx.Done(); return nil")
-	out, err := exec.CommandContext(t.Context(), program, node.Client).CombinedOutput()
-	if err != nil || !regexp.MustCompile(`holding with token [1-9]`).Match(out) {
+	cmd := exec.CommandContext(t.Context(), program)
+	cmd.Env = shellEnv(t, node)
+	out, err := cmd.CombinedOutput()
+	if err != nil || !regexp.MustCompile(`writing with token [1-9]`).Match(out) {
 		t.Errorf("error %v, output:\n%s", err, out)
 	}
 }
 
-// buildReadmeProgram builds the README's program in an empty directory, with the commands that begin the Go client's page.
-// The program takes its endpoints as arguments. Its work ends with the given statements, which may need further imports.
+// buildReadmeProgram builds the first program of the Go client's README in an empty directory, with that page's commands.
+// The program gets the key of the function nightlyReport. Its work ends with the given statements, which may need further imports.
 func buildReadmeProgram(t *testing.T, work string, imports ...string) (path string) {
 	t.Helper()
-	blocks := codeBlocks(read(t, "README.md"), "go")
-	if len(blocks) != 1 {
-		t.Fatalf("found %d Go programs in the README, want 1", len(blocks))
-	}
-	const endpoints = `[]string{"127.0.0.1:7420", "127.0.0.1:7430", "127.0.0.1:7440"}`
-	source := replaceOnce(t, blocks[0].code, endpoints, "os.Args[1:]")
+	source := codeBlocks(read(t, "client/README.md"), "go")[0].code
+	source = replaceOnce(t, source, "billing/nightly-report", nightlyReportKey)
 	source = replaceOnce(t, source, "return nil", work)
-	for _, name := range append(imports, "os") {
+	for _, name := range imports {
 		source = replaceOnce(t, source, "import (", fmt.Sprintf("import (\n%q", name))
 	}
 	dir := t.TempDir()

@@ -140,7 +140,7 @@ func TestRecipesAreFound(t *testing.T) {
 		}
 		found[r.source] = true
 	}
-	for _, page := range append([]string{"README.md", "docs/reference/cli.md", "docs/reference/http-api.md"}, commandPages...) {
+	for _, page := range append([]string{"docs/reference/cli.md", "docs/reference/http-api.md"}, commandPages...) {
 		if !found[page] {
 			t.Errorf("%s: found no command that takes a lock", page)
 		}
