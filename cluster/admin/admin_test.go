@@ -155,6 +155,20 @@ func TestStatusGolden(t *testing.T) {
 	golden(t, "status_forming.json", s.get("/v1/status", http.StatusOK))
 }
 
+// An operator who reads that grants are paused must be able to rely on it.
+func TestOnlyMembersReportThePause(t *testing.T) {
+	for role, want := range map[cluster.Role]bool{
+		cluster.RoleLeader: true, cluster.RoleFollower: true, cluster.RoleCandidate: true, cluster.RoleSuperseded: false, cluster.RoleRemoved: false,
+	} {
+		s := newSite(t)
+		s.node.status.Role = role
+		s.clients.stats.PauseLeft = time.Hour
+		if got := strings.Contains(string(s.get("/v1/status", http.StatusOK)), "grants no new locks"); got != want {
+			t.Errorf("%s: warns of the pause: %v, want %v", role, got, want)
+		}
+	}
+}
+
 func TestLocksGolden(t *testing.T) {
 	s := newSite(t)
 	s.grant(0, "jobs/b", 10*time.Second)

@@ -80,7 +80,7 @@ func (h *handler) frameOf(r *http.Request, o adminapi.Overview, tab string) fram
 	// A node stays ready until a timeout after it has lost its quorum, which new connections can show sooner.
 	seesNoQuorum := assessHealth(o, h.cfg.Node.Quorum().View()).Level == "bad"
 	f.Stale = seesNoQuorum || !o.Status.Ready
-	if left := o.Status.PauseLeft(); left > 0 {
+	if left := o.Status.PauseLeft(); slices.Contains(o.Status.Problems, adminapi.PauseProblem(left)) {
 		f.Pause = &pauseNotice{Left: adminapi.RoundPause(left), Until: f.Now.Add(left)}
 
 		// The pause has its own notice, so the summary leaves it out.

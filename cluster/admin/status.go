@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
@@ -46,8 +47,9 @@ func (h *handler) newStatus() adminapi.Status {
 	if groups := h.cfg.Monitor.Replicas().Groups; groups != "" {
 		s.Problems = append(s.Problems, replicasProblem(groups))
 	}
-	if clients.PauseLeft > 0 {
-		s.PauseLeftMS = ceilMS(clients.PauseLeft)
+	s.PauseLeftMS = ceilMS(clients.PauseLeft)
+	hasLeftCluster := node.Role == cluster.RoleSuperseded || node.Role == cluster.RoleRemoved
+	if clients.PauseLeft > 0 && !hasLeftCluster { // the pause in such a node's data binds no leader
 		s.Problems = append(s.Problems, adminapi.PauseProblem(s.PauseLeft()))
 	}
 	if limit := clients.SessionLimitWarning; limit != "" {
