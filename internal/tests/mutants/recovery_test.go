@@ -21,9 +21,9 @@ var recoveryMutants = []mutant{
 	{"a rebuild without a backup advises a shorter pause", "cmd/holdfast/internal/recovery/plan.go",
 		"s.rebuilds() && !s.Empty", "s.rebuilds()",
 		"./cmd/holdfast/internal/recovery", "TestEmptyRebuildPlans"},
-	{"a rebuild on new hosts ignores max-lease", "cmd/holdfast/internal/setupcmd/recover_look.go",
-		"host.MaxLease = frontend.MaxLease", "_ = frontend",
-		"./cmd/holdfast/internal/setupcmd", "TestNewHostCountsWithItsFutureMaxLease"},
+	{"a rebuild ignores the max-lease of a lost host", "cmd/holdfast/internal/recovery/facts.go",
+		"return n.MaxLease", "return 0",
+		"./cmd/holdfast/internal/recovery", "TestRebuildPlans"},
 	// A restore cuts short the pause that an operator has chosen.
 	{"a restore shortens a pause", "cluster/admin/pause.go",
 		"own.PauseLeft >= d", "false",

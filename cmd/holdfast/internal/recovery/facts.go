@@ -37,9 +37,10 @@ type Backup struct {
 // Node is what is known of one node.
 type Node struct {
 	ID           string
-	DataDir      string // according to cluster.yaml or the StatefulSet
-	MemoryBudget int    // likewise; 0 = that of Host
-	RevertedDir  string // stands for Data.Reverted at a site that keeps the mark outside the directory
+	DataDir      string        // according to cluster.yaml or the StatefulSet
+	MemoryBudget int           // likewise; 0 = that of Host
+	MaxLease     time.Duration // likewise; see maxLease
+	RevertedDir  string        // stands for Data.Reverted at a site that keeps the mark outside the directory
 
 	Host      *Host // nil unless the host has reported
 	HostError string
@@ -158,12 +159,20 @@ func (n Node) HasLeader() bool {
 	return n.Status != nil && n.Status.Leader.Node != "" && n.Status.ClusterID != ""
 }
 
+// maxLease returns the longest lease that the node may have granted. A lost or a new host reports no --max-lease of its own.
+func (n Node) maxLease() time.Duration {
+	if n.Host == nil {
+		return n.MaxLease
+	}
+	return max(n.MaxLease, n.Host.MaxLease)
+}
+
 // oldGrantsEnd returns until when a job can hold a grant that the node's directories show for any cluster but the current one.
 func (n Node) oldGrantsEnd(currentID string) (end time.Time) {
 	for _, d := range n.Host.Data {
 		lease := d.LongestLease
 		if d.Diverged || d.Reverted { // its record may lack the longest lease
-			lease = max(lease, n.Host.MaxLease)
+			lease = max(lease, n.maxLease())
 		}
 		if d.ClusterID != currentID && d.isUsable() {
 			end = later(end, d.LastWrite.Add(lease))

@@ -185,8 +185,8 @@ func (s Situation) longestLease() (lease time.Duration) {
 
 // maxLease returns the highest --max-lease of the nodes.
 func (s Situation) maxLease() (lease time.Duration) {
-	for _, n := range s.nodes.reached() {
-		lease = max(lease, n.Host.MaxLease)
+	for _, n := range s.nodes {
+		lease = max(lease, n.maxLease())
 	}
 	return lease
 }

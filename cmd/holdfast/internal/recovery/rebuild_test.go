@@ -54,6 +54,12 @@ func TestRebuildPlans(t *testing.T) {
 				h.MaxLease = 10 * time.Minute
 			}
 		})},
+		"an absent host's higher --max-lease": {"pause +2h1m0s", rebuilding(func(s *fakeSite, _ *Request) {
+			for _, h := range s.hosts {
+				h.MaxLease = 10 * time.Minute
+			}
+			s.host("n5").MaxLease = 2 * time.Hour
+		})},
 		"older quorum": {"voters: n1 n2 n3 n4 n5", rebuilding(func(s *fakeSite, r *Request) {
 			s.host("n5").noSSH = false
 			r.Lost = r.Lost[:2]

@@ -189,7 +189,7 @@ func (s *fakeSite) Confirm(string) error {
 
 func (s *fakeSite) Look() (nodes []Node) {
 	for _, h := range s.hosts {
-		n := Node{ID: h.id, DataDir: s.saved.In(base), Absent: h.noSSH, HostError: "no report"}
+		n := Node{ID: h.id, DataDir: s.saved.In(base), MaxLease: h.MaxLease, Absent: h.noSSH, HostError: "no report"}
 		report := h.Host
 		report.Clock = s.now.Add(h.skew)
 		report.Data = map[Lineage]Data{}

@@ -1,6 +1,7 @@
 package setupcmd
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"path/filepath"
@@ -11,7 +12,9 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
+	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -77,7 +80,10 @@ func (s *sshSite) load() (err error) {
 	for _, n := range s.plan.nodes {
 		config := s.configs[n.id]
 		budget, _ := bytesize.Parse(configured(config, "memory-budget")) // 0 if it is unset
-		s.nodes = append(s.nodes, recovery.Node{ID: n.id, DataDir: configuredDir(config), MemoryBudget: budget})
+		lease, _ := duration.Parse(configured(config, "max-lease"))      // likewise
+		s.nodes = append(s.nodes, recovery.Node{
+			ID: n.id, DataDir: configuredDir(config), MemoryBudget: budget, MaxLease: cmp.Or(lease, fsm.MaxExtendedLease),
+		})
 	}
 	return err
 }

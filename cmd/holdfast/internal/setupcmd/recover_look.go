@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recoverycli"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 )
 
 // Look tries ssh to an absent host only once, because each attempt takes 10 s of the holders' leases. If its node
@@ -85,13 +84,6 @@ func (s *sshSite) readReport(n *recovery.Node, out []byte) error {
 		return err
 	}
 	host.noteStartProblem(s.ctx, nextDir, planFile) // the recovery pushes these settings after it has stopped the node
-	if host.DataDir == "" {                         // a new host has no settings yet, and the pause of a rebuild depends on this one
-		_, frontend, err := servecmd.LoadFile(filepath.Join(nextDir, configFile))
-		if err != nil {
-			return err
-		}
-		host.MaxLease = frontend.MaxLease
-	}
 	n.Host = &host.Host
 	n.Copy = next.compare(installed)
 	return nil

@@ -162,24 +162,15 @@ func TestRecoveryFindsAnOpenPortBeforeItsPush(t *testing.T) {
 	}
 }
 
-// If all hosts are new, only cluster.yaml shows how long a lost grant can last.
-func TestNewHostCountsWithItsFutureMaxLease(t *testing.T) {
+// For a host that is lost or new, only cluster.yaml shows how long a lost grant can last.
+func TestEachNodeCountsWithItsConfiguredMaxLease(t *testing.T) {
 	s := newScriptSite(t)
-	config := s.read("prod/nodes/n1/holdfast.yaml")
-	for _, c := range []struct {
-		setting, report string
-		want            time.Duration
-	}{
-		{"", `{}`, 24 * time.Hour},
-		{"max-lease: 2h\n", `{}`, 2 * time.Hour},
-		{"max-lease: 2h\n", `{"data_dir": "/srv", "max_lease": 3600000000000}`, time.Hour},
-	} {
-		s.check(os.WriteFile("prod/nodes/n1/holdfast.yaml", []byte(config+c.setting), 0o600))
-		n := recovery.Node{ID: "n1"}
-		site := sshSite{ctx: t.Context(), dir: "prod"}
-		s.check(site.readReport(&n, []byte(strings.Repeat(reportMarker+"\n", len(comparedFiles)+1)+c.report)))
-		if n.Host.MaxLease != c.want {
-			t.Errorf("with %q and the report %s: got %v, want %v", c.setting, c.report, n.Host.MaxLease, c.want)
+	s.edit("prod/cluster.yaml", `\z`, "\nnode-settings: {n2: {max-lease: 2h}, n3: {max-lease: 600}}\n")
+	site := sshSite{env: cli.New(nil, nil, io.Discard, io.Discard), dir: "prod"}
+	s.check(site.load())
+	for i, want := range []time.Duration{24 * time.Hour, 2 * time.Hour, 10 * time.Minute} {
+		if n := site.nodes[i]; n.MaxLease != want {
+			t.Errorf("%s: got %v, want %v", n.ID, n.MaxLease, want)
 		}
 	}
 }
