@@ -75,6 +75,10 @@ func TestChartRefusesToLoseNoGrantsUntil(t *testing.T) {
 		}
 	}
 
+	if err := fmt.Sprint(upgrade(future, "")); !strings.Contains(err, `"/holdfast pause 43200m" in a pod, unless`) {
+		t.Errorf("the advised pause exceeds the limit, or may replace a longer one: %s", err)
+	}
+
 	running := now.Add(time.Hour).Format(time.RFC3339)
 	remedy := regexp.MustCompile(`"/holdfast pause (?:5\d|6[01])m" .* settings.no-grants-until=(\S+Z)`).FindStringSubmatch(fmt.Sprint(upgrade(running, "")))
 	if remedy == nil {

@@ -184,7 +184,7 @@ func rebuildFromBackup(r *liveRelease) {
 	r.run(r.commands(kubernetesPage, "### Restore a backup", "FILE", file))
 }
 
-// rebuildEmpty loses the scheduler's lock. Its second replica may start only after the pause, and with a higher token.
+// rebuildEmpty loses the scheduler's lock. The job must stop, and may start again only after the pause, with a higher token.
 func rebuildEmpty(r *liveRelease) {
 	const logs = "kubectl -n billing logs -l app.kubernetes.io/name=scheduler --tail=-1"
 	token := func() uint64 {
@@ -210,9 +210,12 @@ func rebuildEmpty(r *liveRelease) {
 	r.checkCluster()
 	r.run(command) // without a question
 
-	r.await(logs+"; "+logs+" --previous || true", "job stopped")
-	r.fails("kubectl -n $ns exec $name-0 -- /holdfast query billing/scheduler", "")
-	checkGrantsResume(r, shortenPause(r))
+	// Both replicas exit with Busy, because the pause outlasts their wait. Their new containers have no job in their logs.
+	r.await(logs+" | grep -c 'job started' || true", "^0$")
+	r.run("kubectl -n billing scale deployment/scheduler --replicas=0 && kubectl -n billing wait --timeout=5m --for=delete pod -l app.kubernetes.io/name=scheduler")
+	until := shortenPause(r)
+	r.run("kubectl -n billing scale deployment/scheduler --replicas=2 && kubectl -n billing rollout status deployment/scheduler --timeout=10m")
+	checkGrantsResume(r, until)
 	if newToken := token(); newToken <= oldToken {
 		r.t.Fatalf("token %d follows the lost cluster's %d", newToken, oldToken)
 	}

@@ -20,9 +20,9 @@ import (
 
 const scheduledJobsPage = "docs/scheduled-jobs.md"
 
-// TestPrimaryUnit runs the command of the guide's systemd unit, as TestScheduledJobs does, with a server that drains a child.
+// TestPrimaryUnit runs the command of the primary's systemd unit, as TestScheduledJobs does, with a server that drains a child.
 func TestPrimaryUnit(t *testing.T) {
-	page := read(t, "docs/guide.md")
+	page := read(t, primaryPage)
 	setting := func(name string) string { return strings.Join(matches("(?m)^"+name+"=(.*)$", page), "\n") }
 	if setting("StartLimitIntervalSec") != "0" || setting("Restart") != "always" {
 		t.Error("systemd would give up on the unit")
@@ -47,8 +47,7 @@ print "drained\n";
 	if err := os.WriteFile(server, []byte(drainingServer), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	names := strings.NewReplacer("/etc/holdfast/clients/db", startSecured(t)+"/clients/billing",
-		"db/primary", "billing/primary", "/app/primary.sh", server)
+	names := strings.NewReplacer("/etc/holdfast", startSecured(t), "/app/primary.sh", server)
 	start := func(command string) *clustertest.Process { // the tests may run with SIGINT ignored
 		script := fmt.Sprintf("PATH=%s:$PATH; . %s; exec %s", filepath.Dir(clustertest.Binary(t)), setting("EnvironmentFile"), command)
 		return clustertest.StartProcess(t, nil, "env", "-i", "--default-signal=INT", "sh", "-c", names.Replace(script))
@@ -63,12 +62,12 @@ print "drained\n";
 		})
 	}
 	query := func() *clustertest.Process {
-		p := start("holdfast query db/primary -o json")
+		p := start("holdfast query billing/primary -o json")
 		p.Wait(clustertest.Patience)
 		return p
 	}
 
-	// The second signal is the one that the guide gives for PostgreSQL.
+	// The second signal is the one that the page gives for PostgreSQL.
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, unix.SignalNum(setting("KillSignal"))} {
 		primary := start(setting("ExecStart"))
 		awaitOutput(func() *clustertest.Process { return primary }, "elected")
@@ -166,7 +165,7 @@ func startSecured(t *testing.T) string {
 	return dir
 }
 
-// TestReloadUnderLock runs the guide's ExecReload on a primary and its waiter, and checks the table above it.
+// TestReloadUnderLock runs the page's ExecReload on a primary and its waiter, and checks what SIGHUP does to each.
 func TestReloadUnderLock(t *testing.T) {
 	if _, err := exec.LookPath("pkill"); err != nil {
 		t.Skip(err)
@@ -192,7 +191,7 @@ func TestReloadUnderLock(t *testing.T) {
 	waiter := start()
 	await("ready\n", 1)
 
-	reload := matches(`(?m)^ExecReload=-(.*)$`, read(t, "docs/guide.md"))[0]
+	reload := matches(`(?m)^ExecReload=-(.*)$`, read(t, primaryPage))[0]
 	for _, p := range []*clustertest.Process{waiter, primary} {
 		script := fmt.Sprintf("MAINPID=%d; %s", p.PID(), reload)
 		clustertest.StartProcess(t, nil, "sh", "-c", script).Wait(clustertest.Patience)

@@ -1,5 +1,5 @@
 # A pod for copying backups out: it mounts the backup volume and has tar, which "kubectl cp" needs. See
-# "Fetch the backups" in docs/manual-kubernetes-recovery.md.
+# "Fetch the backups" in docs/kubernetes-recovery.md.
 apiVersion: v1
 kind: Pod
 metadata:
