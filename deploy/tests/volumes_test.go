@@ -55,6 +55,8 @@ var volumeDeletion = regexp.MustCompile(
 func TestNoAdviceErasesAVolume(t *testing.T) {
 	t.Parallel()
 	files, _ := filepath.Glob("../docs/*.md")
+	references, _ := filepath.Glob("../docs/reference/*.md")
+	files = append(files, references...)
 	for _, dir := range []string{"compose", "helm", "kubernetes"} {
 		err := filepath.WalkDir(dir, func(file string, entry fs.DirEntry, err error) error {
 			if err == nil && !entry.IsDir() {

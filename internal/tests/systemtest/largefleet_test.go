@@ -31,7 +31,7 @@ var (
 )
 
 const (
-	// These are from "Sizing" and "Size for a restart" in docs/performance.md. .ci/long must pass the same values.
+	// These are from "Size for a restart" in docs/reference/capacity.md. .ci/long must pass the same values.
 	clientsPerTwoCores = 5000
 	advisedLease       = 30 * time.Second
 	ecdsaHandshake     = 900 * time.Microsecond
