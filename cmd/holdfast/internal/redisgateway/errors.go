@@ -69,6 +69,8 @@ func translate(err error) error {
 		return refusal("WRONGPASS the password must be a holdfast secret: " + refused.Reason)
 	case ok && refused.Code == wire.CodeForbidden && strings.HasPrefix(refused.Reason, "not authenticated"):
 		return errNoAuth
+	case ok && refused.Code == wire.CodeForbidden && strings.HasSuffix(refused.Reason, "requires TLS"): // the caller would blame its own connection
+		return refusal("NOPERM the cluster's nodes require TLS: start the gateway with a client's holdfast.env, or with --tls-ca, --tls-cert and --tls-key")
 	case ok && refused.Code == wire.CodeForbidden:
 		return refusal("NOPERM " + refused.Reason)
 	case ok:

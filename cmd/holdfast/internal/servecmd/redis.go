@@ -55,7 +55,8 @@ secret of its own, callers without a password are refused, unless
 --share-identity is set. Beyond loopback, every caller needs a secret that the
 cluster checks or a certificate of --listen-tls-ca, unless --insecure is set.`,
 		Example: `  holdfast redis-gateway --listen 127.0.0.1:7424 \
-    --endpoints 10.0.0.1:7420,10.0.0.2:7420,10.0.0.3:7420`,
+    --endpoints 10.0.0.1:7420,10.0.0.2:7420,10.0.0.3:7420 \
+    --tls-ca ca.pem --tls-cert cert.pem --tls-key key.pem`,
 		Args: cli.ExactArgs(),
 	}
 	cfg := gatewayConfig{listen: connect.DevAddrs(connect.DevBasePort, connect.RedisPort)[0], minVersion: "1.3", maxConnections: redisgateway.DefaultMaxConnections}
