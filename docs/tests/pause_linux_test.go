@@ -3,33 +3,57 @@
 package tests
 
 import (
-	"os/exec"
+	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
-// The commands that compute the end of a pause work with the date of GNU and of BusyBox.
-func TestPauseTimes(t *testing.T) {
-	commands := matches("`(date -[^`]+)`", read(t, "docs/pause.md"))
-	pauses := []time.Duration{121 * time.Minute, 0}
-	if len(commands) != len(pauses) {
-		t.Fatalf("got %q, want %d commands", commands, len(pauses))
-	}
+// typed is a command of a console block, and the output that the page shows for it.
+type typed struct{ command, output string }
 
-	for _, date := range []string{"date ", "busybox date "} {
-		for i, command := range commands {
-			command = strings.ReplaceAll(command, "date ", date)
-			earliest := time.Now().Add(pauses[i] - 2*time.Second) // date truncates, and can read a coarse clock
-			out, err := exec.Command("sh", "-c", "export TZ=EST5; "+command).CombinedOutput()
-			if err != nil {
-				t.Fatalf("%s: %v: %s", command, err, out)
-			}
+// shownOutput returns a sample without the indentation of its list, and without the lines that stand for omitted output.
+func shownOutput(sample string) string {
+	return regexp.MustCompile(`(?m)^ *(\.\.\.\n)?`).ReplaceAllString(sample, "")
+}
 
-			end, err := time.Parse(time.RFC3339, strings.TrimSpace(string(out)))
-			if err != nil || end.Before(earliest) || time.Until(end) > pauses[i] {
-				t.Errorf("%s: got %q, want the time in %v", command, out, pauses[i])
-			}
+// transcript returns the commands in the console blocks of a section.
+func transcript(t *testing.T, page, heading string) (steps []typed) {
+	t.Helper()
+	for _, b := range codeBlocks(sectionOf(read(t, page), heading), "console") {
+		for _, step := range regexp.MustCompile(`(?m)^\$ `).Split(shownOutput(b.code), -1)[1:] {
+			command, output, _ := strings.Cut(step, "\n")
+			steps = append(steps, typed{command, output})
 		}
 	}
+	if len(steps) == 0 {
+		t.Fatalf("%q in %s shows no command", heading, page)
+	}
+	return steps
+}
+
+// TestPauseSamples runs the commands as the admin from "holdfast setup", while a job of the client billing holds its lock.
+func TestPauseSamples(t *testing.T) {
+	t.Parallel()
+	const page = "docs/pause.md"
+	sh := billingShell{t, startSecured(t)}
+	job := sh.start("holdfast lock billing/import --lease 50s --label web1 -- ./import").works()
+	start := sectionOf(read(t, page), "Start a pause")
+	refused := typed{matches("`(holdfast lock [^`]+)`", start)[0], codeBlocks(start, "text")[0].code}
+
+	for _, step := range slices.Concat(
+		transcript(t, page, "Start a pause"),
+		[]typed{refused},
+		transcript(t, page, "Check for jobs under lost grants"),
+		transcript(t, "docs/recovery.md", "Stop the jobs that have lost their locks"),
+		transcript(t, page, "Shorten the pause after a backup"),
+		transcript(t, page, "End the pause early"),
+	) {
+		got := sh.start(fmt.Sprintf(". '%s/clients/ops/holdfast.env'\n%s 2>&1 || test $? = 73", sh.dir, step.command)).finish()
+		if !slices.Equal(stableLines(got), stableLines(step.output)) {
+			t.Errorf("%s has printed:\n%swant:\n%s", step.command, got, step.output)
+		}
+	}
+	job.finish()
 }

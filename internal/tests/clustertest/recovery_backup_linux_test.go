@@ -16,7 +16,7 @@ func TestRebuildFromBackup(t *testing.T) {
 	}
 	r := &recoveryRun{hosts: startRecoveryHosts(t)}
 	r.startJob("saved", "90s")
-	command := shellBlocks(t, "rebuild.md", rebuild)[0]
+	command := shellBlocks(t, "recovery.md", rebuild)[0]
 	r.fails(command, 78, "nothing was stopped: n. is the leader")
 	r.run("holdfast snapshot save - | gzip >locks.tar")
 	r.startJob("missing", "90s")

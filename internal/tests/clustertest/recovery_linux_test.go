@@ -12,7 +12,7 @@ import (
 // Headings of the manual's recovery procedures.
 const (
 	withScript     = "Recover from one survivor"
-	withoutScript  = "Recover without the script"
+	withoutScript  = "Recover from a survivor"
 	rebuild        = "Rebuild from a backup"
 	noSurvivor     = "Without a survivor"
 	twoHosts       = "If two hosts have recovered"

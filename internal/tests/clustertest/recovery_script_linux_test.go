@@ -88,7 +88,7 @@ func undoScript(r *recoveryRun) {
 	r.follow(1)
 	r.run("touch 10.0.0.2/off 10.0.0.3/off; " + recoverLost + "; rm */off; sed -i /data-dir:/d prod/cluster.yaml")
 	r.on("10.0.0.2", 0, "", "umount /var/lib/holdfast")
-	keep := shellBlocks(r.t, "damaged-nodes.md", keepOneCluster)[0]
+	keep := shellBlocks(r.t, "damaged-nodes.md", restartKeptCluster)[0]
 	r.fails(keep, 78, "would undo a recovery")
 	r.on("10.0.0.1", 0, "", "sed -i 's|^data-dir.*|data-dir: /var/lib/holdfast|' /etc/holdfast/holdfast.yaml")
 	r.run(keep)
@@ -122,7 +122,7 @@ func TestScriptRebuildsWithoutBackup(t *testing.T) {
 		return
 	}
 	h := startRecoveryHosts(t)
-	command := strings.TrimSpace(shellBlocks(t, "rebuild.md", "Without a backup")[0]) + " --yes"
+	command := strings.TrimSpace(shellBlocks(t, "recovery.md", "Without a backup")[0]) + " --yes"
 	start := func(script string) { StartProcess(t, h.env, "sh", "-c", `cd "$HOSTS"; `+asOps+script) }
 	start(`holdfast lock key --lease 30s -- sh -c 'echo $HOLDFAST_TOKEN >job.token; exec sleep 600'; echo $? >job.code`)
 	h.eventually(0, "", "test -s job.token")

@@ -9,12 +9,15 @@ import (
 
 // These slips of TestRecoverySlips lead to the rows of "Two clusters" that its other slips do not reach.
 
-const keepOneCluster = "Keep one cluster"
+const (
+	keepOneCluster     = "Keep one cluster"
+	restartKeptCluster = "Restart the cluster that you keep"
+)
 
 // keepSurvivor follows "Keep one cluster" for the recovered n1, up to the other nodes' data.
 func (r *recoveryRun) keepSurvivor() {
 	r.t.Helper()
-	script := shellBlocks(r.t, "damaged-nodes.md", keepOneCluster)[0]
+	script := shellBlocks(r.t, "damaged-nodes.md", restartKeptCluster)[0]
 	script = regexp.MustCompile(`(?m)(10.0.0.3 '.*) && sudo holdfast reinstate [^']*`).ReplaceAllString(script, "$1")
 	r.run(strings.NewReplacer("10.0.0.1", "10.0.0.2", "10.0.0.2", "10.0.0.1", "push n1", "push n2 n3", "start n2 n3", "start n1",
 		"/var/lib/holdfast", "/var/lib/holdfast/recovered").Replace(script))
@@ -30,7 +33,7 @@ func keepOldMajority(r *recoveryRun) {
 	r.run(inlineCommand(r.t, "damaged-nodes.md", keepOneCluster, "holdfast snapshot save"))
 	r.run("sed -i /data-dir:/d prod/cluster.yaml")
 	for range 2 {
-		r.expect(0, `\nlong `, asOps+shellBlocks(r.t, "damaged-nodes.md", keepOneCluster)[0])
+		r.expect(0, `\nlong `, asOps+shellBlocks(r.t, "damaged-nodes.md", restartKeptCluster)[0])
 	}
 	r.moveAside("10.0.0.1", "10.0.0.2,10.0.0.3")
 	r.eventually(0, "", "holdfast pause 1h") // the final checks expect a pause, and only the other cluster has stored one
