@@ -45,8 +45,8 @@ lease ends, including any --at-least. By then "holdfast lock" has stopped its
 command. A program that ignores the loss of its lock, or is slow to stop, can
 still run beside the next holder.
 
-The command prints how long the lease lasts, and waits for its end. If that
-takes over 5 minutes, it exits with code 75 at once, and the break stays in
+The command prints how long the lease lasts, and waits for its end. If that would
+take over 5 minutes, it exits with code 75 at once, and the break stays in
 force. With --graceful it never waits.
 
 With --now the key passes on at once, even after another break or during a
