@@ -82,6 +82,27 @@ func TestOperationsSamples(t *testing.T) {
 	follow("performance.md", "Measure it yourself", "256", "1", "3s", "100ms")
 }
 
+// TestHourlyBackup runs the crontab's command against a secured node. Anything that it prints is cron's mail.
+func TestHourlyBackup(t *testing.T) {
+	t.Parallel()
+	crontab := jobRecipe(t, "docs/backups.md", "Save a backup every hour", "crontab")
+	command := matches(`(?m)^0 \* \* \* \* root ([^%]*)$`, crontab)[0] // cron turns % into a newline
+	backup := matches(`(?m)^(CREDENTIALS=.*\n)`, crontab)[0] + strings.Replace(command, " /var/backups/", " ", 1)
+
+	h := newJobHost(t)
+	code, output, errors := h.run(backup)
+	if code != 0 || output+errors != "" {
+		t.Fatalf("got exit code %d and the mail %q, want 0 and no mail", code, output+errors)
+	}
+	h.expect(0, "^700\n$", "stat -c %a holdfast")
+	h.expect(0, "cluster id", "holdfast snapshot inspect holdfast/*.tar")
+
+	code, _, errors = h.run(strings.Replace(backup, "/ops/", "/billing/", 1))
+	if code == 0 || errors == "" {
+		t.Errorf("without an admin's credentials: got exit code %d and the mail %q, want a failure and its cause", code, errors)
+	}
+}
+
 // heading returns the first line of an output, without its padding and the words that vary between runs.
 func heading(output string) string {
 	line, _, _ := strings.Cut(output, "\n")
