@@ -47,7 +47,9 @@ func TestCompatibleChartValues(t *testing.T) {
 		return f
 	}
 	r := lastRelease(t)
-	requireKept(t, record(t, r.source(t)), record(t, "../../.."),
+	old := record(t, r.source(t))
+	delete(old, "values.guardPause has a default") // it has no effect any longer, but the schema must still accept it
+	requireKept(t, old, record(t, "../../.."), "values.guardPause has type boolean",
 		"values.backup.storage.size has a default", "values.prepareToGrow has type boolean", "values.external.type may be NodePort")
 }
 
