@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -64,10 +65,10 @@ func TestProceduresOnASecuredRelease(t *testing.T) {
 	c.out = release(recoveryValues(t, survivorHeading)).render(t)
 	c.start(0, 1, 2)
 	awaitVoters(3)
-	c.exec("query", "helm-test/held") // fails if the key is free
+	held := c.exec("query", "helm-test/held") // fails if the key is free
 
 	t.Log("restore a backup")
-	c.exec("break", "helm-test/held", "--now")
+	c.exec("release", "helm-test/held", regexp.MustCompile(`\d{12,}`).FindString(held))
 	restore := exec.Command("docker", "exec", "-i", c.prefix+c.pod(0), "/holdfast", "snapshot", "restore", "-")
 	restore.Stdin = bytes.NewReader(backup)
 	out, err := restore.CombinedOutput()
