@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -38,8 +39,8 @@ const (
 	ecdsaRejection     = ecdsaHandshake / 8
 	systemdDowntime    = 2 * time.Second
 
-	// afterLastHandshake is how long lease expiry can stay paused once the last job has renewed.
-	afterLastHandshake = 3 * time.Second
+	// afterOverload is how long lease expiry can stay paused once the leader's handshake gate is no longer overloaded.
+	afterOverload = 3 * time.Second
 )
 
 // followsSizingAdvice reports whether the flags describe a fleet for which the manual promises that no job stops.
@@ -60,6 +61,22 @@ func (f *jobFleet) restartInTurn(t *testing.T) {
 		t.Logf("%s has %d sessions after %v", n.ID, n.Parts().FrontEnd.Stats().Sessions, *fleetDelay)
 	}
 	f.awaitRenewals(t, f.deadlines()) // earlier renewals do not show that a job has survived the last restart
+}
+
+// awaitExpiry waits for a default lease to end, once all jobs have renewed. Lease expiry may still be paused then, because
+// behind a load balancer the clients' dials for standby sessions also reach the leader, and keep its gate overloaded.
+func awaitExpiry(t *testing.T, leader *Node, key string) {
+	t.Helper()
+	renewed := time.Now()
+	awaitFreeKey(t, longestOutage, leader, key)
+
+	calmFor := min(time.Since(renewed), time.Since(leader.OverloadedAt()))
+	if calmFor > client.DefaultLease+afterOverload {
+		t.Errorf("%s was held for %v after the last renewal and the last overload", key, calmFor)
+	}
+	if strings.Contains(leader.Log(), "lease expiry resumed at the time limit") {
+		t.Error("the overload has not ended by itself")
+	}
 }
 
 // usage is what a fleet and its nodes have consumed so far.
@@ -139,7 +156,7 @@ func TestLargeFleet(t *testing.T) {
 				tc.event(t, f)
 				f.awaitRenewals(t, deadlines)
 				renewed := time.Since(began)
-				awaitFreeKey(t, client.DefaultLease+afterLastHandshake, c.WaitLeader(), "dead")
+				awaitExpiry(t, c.WaitLeader(), "dead")
 				freed := time.Since(began)
 				f.awaitRenewals(t, f.deadlines()) // now that lease expiry has resumed
 

@@ -49,11 +49,15 @@ func (c *Cluster) Traffic() Traffic {
 	return Traffic{h.connections.Load(), h.computed.Load(), h.writes.Load()}
 }
 
+// OverloadedAt returns when the node's modelled client port was last overloaded since its start, or the zero time.
+func (n *Node) OverloadedAt() time.Time { return n.gate.Load().OverloadedAt() }
+
 // listener puts a new gate in front of a node's client port, and connects it to the given front end configuration.
 func (h *handshakes) listener(n *Node, ln net.Listener, frontEnd *frontend.Config) net.Listener {
 	gate := handshake.NewGate(n.Config.FrontEnd.Logger, h.Cores)
 	gate.SetConnectionLimit(n.Config.FrontEnd.MaxSessions)
 	frontEnd.OverloadedAt = gate.OverloadedAt
+	n.gate.Store(gate)
 	cores := h.core
 	if !h.SharedCore {
 		cores = make(chan struct{}, h.Cores)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/node"
+	"github.com/holdfast-lock/holdfast/internal/handshake"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 )
@@ -32,9 +33,10 @@ type Node struct {
 
 	c           *Cluster
 	log         clustertest.Log
-	disk        atomic.Int64 // the duration of an fsync
-	diskResumes atomic.Int64 // when PauseDisk ends, in Unix nanoseconds
-	handshake   atomic.Int64 // see SetHandshakeTime
+	disk        atomic.Int64                   // the duration of an fsync
+	diskResumes atomic.Int64                   // when PauseDisk ends, in Unix nanoseconds
+	handshake   atomic.Int64                   // see SetHandshakeTime
+	gate        atomic.Pointer[handshake.Gate] // of the latest process, with a HandshakeModel
 	cpu         cpu
 	proc        *process // the latest; nil before the first start
 }
