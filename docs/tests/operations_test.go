@@ -108,3 +108,11 @@ func heading(output string) string {
 	line, _, _ := strings.Cut(output, "\n")
 	return strings.Join(slices.DeleteFunc(strings.Fields(line), regexp.MustCompile(`[/:;)]|^\d`).MatchString), " ")
 }
+
+// The upgrade repeats the step that clustertest runs from "Rolling restart".
+func TestUpgradeRepeatsTheRollingRestart(t *testing.T) {
+	step := codeBlocks(sectionOf(read(t, "docs/operations.md"), "Rolling restart"), "sh")[0].code
+	if !strings.Contains(sectionOf(read(t, "docs/upgrading.md"), "Upgrade a cluster"), step) {
+		t.Errorf("docs/upgrading.md lacks this step:\n%s", step)
+	}
+}
