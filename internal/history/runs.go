@@ -31,7 +31,7 @@ func (r *Recorder) indexJobEvent(e fsm.JobEvent) {
 			return
 		}
 		r.jobs.Ended(jobs.Ending{Key: e.Key, Limit: 1, Result: jobs.Result{Kind: jobs.NotStarted, Scheduled: true}, Run: jobs.Run{
-			Result: jobs.NotStarted.String(), Token: "0", EndedAt: timeOf(r.now),
+			Result: jobs.NotStarted.String(), Token: jobs.NoToken, EndedAt: timeOf(r.now),
 			Holder: jobs.Holder{HolderIdentity: e.Identity, HolderLabel: e.Label, HolderAddr: e.Addr},
 		}})
 	}

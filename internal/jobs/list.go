@@ -15,6 +15,9 @@ const (
 	Broken  = "broken"
 )
 
+// NoToken is the token of a run that could not start, and has reported that without a grant.
+const NoToken = "0"
+
 // Run is a grant of a job's key that has ended, other than a skip.
 type Run struct {
 	Result   string `json:"result"`

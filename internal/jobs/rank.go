@@ -27,7 +27,7 @@ func (r *record) rank() rank {
 // announced none, each holder but a reader counts, so that a crash cannot leave the last success standing as the last run.
 func isScheduledRun(runToken uint64, last *Run, token uint64, limit uint32) bool {
 	// A caller that has reported a run without a grant is newer than 0.19, and would announce an exclusive run.
-	wouldAnnounce := limit == 1 && last != nil && last.Token == "0"
+	wouldAnnounce := limit == 1 && last != nil && last.Token == NoToken
 	return token == runToken || (runToken == 0 && limit != wire.Unlimited && !wouldAnnounce)
 }
 
