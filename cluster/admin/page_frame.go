@@ -80,12 +80,12 @@ func (h *handler) frameOf(r *http.Request, o adminapi.Overview, tab string) fram
 	// A node stays ready until a timeout after it has lost its quorum, which new connections can show sooner.
 	seesNoQuorum := assessHealth(o, h.cfg.Node.Quorum().View()).Level == "bad"
 	f.Stale = seesNoQuorum || !o.Status.Ready
-	if left := o.Status.PauseLeft(); slices.Contains(o.Status.Problems, adminapi.PauseProblem(left)) {
+	left := o.Status.PauseLeft()
+	if i := slices.Index(o.Status.Problems, adminapi.PauseProblem(left)); i >= 0 {
 		f.Pause = &pauseNotice{Left: adminapi.RoundPause(left), Until: f.Now.Add(left)}
 
 		// The pause has its own notice, so the summary leaves it out.
-		isPause := func(p problem.Problem) bool { return p == adminapi.PauseProblem(left) }
-		o.Status.Problems = slices.DeleteFunc(slices.Clone(o.Status.Problems), isPause)
+		o.Status.Problems = slices.Delete(slices.Clone(o.Status.Problems), i, i+1)
 		f.Health = h.healthOf(o)
 	}
 	if !seesNoQuorum && !o.Status.Ready {
