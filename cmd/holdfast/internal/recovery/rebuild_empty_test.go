@@ -53,7 +53,7 @@ func TestEmptyRebuildPlans(t *testing.T) {
 		"no shorter pause": {
 			`every lock is lost; n1 starts.*pause +24h1m0s[^\n]*\nrecovered:.*in 24h1m0s, at \S+\nBefore grants resume.*OK$`, withoutBackup(unchanged),
 		},
-		// Each run saves such a backup anew, so the operator could not move it away.
+		// Each run saves such a backup again, so the operator could not move it away.
 		"backup of reverted data": {`pause +24h1m0s[^\n]*\nrecovered:.*OK$`, func(s *fakeSite, r *Request) {
 			r.Reverted = []string{"n1", "n2"}
 			s.rescued = backups("n1", "old", 100, s.now)
