@@ -50,7 +50,7 @@ install -d -o holdfast -g holdfast -m 0700 /var/lib/holdfast
 exec >>service.log 2>&1 </dev/null
 flock -n 1 || exit 0 # it is running already
 setpriv --reuid holdfast --regid holdfast --clear-groups holdfast serve --config /etc/holdfast/holdfast.yaml \
-	--heartbeat-timeout 1s --leader-handover=false --store-timeout 1m &
+	--heartbeat-timeout 1s --leader-handover=false --store-timeout 1m $(cat serve-flags 2>/dev/null) &
 echo $! >service.pid
 until holdfast healthcheck >/dev/null 2>&1; do kill -0 $!; sleep 0.1; done # as for a unit with Type=notify`,
 }

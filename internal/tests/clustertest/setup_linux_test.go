@@ -96,13 +96,15 @@ done`},
 	{"settings.md", "Change what a client may do", ""},
 	{"security.md", "Access rules", ""},
 	{"production.md", "Lower the maximum lease", `
-holdfast lock too-long --lease 3h -- true 2>&1 | grep -e --max-lease`},
+holdfast lock too-long --lease 3h -- true 2>&1 | grep -e --max-lease
+console 10.0.0.3 'echo --leader-handover=true >serve-flags' # from the next restart; the jobs need this default when n3 moves`},
 	{"settings.md", "Change the nodes' settings", "grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml"},
 	{"operations.md", "Reboot the hosts", ""},
 	{"certificates.md", "Rotate certificates", `
 holdfast leader transfer n3
 prod/cluster.sh push billing --host 10.0.0.3 --user app # this host runs jobs too
-console 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
+console 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7
+holdfast lock moved --wait 1m -- true # the leader has lost its address, and hands over before anyone repairs that`},
 	{"nodes.md", "Move a node", `
 holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
 sed -i s/10.0.0.3/10.0.0.7/ prod/client-hosts
