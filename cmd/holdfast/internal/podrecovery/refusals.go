@@ -61,9 +61,17 @@ func (s *site) checkObsoletePause(now recovery.Situation) error {
 		return nil
 	}
 	member := s.ids[max(slices.IndexFunc(now.Nodes(), recovery.Node.HasLeader), 0)]
-	removal := fmt.Sprintf(`remove the setting from your values or manifests, run "%s set env statefulset/%s %s-"`,
+
+	// The setting is emptied, because "helm upgrade --reuse-values" cannot remove a value: see showValues.
+	removal := fmt.Sprintf(`change the setting to "" in your values or manifests, run "%s set env statefulset/%s %s="`,
 		s.kubectlLine(), s.name, variableName(obsoletePauseSetting))
-	return now.RefuseObsoletePause(until, time.Now(), s.execLine(member), removal, s.Advice(now).Start(now.Survivors()))
+
+	// Without a quorum, a rollout replaces at most one pod.
+	start := `apply its chart or manifests with its image, and see "Restart all pods" in the manual`
+	if s.set.isStopped() {
+		start = s.Advice(now).Start(now.Survivors())
+	}
+	return now.RefuseObsoletePause(until, time.Now(), s.execLine(member), removal, start)
 }
 
 // checkNotCordoned refuses if a node's pod could not return to its machine.
