@@ -79,6 +79,11 @@ func TestChartRefusesToLoseNoGrantsUntil(t *testing.T) {
 		t.Errorf("the advised pause exceeds the limit, or may replace a longer one: %s", err)
 	}
 
+	// Without a leader, no pause can be stored, and an upgrade with the current time would let the nodes grant at once.
+	if err := fmt.Sprint(upgrade(future, "")); !strings.Contains(err, "no leader, keep the setting, and use the chart and the image of release 0.19") {
+		t.Errorf("the refusal has no remedy for a cluster that is down: %s", err)
+	}
+
 	running := now.Add(time.Hour).Format(time.RFC3339)
 	remedy := regexp.MustCompile(`"/holdfast pause (?:5\d|6[01])m" .* settings.no-grants-until=(\S+Z)`).FindStringSubmatch(fmt.Sprint(upgrade(running, "")))
 	if remedy == nil {

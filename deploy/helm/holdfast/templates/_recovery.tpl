@@ -24,7 +24,7 @@ time may come from outdated values.
 {{- if and (gt $left 0) (not $isConfirmed) -}}
 {{- $minutes := add (div $left 60) 1 -}}
 {{- $maxPauseMinutes := mul 30 24 60 -}}
-{{- fail (printf "no-grants-until is %d min away, but that setting no longer pauses grants: run \"/holdfast pause %dm\" in a pod, unless \"/holdfast status\" shows a longer pause. Then upgrade with settings.no-grants-until=%s. A later upgrade can remove the setting" $minutes (min $minutes $maxPauseMinutes) (dateInZone "2006-01-02T15:04:05Z" $now "UTC")) -}}
+{{- fail (printf "no-grants-until is %d min away, but that setting no longer pauses grants: run \"/holdfast pause %dm\" in a pod, unless \"/holdfast status\" shows a longer pause. Then upgrade with settings.no-grants-until=%s. A later upgrade can remove the setting. If the cluster has no leader, keep the setting, and use the chart and the image of release 0.19 until it has one: see \"Restart all pods\" in the manual, or run \"holdfast recover-pods\" if volumes are lost" $minutes (min $minutes $maxPauseMinutes) (dateInZone "2006-01-02T15:04:05Z" $now "UTC")) -}}
 {{- end -}}
 {{- end }}
 
