@@ -337,7 +337,12 @@ func TestInstallForRecoveryDoesNotWait(t *testing.T) {
 	t.Parallel()
 	s := newAPIServer(t)
 	s.run = withoutLeader
-	s.mustHelm(s.upgrade(chartDir, "settings: {join-only: true}")...)
+	install := documented(t, "kubernetes-recovery.md", deletedNamespaceHeading, "```sh\n *(helm [^`]*)")[0]
+	checkout := strings.NewReplacer("deploy/", "", "locks.yaml", s.file(insecureValues))
+	if out, err := s.script(helmNames(t) + checkout.Replace(install)); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	s.wantJoinOnly(neverForms, "after the manual's install")
 
 	// If the setting was a mistake, its removal allows "holdfast init". The chart cannot tell that from a forgotten setting.
 	s.mustHelm(s.upgrade(chartDir, "replicas: 3")...)

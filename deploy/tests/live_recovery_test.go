@@ -13,9 +13,8 @@ import (
 )
 
 const (
-	recoveryFile    = "../docs/" + recoveryPage
-	recoverPodsPage = "../docs/kubernetes-recovery.md"
-	fetchHeading    = "### Fetch the backups"
+	recoveryFile = "../docs/" + recoveryPage
+	fetchHeading = "### Fetch the backups"
 )
 
 // livePause is shorter than the manual's pause, so that a test sees it end.

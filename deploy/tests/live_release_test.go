@@ -13,10 +13,7 @@ import (
 	"time"
 )
 
-const (
-	chartPage      = chartDir + "/README.md"
-	kubernetesPage = "../docs/kubernetes.md"
-)
+const chartPage = chartDir + "/README.md"
 
 // liveRelease is the manual's release "locks" on a real Kubernetes. Scripts and files name the manual's namespaces,
 // "locks" and "billing", and it replaces those with its own.
