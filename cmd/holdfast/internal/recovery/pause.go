@@ -91,7 +91,8 @@ func (s Situation) RefuseObsoletePause(until, now time.Time, program, removal, s
 	// An intact quorum is not recovered, but started. Without the setting, it would grant at once.
 	if !s.isCommitted() && s.checkQuorum() != nil {
 		return Refuse(cause+"keep it for now, because a quorum still has its data. If a node was reverted or is damaged, name it in --reverted. "+
-			"Otherwise start the nodes with the release that they last ran: %s. Once they have a leader, repeat the command", FormatTime(until), start)
+			`Otherwise start the nodes with release 0.19: %s. Once they have a leader, run "%s pause %v" `+
+			`unless "%[3]s status" shows a longer pause, and only then remove the setting`, FormatTime(until), start, program, timeLeft(until, now))
 	}
 
 	end := later(until, now.Add(s.earlierPause(nil))) // the flag replaces a stored pause

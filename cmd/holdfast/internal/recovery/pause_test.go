@@ -98,7 +98,7 @@ func TestObsoletePauseOfAHost(t *testing.T) {
 		"recovery":       {withoutLeader, paused(unchanged)},
 		"rebuild":        {withoutLeader, paused(withoutBackup(unchanged))},
 		"no pause":       {withoutLeader, paused(func(_ *fakeSite, r *Request) { r.NoPause = true })},
-		"stopped quorum": {"keep it for now, because a quorum .* on n5 systemctl restart", paused(addThirdVoter)},
+		"stopped quorum": {`keep it for now, because a quorum .* on n5 systemctl restart.* run "holdfast pause 1h0m0s" unless "holdfast status"`, paused(addThirdVoter)},
 		"reverted quorum": {withoutLeader, paused(func(s *fakeSite, r *Request) {
 			addThirdVoter(s, r)
 			r.Reverted = []string{"n5"}

@@ -20,8 +20,8 @@ func (c *serveConfig) rejectObsoletePause() error {
 	pause := min(left, fsm.MaxPause-time.Minute).Truncate(time.Minute) + time.Minute
 	return exit.Configf(`no-grants-until is %s, but that setting no longer pauses grants: run "holdfast pause %s" `+
 		`unless "holdfast status" shows a longer pause, and then remove the setting. `+
-		`If the nodes are stopped, wait until that time, or first start them with the release that they last ran. `+
-		`If the quorum is lost, remove the setting, recover, and then pause at once unless the recovery's own pause is longer`,
+		`If the nodes are stopped, keep the setting, and wait until that time or first start them with release 0.19. `+
+		`Only if a majority has lost its data, remove the setting, recover, and then pause at once unless the recovery's own pause is longer`,
 		c.noGrantsUntil.Format(time.RFC3339), settings.FormatDuration(pause))
 }
 
