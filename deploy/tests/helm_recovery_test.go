@@ -185,12 +185,18 @@ func TestSavedCAIsRestored(t *testing.T) {
 	names := "set -e; cd " + t.TempDir() + "\n" + helmNames(t)
 	lost := newAPIServer(t)
 	lost.storeSecret(name, map[string][]byte{"tls.key": []byte("old key")})
-	out, err := lost.script(names + example(t, kubernetesPage, "### Save the Secrets", "sh") + "ls -l secrets.yaml")
+	save := example(t, kubernetesPage, "### Save the Secrets", "sh")
+	out, err := lost.script(names + save + "ls -l secrets.yaml")
 	if err != nil || !strings.HasPrefix(out, "-rw-------") {
 		t.Fatalf("got %v, want a private file:\n%s", err, out)
 	}
 
+	// A repeat after the loss fails, and must leave the file.
 	s := newAPIServer(t)
+	out, err = s.script(names + save)
+	if err == nil {
+		t.Errorf("saved a Secret that does not exist:\n%s", out)
+	}
 	out, err = s.script(names + example(t, recoverPodsPage, deletedNamespaceHeading, "sh"))
 	want := example(t, recoverPodsPage, deletedNamespaceHeading, "text")
 	if err != nil || !slices.Equal(strings.Fields(out), strings.Fields(want)) {
