@@ -153,7 +153,15 @@ func refuseExisting(env *cli.Env, oldDir, newDir string) error {
 		dirs = append(dirs, newDir)
 	}
 	printDirectories(env, dirs)
-	return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed. If an earlier run created it, start the node with it. "+
+
+	// Only a directory that has never served can be the result of this recovery. The earlier run may have had other flags.
+	earlier, err := cluster.PreviewRecovery(newDir)
+	if err == nil && earlier.ClusterID == "" {
+		return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed. An earlier run has created it, with %s and a pause of %v. "+
+			"If that is what you want, start the node with it. Otherwise choose another NEW-DIR",
+			escape.Text(newDir), plural.Count(earlier.Locks, "lock"), earlier.PauseLeft)
+	}
+	return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed, and no pause was stored. "+
 		"To recover again, stop all nodes, recover from the directory that clients were last served from, "+
 		"and choose another NEW-DIR. A later write does not prove that a directory has the locks: "+
 		"its node may have been started empty", escape.Text(newDir))
