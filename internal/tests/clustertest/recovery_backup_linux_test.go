@@ -80,7 +80,7 @@ func rebuildOnTwoHosts(r *recoveryRun) {
 	}
 
 	r.run(strings.ReplaceAll(r.steps[4], "recovered", "skipped"))
-	r.fails(r.steps[5], 69, "")
+	r.fails(strings.ReplaceAll(r.steps[5], "recovered", "skipped"), 69, "")
 
 	r.follow(1)
 	r.expect(0, `(?s)with 2 locks.*until 24h1m0s after.*"holdfast pause 7h1m0s"`, r.steps[3])

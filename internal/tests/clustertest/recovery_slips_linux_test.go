@@ -121,8 +121,9 @@ func (r *recoveryRun) moveAside(host, leader string) {
 
 // chooseAnotherName changes the new directory in the steps.
 func (r *recoveryRun) chooseAnotherName() {
-	r.steps[3] = strings.ReplaceAll(r.steps[3], "recovered", "second")
-	r.steps[4] = strings.ReplaceAll(r.steps[4], "recovered", "second")
+	for step := 3; step <= 5; step++ {
+		r.steps[step] = strings.ReplaceAll(r.steps[step], "recovered", "second")
+	}
 }
 
 func bootOldNodeAfter(last int) func(*recoveryRun) {
@@ -198,7 +199,8 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"skip-3-without-join-only": skipRecovery("sed -i /join-only/d prod/cluster.yaml\n"),
 	"skip-4": func(r *recoveryRun) {
 		r.follow(1, 2, 3)
-		r.fails(r.steps[5], 69, "")
+		r.fails(r.steps[5], 1, "^$")
+		r.run("ssh 10.0.0.1 systemctl start holdfast")
 		r.eventually(69, "if /var/lib/holdfast/recovered is from a recovery .* set --data-dir to it", "holdfast status")
 		r.follow(1, 4, 5, 6)
 	},
@@ -225,6 +227,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 
 	"old-majority-is-kept":     keepOldMajority,
 	"other-cluster-has-served": keepOldClusterWithPause,
+	"kept-without-settings":    keepRecoveryWithoutSettings,
 	"empty-majority":           keepRecoveryBesideEmptyCluster,
 	"two-serving-survivors":    keepOneOfTwoServing,
 	"old-node-is-not-listed":   stopUnlistedOldNode,

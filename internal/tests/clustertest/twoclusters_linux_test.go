@@ -60,6 +60,32 @@ func keepOldClusterWithPause(r *recoveryRun) {
 	r.run("holdfast pause 1h") // the final checks expect a pause
 }
 
+// The old majority has served a job beside the recovered n1, whose cluster is kept. From its present directory, n1 would lead
+// alone and grant that job's key at once. The operator first reuses that directory's name, and then skips step 4.
+func keepRecoveryWithoutSettings(r *recoveryRun) {
+	r.follow(1, 2, 3, 4, 5)
+	r.run("holdfast pause end; ssh 10.0.0.1 systemctl stop holdfast")
+	r.on("10.0.0.2", 0, "", "umount /var/lib/holdfast; HOLDFAST_DATA_DIR=/var/lib/holdfast systemctl start holdfast")
+	r.bootOldNode()
+	r.run("holdfast status --wait 1m")
+	r.startJob("theirs", "60s")
+	r.run(stopAll)
+
+	r.fails(r.steps[3], 70, "no pause was stored")
+	r.chooseAnotherName()
+	r.steps[3] = strings.Replace(r.steps[3], "recover /var/lib/holdfast ", "recover --pause 24h1m /var/lib/holdfast/recovered ", 1)
+	r.follow(3)
+	r.fails(r.steps[5], 1, "^$")
+	r.on("10.0.0.1", 3, "", "systemctl is-active holdfast")
+
+	r.follow(4, 5, 6)
+	r.expectPauseUnderEveryLeader()
+	r.expectStopped("theirs")
+	r.run("holdfast pause end")
+	r.expectRivals("", "theirs")
+	r.run("holdfast pause 1h") // the final checks expect a pause
+}
+
 // All nodes have formed an empty cluster, and two still run it when the recovered node starts.
 func keepRecoveryBesideEmptyCluster(r *recoveryRun) {
 	r.follow(1, 2, 4)
