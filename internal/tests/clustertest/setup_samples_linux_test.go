@@ -8,14 +8,24 @@ import (
 	"testing"
 )
 
-// blockOf returns the first code block of a section that is in the language.
-func blockOf(t *testing.T, page, heading, language string) string {
+// blocksOf returns a section's code blocks that are in the language, without the indentation that they have in a list.
+func blocksOf(t *testing.T, page, heading, language string) (blocks []string) {
 	t.Helper()
-	block := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(section(t, page, heading))
-	if block == nil {
+	fenced := regexp.MustCompile("(?s)( *)```" + language + "\n(.*?) *```")
+	for _, m := range fenced.FindAllStringSubmatch(section(t, page, heading), -1) {
+		indentation := regexp.MustCompile("(?m)^" + m[1])
+		blocks = append(blocks, indentation.ReplaceAllString(m[2], ""))
+	}
+	if len(blocks) == 0 {
 		t.Fatalf("%q in %s has no %s block", heading, page, language)
 	}
-	return block[1]
+	return blocks
+}
+
+// blockOf returns the first of blocksOf.
+func blockOf(t *testing.T, page, heading, language string) string {
+	t.Helper()
+	return blocksOf(t, page, heading, language)[0]
 }
 
 // sampleOf returns a pattern for the output that a section shows.
@@ -52,12 +62,14 @@ func samplePattern(sample string) string {
 // A typedCommand is a command of a console block, with a pattern for its output.
 type typedCommand struct{ command, output string }
 
-// transcriptOf returns the commands of a section's console block.
+// transcriptOf returns the commands of a section's console blocks.
 func transcriptOf(t *testing.T, page, heading string) (steps []typedCommand) {
 	t.Helper()
-	for _, step := range regexp.MustCompile(`(?m)^\$ `).Split(blockOf(t, page, heading, "console"), -1)[1:] {
-		command, output, _ := strings.Cut(step, "\n")
-		steps = append(steps, typedCommand{command, samplePattern(output)})
+	for _, block := range blocksOf(t, page, heading, "console") {
+		for _, step := range regexp.MustCompile(`(?m)^\$ `).Split(block, -1)[1:] {
+			command, output, _ := strings.Cut(step, "\n")
+			steps = append(steps, typedCommand{command, samplePattern(output)})
+		}
 	}
 	return steps
 }
