@@ -130,7 +130,8 @@ func (c *composeCluster) container(service string) string {
 // drill.
 func TestCompose(t *testing.T) {
 	t.Parallel()
-	c := compose(t, currentVersion(t), nil, "redis.yaml")
+	c := composeUp(t, currentVersion(t), nil, "redis.yaml")
+	c.formAsDocumented()
 	leader := c.awaitLeader(3, hosts...).Node
 	ctx := context.Background()
 	cl, err := client.Open(ctx, []string{"n1:7420", "n2:7420", "n3:7420"}, client.WithDialer(c.dial))
@@ -197,6 +198,28 @@ func TestCompose(t *testing.T) {
 	// These come last, because they leave locks to expire, which would fail the drill.
 	c.checkHTTP()
 	c.checkRedis()
+}
+
+// formAsDocumented forms the cluster from this machine, with the commands of the manual, and compares their output with its sample.
+func (c *composeCluster) formAsDocumented() {
+	c.t.Helper()
+	const page, heading = "../docs/install.md", "## Docker Compose"
+	commands := regexp.MustCompile(`(?m)^bin/holdfast .*`).FindAllString(example(c.t, page, heading, "sh"), -1)
+	cmd := exec.Command("sh", "-ec", strings.ReplaceAll(strings.Join(commands, "\n"), "bin/holdfast", program(c.t)))
+	cmd.Env = append(os.Environ(), fmt.Sprintf("HOLDFAST_ADMIN_ENDPOINTS=%[1]s:7422,%[1]s:7432,%[1]s:7442", c.adminBind))
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		c.t.Fatalf("%v: %v\n%s%s", commands, err, out, &stderr)
+	}
+
+	varying := regexp.MustCompile(`\d+|leader|follower`)
+	stableWords := func(text string) []string { return strings.Fields(varying.ReplaceAllString(text, "_")) }
+	sample := strings.TrimPrefix(example(c.t, page, heading, "text"), "...\n")
+	if !slices.Equal(stableWords(string(out)), stableWords(sample)) {
+		c.t.Errorf("%s shows:\n%sbut the commands print:\n%s", page, sample, out)
+	}
 }
 
 var privateHosts atomic.Uint32

@@ -21,7 +21,8 @@ func TestFirstStartByHand(t *testing.T) {
 			"holdfast status")
 	}
 
-	h.on("10.0.0.1", 0, sampleOf(t, "install.md", "Get the program"), inlineCommand(t, "install.md", "Get the program", "version"))
+	version := samplePattern(blocksOf(t, "install.md", "Get the program", "text")[1])
+	h.on("10.0.0.1", 0, version, inlineCommand(t, "install.md", "Get the program", "version"))
 	for _, step := range transcriptOf(t, "install.md", "systemd") {
 		h.on("10.0.0.1", 0, step.output, step.command)
 	}
