@@ -206,9 +206,10 @@ func composeSite(t *testing.T, v version, files ...string) *site {
 	if slices.Contains(files, "redis.yaml") {
 		s.gateway = c.container("redis-gateway")
 	}
+	documented := regexp.MustCompile(`compose.yaml (.*) n1 &&`).FindStringSubmatch(example(t, "../docs/upgrading.md", "### With Docker Compose", "sh"))
 	s.replace = func(i int, v version) {
 		c.use(v)
-		c.must("up", "-d", "--no-deps", "--force-recreate", hosts[i])
+		c.must(append(strings.Fields(documented[1]), hosts[i])...)
 		s.nodes[i] = c.container(hosts[i])
 	}
 	return s
