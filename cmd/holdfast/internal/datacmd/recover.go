@@ -154,9 +154,13 @@ func refuseExisting(env *cli.Env, oldDir, newDir string) error {
 	}
 	printDirectories(env, dirs)
 
-	// Only a directory that has never served can be the result of this recovery. The earlier run may have had other flags.
-	earlier, err := cluster.PreviewRecovery(newDir)
-	if err == nil && earlier.ClusterID == "" {
+	// The result of this recovery has never served, and ends at the same entry as oldDir. The result of an abandoned
+	// recovery lacks the locks that the old cluster has granted since. The earlier run may have had other flags.
+	earlier, newErr := cluster.PreviewRecovery(newDir)
+	source, oldErr := cluster.PreviewRecovery(oldDir)
+	isUnused := newErr == nil && earlier.ClusterID == ""
+	isCurrent := oldErr == nil && earlier.Index == source.Index
+	if isUnused && isCurrent {
 		return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed. An earlier run has created it, with %s and a pause of %v. "+
 			"If that is what you want, start the node with it. Otherwise choose another NEW-DIR",
 			escape.Text(newDir), plural.Count(earlier.Locks, "lock"), earlier.PauseLeft)
