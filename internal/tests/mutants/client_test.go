@@ -327,7 +327,7 @@ var clientMutants = []mutant{
 		"./client", "TestAlreadyWaited"},
 	{"compensating release delayed", "client/grant.go",
 		"k.c.releaseUndelivered(grantRef{k.key, k.reply.Token, k.generation, k.results}, k.relay != nil, k.takenUntil)",
-		"k.c.releaseInBackground(grantRef{k.key, k.reply.Token, k.generation}, k.grantedAt+k.atLeast)",
+		"k.c.releaseInBackground(grantRef{k.key, k.reply.Token, k.generation, k.results}, k.grantedAt+k.atLeast)",
 		"./client", "TestUnusedGrantIsReleasedAtOnce"},
 	{"Close ignores the minimum hold time", "client/close.go",
 		"l.grantRef(), l.holdUntil)", "l.grantRef(), 0)",
