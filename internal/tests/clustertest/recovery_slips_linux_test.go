@@ -166,7 +166,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"repeat-1-2-4-5-6": func(r *recoveryRun) { r.follow(1, 1, 2, 2, 3, 4, 4, 5, 5, 6, 6) },
 	"repeat-3": func(r *recoveryRun) {
 		r.follow(1, 2, 3)
-		r.fails(r.steps[3], 70, `(?s)holdfast: cluster ID \w+, last write .* 1 lock, longest lease 7h.*recovered: no cluster ID .* 1 lock.*start the node with it`)
+		r.fails(r.steps[3], 70, `(?s)holdfast: cluster ID \w+, last write .* 1 lock, longest lease 7h.*recovered: no cluster ID .* 1 lock.*choose another NEW-DIR`)
 		r.follow(4, 5, 6)
 	},
 	"repeat-with-another-name": func(r *recoveryRun) {

@@ -71,7 +71,7 @@ func keepRecoveryWithoutSettings(r *recoveryRun) {
 	r.startJob("theirs", "60s")
 	r.run(stopAll)
 
-	r.fails(r.steps[3], 70, "no pause was stored")
+	r.fails(r.steps[3], 70, "has stored no pause")
 	r.chooseAnotherName()
 	r.steps[3] = strings.Replace(r.steps[3], "recover /var/lib/holdfast ", "recover --pause 24h1m /var/lib/holdfast/recovered ", 1)
 	r.follow(3)

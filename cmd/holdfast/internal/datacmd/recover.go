@@ -154,18 +154,8 @@ func refuseExisting(env *cli.Env, oldDir, newDir string) error {
 	}
 	printDirectories(env, dirs)
 
-	// The result of this recovery has never served, and ends at the same entry as oldDir. The result of an abandoned
-	// recovery lacks the locks that the old cluster has granted since. The earlier run may have had other flags.
-	earlier, newErr := cluster.PreviewRecovery(newDir)
-	source, oldErr := cluster.PreviewRecovery(oldDir)
-	isUnused := newErr == nil && earlier.ClusterID == ""
-	isCurrent := oldErr == nil && earlier.Index == source.Index
-	if isUnused && isCurrent {
-		return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed. An earlier run has created it, with %s and a pause of %v. "+
-			"If that is what you want, start the node with it. Otherwise choose another NEW-DIR",
-			escape.Text(newDir), plural.Count(earlier.Locks, "lock"), earlier.PauseLeft)
-	}
-	return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed, and no pause was stored. "+
+	// Never advise a start from newDir. Even an unused one may come from an abandoned recovery, and lack later locks.
+	return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed, and this run has stored no pause. "+
 		"To recover again, stop all nodes, recover from the directory that clients were last served from, "+
 		"and choose another NEW-DIR. A later write does not prove that a directory has the locks: "+
 		"its node may have been started empty", escape.Text(newDir))
