@@ -36,8 +36,7 @@ func NoBackup(name string) (backup.Manifest, *fsm.Table) {
 }
 
 // restoreOffline applies the entries of [Node.Restore] to an empty table. The result has no cluster ID, which its first
-// leader chooses. fsm.Table.Refound would not do: its fixed gap can put the token counter ahead of the clock, where two
-// rebuilds from one backup would begin with the same token.
+// leader chooses.
 func restoreOffline(m backup.Manifest, saved *fsm.Table, pause time.Duration) (*fsm.Table, error) {
 	grants, err := grantsByToken(saved)
 	if err != nil {

@@ -49,7 +49,7 @@ func TestOnlyExtendedOperationsPreventDowngrade(t *testing.T) {
 		kind := encode(&g.entry)[18] // of the first operation
 		want := kind >= 12 && kind <= 16
 		version := persisted(t, r.Table)[len(snapshotMagic)]
-		if r.Extended() != want || (version == 3) != want || throughSnapshot(t, r.Table).Extended() != want || r.Refound().Extended() != want {
+		if r.Extended() != want || (version == 3) != want || throughSnapshot(t, r.Table).Extended() != want || r.Refound(0).Extended() != want {
 			t.Errorf("%s: extended %v, snapshot version %d", g.name, r.Extended(), version)
 		}
 	}
@@ -154,7 +154,7 @@ func TestRefoundSeveralHolders(t *testing.T) {
 	old := &restoring{Table: mixed(t), t: t, index: 3}
 	day := old.do(time.Second, Op{Kind: KindGrant, Key: "gone", Lease: MaxExtendedLease})[0]
 	old.do(30*time.Second, Op{Kind: KindRelease, Key: "gone", Token: day.Token})
-	next := &restoring{Table: throughSnapshot(t, old.Refound()), t: t, index: old.index}
+	next := &restoring{Table: throughSnapshot(t, old.Refound(0)), t: t, index: old.index}
 	for _, key := range mixedKeys[1:] {
 		want := old.Holders(key, 0, 10).Grants
 		for i := range want {

@@ -30,7 +30,7 @@ func TestPauseLastsUntilItsDeadline(t *testing.T) {
 	if err := restored.Restore(bytes.NewReader(persisted(t, table))); err != nil || restored.Hash() != table.Hash() {
 		t.Fatalf("the snapshot differs from the table: %v", err)
 	}
-	for name, table := range map[string]*Table{"applied": table, "restored": restored, "refounded": table.Refound()} {
+	for name, table := range map[string]*Table{"applied": table, "restored": restored, "refounded": table.Refound(0)} {
 		applyAfter(t, table, time.Minute-time.Nanosecond, Op{Kind: KindTick})
 		if left := table.PauseLeft(); left != time.Millisecond {
 			t.Errorf("%s: %v left just before the deadline", name, left)

@@ -118,17 +118,12 @@ func (t *Table) Unused() uint64 {
 	return t.state.lastToken
 }
 
-// refoundGap is how far Refound advances the token counter. It is meant to exceed the number of tokens
-// issued in log entries that the surviving node never received.
-const refoundGap = 1 << 26
-
 // Refound returns a copy of the table to use as the initial state when forcing a new cluster after
 // quorum loss. The copy has no cluster ID.
 //
 // This table may lack the old cluster's last renewals and grants. Every unexpired lease therefore
-// restarts at its full length, and the token counter jumps well past the last known token. The jump
-// matters only if the wall clock is wrong: otherwise the next Takeover's token floor is higher still.
-func (t *Table) Refound() *Table {
+// restarts at its full length, and the token counter rises to tokenFloor, which must cover the lost grants.
+func (t *Table) Refound(tokenFloor uint64) *Table {
 	f := t.Freeze()
 	defer f.Release()
 
@@ -138,7 +133,7 @@ func (t *Table) Refound() *Table {
 	s.pauseEnd = f.state.pauseEnd
 	s.epoch = f.state.epoch
 	s.applied = f.state.applied
-	s.lastToken = f.state.lastToken + refoundGap
+	s.lastToken = max(f.state.lastToken, tokenFloor)
 	s.leader = f.state.leader
 	s.longestLease = f.state.longestLease
 

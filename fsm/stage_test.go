@@ -127,11 +127,14 @@ func TestRefound(t *testing.T) {
 	}
 	r.do(30*time.Second, Op{Kind: KindTick})
 	next := NewTable(fnv1a)
-	if err := next.Restore(bytes.NewReader(persist(t, r.Refound()))); err != nil {
+	if err := next.Restore(bytes.NewReader(persist(t, r.Refound(1e6)))); err != nil {
 		t.Fatal(err)
 	}
-	if next.ClusterID() != ([16]byte{}) || next.Len() != 70 || next.LastToken() < r.LastToken()+1e6 || next.Clock() != r.Clock() {
+	if next.ClusterID() != ([16]byte{}) || next.Len() != 70 || next.LastToken() != 1e6 || next.Clock() != r.Clock() {
 		t.Errorf("id %x, %d grants, last token %d, clock %v", next.ClusterID(), next.Len(), next.LastToken(), next.Clock())
+	}
+	if last := r.Refound(1).LastToken(); last != r.LastToken() {
+		t.Errorf("a low floor has moved the last token from %d to %d", r.LastToken(), last)
 	}
 	for g := range next.Freeze().Grants {
 		if old, _ := r.Lookup(g.Key); g.Token != old.Token || g.Deadline != 30*time.Second+g.Lease {

@@ -45,14 +45,14 @@ func Passes(token uint64) time.Time {
 }
 
 // After returns the floor for a cluster that continues from a copy of another, such as a backup. The counter was at last
-// when the copy was taken. The higher of the result and At(now) exceeds the tokens that were issued since, both by the
-// original and by any cluster that continued from the same copy earlier.
+// when the copy was taken. The result exceeds the tokens that were issued since, both by the original and by any cluster
+// that continued from the same copy earlier. It is at least At(now), in case the clock is unset when the cluster starts.
 func After(last uint64, taken, now time.Time) uint64 {
 	// If the counter was behind the clock, it still is. A gap could put it ahead, and a later rebuild without a copy
 	// would then begin too low. A backup's time is rounded down to the second.
-	clockSuffices := last <= At(taken.Add(time.Second)) && last <= At(now)
+	clockSuffices := last <= At(taken.Add(time.Second)) && last < At(now)
 	if clockSuffices {
-		return last
+		return At(now)
 	}
 
 	// The gap grows at half the rate of the clock. That still outruns the grants, and lets the clock catch up.
@@ -65,5 +65,5 @@ func After(last uint64, taken, now time.Time) uint64 {
 	if last > fsm.MaxTokenFloor-gap {
 		return fsm.MaxTokenFloor // the FSM would ignore a higher one
 	}
-	return last + gap
+	return max(last+gap, At(now))
 }

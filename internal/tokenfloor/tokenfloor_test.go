@@ -43,7 +43,7 @@ func TestEachSuccessorBeginsAboveTheLast(t *testing.T) {
 		for lifetime := time.Millisecond; lifetime < 1000*time.Hour; lifetime *= 2 {
 			now = now.Add(lifetime)
 			issued := previous + uint64(lifetime.Microseconds())
-			previous = max(After(last, taken, now), At(now))
+			previous = After(last, taken, now)
 			if previous < issued {
 				t.Fatalf("%v ahead, at the age of %v: floor %d after token %d", lead, now.Sub(taken), previous, issued)
 			}
@@ -59,8 +59,10 @@ func TestAfter(t *testing.T) {
 		taken, now time.Time
 		want       uint64
 	}{
-		"right clocks need no gap":      {justElected, taken, taken.Add(time.Second), justElected},
+		"right clocks need no gap":      {justElected, taken, taken.Add(time.Second), At(taken.Add(time.Second))},
 		"the clock catches up":          {ahead, taken, taken.Add(18 * time.Hour), At(taken.Add(18*time.Hour)) + minGap},
+		"the clock has overtaken":       {ahead, taken, taken.Add(19 * time.Hour), At(taken.Add(19 * time.Hour))},
+		"no clock was ever set":         {0, time.Unix(0, 0), time.Unix(9, 0), minGap},
 		"the copy is from the future":   {ahead, taken.Add(10 * time.Hour), taken, ahead + minGap},
 		"the copy has no time":          {ahead, time.Time{}, taken, ahead + minGap},
 		"the clock is not set":          {ahead, taken, time.Unix(0, 0), ahead + minGap},

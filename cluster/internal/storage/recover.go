@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/tokenfloor"
 )
 
 // Recovered is the result of Recover.
@@ -50,10 +51,7 @@ func Recover(oldDir, newDir, peerAddr string, pause func(Recovered) time.Duratio
 		}
 	}
 
-	first, err := refound(table, found.LastWrite)
-	if err != nil {
-		return found, err
-	}
+	first := table.Refound(tokenfloor.After(table.LastToken(), found.LastWrite, time.Now()))
 	if err := setPause(first, pause(found)); err != nil {
 		return found, err
 	}
