@@ -167,7 +167,17 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"repeat-3": func(r *recoveryRun) {
 		r.follow(1, 2, 3)
 		r.fails(r.steps[3], 70, `(?s)holdfast: cluster ID \w+, last write .* 1 lock, longest lease 7h.*recovered: no cluster ID .* 1 lock.*choose another NEW-DIR`)
-		r.follow(4, 5, 6)
+		r.chooseAnotherName()
+		r.follow(1, 2, 3, 4, 5, 6)
+	},
+	"repeat-3-for-a-longer-pause": func(r *recoveryRun) {
+		r.follow(1, 2, 3, 4, 5, 1)
+		r.steps[3] = strings.Replace(r.steps[3], "holdfast recover", "holdfast recover --pause 24h1m", 1)
+		r.fails(r.steps[3], 70, "this run has stored no pause")
+		r.chooseAnotherName()
+		r.steps[3] = strings.Replace(r.steps[3], "/var/lib/holdfast ", "/var/lib/holdfast/recovered ", 1)
+		r.follow(1, 2, 3, 4, 5, 6)
+		r.expectPauseUnderEveryLeader()
 	},
 	"repeat-with-another-name": func(r *recoveryRun) {
 		r.follow(1, 2, 3, 4, 5, 6)
