@@ -285,5 +285,5 @@ func (q *sequencer) deny(s *session, owner uint64, key, reason string) {
 
 // replyNotOwner answers a release or keep of a grant that belongs to another identity.
 func (q *sequencer) replyNotOwner(r *record) {
-	q.deny(r.sess, r.owner, r.key.key, "the lock belongs to another client")
+	q.deny(r.sess, r.owner, r.key.key, "only the client that acquired the lock may use its token, and this is another client")
 }

@@ -81,6 +81,34 @@ func TestCommandPagesWithTheRulesOfSetup(t *testing.T) {
 	}
 }
 
+// TestLongFreeze renews a freeze with the crontab's command, and ends the freeze as an admin. Anything that the command prints is cron's mail.
+func TestLongFreeze(t *testing.T) {
+	t.Parallel()
+	const heading = "Freeze deploys"
+	h := newJobHost(t)
+	freeze, _, _ := strings.Cut(jobRecipe(t, pipelinesPage, heading, "sh"), "\n")
+	h.expect(0, "", asClient("billing", freeze+"\necho $token >token"))
+	_, token, _ := h.run("printf %s $(cat token)")
+
+	crontab := jobRecipe(t, pipelinesPage, heading, "crontab")
+	command := matches(`(?m)^0 \* \* \* \* app ([^%]*)$`, crontab)[0]
+	renew := matches(`(?m)^(CREDENTIALS=.*\n)`, crontab)[0] + strings.Replace(command, "TOKEN", token, 1)
+	code, output, errors := h.run(renew)
+	if code != 0 || output+errors != "" {
+		t.Fatalf("got exit code %d and the mail %q, want 0 and no mail", code, output+errors)
+	}
+
+	h.expect(77, "only the client that acquired the lock", asClient("ops", "holdfast release billing/production $1 2>&1"), token)
+	end := matches("`(holdfast break [^`]*)`", sectionOf(read(t, pipelinesPage), heading))[0]
+	h.expect(0, "broke lock", asClient("ops", "token=$1\n"+end), token)
+
+	code, _, errors = h.run(renew)
+	if code == 0 || errors == "" {
+		t.Errorf("after the freeze: got exit code %d and the mail %q, want a failure and its cause", code, errors)
+	}
+	h.expect(0, "deployed", asClient("billing", "holdfast lock billing/production -- echo deployed"))
+}
+
 // A sampleScene is the state that a section's samples show. Its numbers are lines of the section's first shell example.
 type sampleScene struct{ holders, waiters []int }
 
