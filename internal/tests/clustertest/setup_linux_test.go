@@ -122,6 +122,7 @@ done`},
 until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 holdfast status --wait 1m --expect-voters 3`},
 	{"nodes.md", "Add nodes", `
+grep ENDPOINTS.*10.0.0.4 10.0.0.9/etc/holdfast/clients/billing/holdfast.env
 touch 10.0.0.9/home/finish; wait $job; wait $revoked_job; holdfast history billing/job`},
 	{"reference/setup.md", "Add a shard", `
 prod2/cluster.sh check # in the environment of prod
