@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -101,12 +102,15 @@ func (m machine) stage(deb string) []string {
 	return []string{"--force-unsafe-io", "--install", "/tmp/holdfast.deb"}
 }
 
-func (m machine) install(deb string) {
+// install returns dpkg's output.
+func (m machine) install(deb string) string {
 	m.Helper()
-	if out := m.run("dpkg", m.stage(deb)...); strings.Contains(out, "warning") {
+	out := m.run("dpkg", m.stage(deb)...)
+	if strings.Contains(out, "warning") {
 		m.Errorf("dpkg warns:\n%s", out)
 	}
 	match(m.T, m.run("dpkg-query", "--show", "--showformat=${Status}", "holdfast"), "^install ok installed$")
+	return out
 }
 
 // state describes a file's mode, owner and contents.
@@ -191,6 +195,25 @@ func TestUpgradeIsUnattended(t *testing.T) {
 		m.keeps("the upgrade", func() { m.install(current) })
 		m.purge()
 	})
+}
+
+// The manual shows what the installation and "holdfast version" print, apart from versions, IDs and the platform.
+func TestInstallSamples(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, baseSystem(t))
+	varying := regexp.MustCompile(`\d[\w.~+-]*\b|linux/\w+`)
+	out := varying.ReplaceAllString(m.install(debianPackage(t))+m.run("holdfast", "version"), "_")
+
+	_, section, _ := strings.Cut(read(t, filepath.Join(checkout, "docs/install.md")), "\n## Get the program\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	samples := regexp.MustCompile("```text\n([^`]*)").FindAllStringSubmatch(section, -1)
+	if len(samples) != 2 {
+		t.Fatalf("got %d samples, want one of each command", len(samples))
+	}
+	for _, sample := range samples {
+		shown := regexp.MustCompile(`(?m)^\.\.\.\n`).ReplaceAllString(sample[1], "")
+		match(t, out, regexp.QuoteMeta(varying.ReplaceAllString(shown, "_")))
+	}
 }
 
 func TestInstallRemoveAndPurge(t *testing.T) {

@@ -23,6 +23,7 @@ const (
 	applicationDir     = "kubernetes/application"
 	applicationPage    = applicationDir + "/README.md"
 	credentialsHeading = "## Give it access"
+	deployHeading      = "## Deploy the application"
 )
 
 // application runs the pods of kubernetes/application beside a secured release.
@@ -42,12 +43,13 @@ func newApplication(t *testing.T) *application {
 	a.env = oneOf[*corev1.ConfigMap](t, objects(t, applicationDir)).Data
 	a.issueCertificates()
 
-	// This kubectl prints the CA, whatever it is asked.
+	// This kubectl prints the CA, whatever it is asked to get.
 	ca := base64.StdEncoding.EncodeToString(a.secrets["locks-holdfast-nodes"]["ca.crt"])
-	out, err := a.shell(`holdfast() { "$0" "$@"; }; kubectl() { echo ` + ca + "; }\n" + example(t, applicationPage, credentialsHeading, "sh"))
+	out, err := a.shell(`holdfast() { "$0" "$@"; }; kubectl() { [ "$3" != get ] || echo ` + ca + "; }\n" + example(t, applicationPage, credentialsHeading, "sh"))
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	checkSample(t, applicationPage, credentialsHeading, out)
 	a.secrets["holdfast-client"] = map[string][]byte{"ca.crt": []byte(read(t, a.dir+"/ca.crt")), "secret": []byte(read(t, a.dir+"/secret"))}
 	release.values = strings.NewReplacer(
 		"sha256:HASH", regexp.MustCompile(`sha256:\w+`).FindString(out),
@@ -202,6 +204,7 @@ func TestApplication(t *testing.T) {
 	a.addReplica(replica)
 	a.addReplica(replica)
 	a.awaitWaiters(2)
+	checkSample(t, applicationPage, deployHeading, docker(t, "exec", a.replicas[0], "holdfast", "query", "billing/scheduler"))
 	a.checkReadiness(a.replicas[2], replica.Containers[0])
 	docker(t, "stop", a.replicas[0])
 	events := a.awaitEvents(3, a.replicas...)

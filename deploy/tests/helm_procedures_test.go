@@ -14,7 +14,7 @@ import (
 func TestProceduresOnASecuredRelease(t *testing.T) {
 	t.Parallel()
 	release := func(values ...string) helmRelease {
-		return helmRelease{name: "locks", namespace: "prod", values: mergeValues(t, append(values, secureValues+fastValues)...)}
+		return helmRelease{name: "locks", namespace: "locks", values: mergeValues(t, append(values, secureValues+fastValues)...)}
 	}
 	c := newHelmCluster(t, release())
 	c.issueCertificates()
@@ -22,6 +22,10 @@ func TestProceduresOnASecuredRelease(t *testing.T) {
 		t.Helper()
 		c.awaitReady(n)
 		c.exec("status", "--wait", "1m", "--expect-voters", fmt.Sprint(n))
+	}
+	// Progress and warnings depend on timing, so only the standard output is compared with the manual.
+	inPod := func(args ...string) []string {
+		return append([]string{"exec", c.prefix + c.pod(0), "/holdfast"}, args...)
 	}
 	lose := func(ordinals ...int) {
 		for _, i := range ordinals {
@@ -32,6 +36,7 @@ func TestProceduresOnASecuredRelease(t *testing.T) {
 	c.start(0, 1, 2)
 	awaitVoters(3)
 	c.exec("acquire", "helm-test/held", "--lease", "1h")
+	checkSample(t, kubernetesPage, "## Check the cluster", docker(t, inPod("status")...))
 	c.exec("top")
 	backup, err := exec.Command("docker", "exec", c.prefix+c.pod(0), "/holdfast", "snapshot", "save", "-").Output()
 	if err != nil {
@@ -42,8 +47,16 @@ func TestProceduresOnASecuredRelease(t *testing.T) {
 	c.out = release("replicas: 5").render(t)
 	c.start(3, 4)
 	awaitVoters(5)
+	c.exec("member", "remove", c.pod(3))
+	var added string
+	eventually(t, func() (err error) { // until the removed node has asked to join
+		added, err = tryDocker(inPod("member", "add", c.pod(3))...)
+		return err
+	})
+	checkSample(t, kubernetesPage, "## Scale", added)
+	awaitVoters(5)
 	for _, i := range []int{4, 3} {
-		c.exec("member", "remove", c.pod(i))
+		checkSample(t, kubernetesPage, "## Scale", docker(t, inPod("member", "remove", c.pod(i))...))
 		lose(i)
 	}
 

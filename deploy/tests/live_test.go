@@ -121,7 +121,6 @@ func TestLive(t *testing.T) {
 
 const (
 	upgradeCommand = "helm upgrade locks deploy/helm/holdfast -n locks -f locks.yaml"
-	deployHeading  = "## Deploy the application"
 	namesHeading   = "## Set the names"
 	replaceHeading = "## Replace a lost node"
 )
