@@ -45,6 +45,10 @@ var leaseMutants = []mutant{
 	{"the front end does not learn of the gate's overload", "cluster/frontend/server.go",
 		"if cfg.OverloadedAt != nil {", "if false {",
 		"./internal/tests/systemtest", "TestLargeFleet/restart"},
+	// A dead holder keeps its key although every client has reconnected.
+	{"the reconnect pause outlasts the overload", "cluster/frontend/reconnect.go",
+		"redialTime = 2 * time.Second", "redialTime = 30 * time.Second",
+		"./internal/tests/systemtest", "TestLargeFleet/balancer"},
 	// A fleet of 100,000 dials three times as often.
 	{"the handshake queue ignores the session limit", "cluster/frontend/server.go",
 		"cfg.TLS.SetConnectionLimit(cfg.MaxSessions)", "",
