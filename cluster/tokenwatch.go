@@ -11,7 +11,7 @@ import (
 
 const (
 	// maxTokenLead is how far the token counter may be ahead of the clock without a warning. It allows for small differences
-	// between the nodes' clocks, and for the gap that a recovery leaves after them.
+	// between the nodes' clocks, and for the gap that a recovery adds to a counter that is slightly ahead.
 	maxTokenLead = time.Minute
 	// tokenCheckInterval is the time between two comparisons, and tokenWarningInterval that between two warnings.
 	tokenCheckInterval   = 10 * time.Second
