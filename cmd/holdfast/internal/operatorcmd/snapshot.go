@@ -71,9 +71,10 @@ the pause ends, and how to shorten it safely. Add --no-pause for a clone or a
 drill, where no such client exists.
 
 In a new cluster that has not granted any lock yet, the locks keep their tokens
-and their holders can renew them. In any other cluster a key may have been
-granted again since the backup, so the locks get new tokens that no client has.
-They then only block other clients for one lease.
+and their holders can renew them. In any other cluster, which includes one from
+"holdfast recover", a key may have been granted again since the backup. The
+locks then get new tokens that no client has, and only block other clients for
+one lease.
 
 Restoring a backup again is safe, such as after an unknown outcome: a lock that
 is already present stays as it is.
