@@ -147,6 +147,19 @@ func TestRecipesAreFound(t *testing.T) {
 	}
 }
 
+// A plain push begins with the nodes. They would refuse a revoked client until its own push, and its jobs could lose their locks meanwhile.
+func TestRevocationsPushClientsFirst(t *testing.T) {
+	pushedNext := matches(`holdfast setup [^&\n]*--revoke [^&\n]*&&\s*prod/cluster.sh push([^&\n]*)`, read(t, "docs/certificates.md"))
+	if len(pushedNext) == 0 {
+		t.Error("found no revocation")
+	}
+	for _, names := range pushedNext {
+		if !strings.Contains(names, "reports") || strings.Contains(names, "n1") {
+			t.Errorf("the first push after a revocation names %q, want only clients", names)
+		}
+	}
+}
+
 // A break with --now starts the next holder beside a live job. One without --token can, if it is repeated, end the
 // grant of that next holder.
 func TestPrintedBreaksAreSafe(t *testing.T) {

@@ -119,6 +119,7 @@ for host in 10.0.0.8 10.0.0.9; do
 	grep ENDPOINTS.*10.0.0.8 $host/etc/holdfast/clients/billing/holdfast.env
 done`},
 	{"certificates.md", "Replace the CA", `
+rm -r old
 until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 [ $(holdfast status --secret-file outdated/secret | grep -c refused) = 3 ]
 holdfast status --wait 1m --expect-voters 3`},
