@@ -149,7 +149,8 @@ func TestRecipesAreFound(t *testing.T) {
 
 // A plain push begins with the nodes. They would refuse a revoked client until its own push, and its jobs could lose their locks meanwhile.
 func TestRevocationsPushClientsFirst(t *testing.T) {
-	pushedNext := matches(`holdfast setup [^&\n]*--revoke [^&\n]*&&\s*prod/cluster.sh push([^&\n]*)`, read(t, "docs/certificates.md"))
+	pages := read(t, "docs/certificates.md") + read(t, "docs/reference/setup.md")
+	pushedNext := matches(`holdfast setup [^&\n]*--revoke [^&\n]*&&\s*prod\d?/cluster.sh push([^&\n]*)`, pages)
 	if len(pushedNext) == 0 {
 		t.Error("found no revocation")
 	}

@@ -130,6 +130,10 @@ touch 10.0.0.9/home/finish; wait $job; wait $revoked_job; holdfast history billi
 prod2/cluster.sh check # in the environment of prod
 . prod2/clients/ops/holdfast.env; holdfast status --wait 1m --expect-voters 3
 . prod/clients/ops/holdfast.env; holdfast ping --cluster-name prod2 --endpoints 10.0.0.11,10.0.0.12,10.0.0.13`},
+	{"reference/setup.md", "Revoke a client of shards", `
+rm -r old
+ssh app@10.0.0.9 '. /etc/holdfast/clients/reports/holdfast.env
+	holdfast lock reports/check -- true && holdfast lock reports/check --cluster-name prod2 --endpoints 10.0.0.11 -- true'`},
 }
 
 // pagesWithSamples show the output of each of their procedures.
