@@ -213,7 +213,13 @@ func (c *composeCluster) formAsDocumented() {
 	if err != nil {
 		c.t.Fatalf("%v: %v\n%s%s", commands, err, out, &stderr)
 	}
-	checkSample(c.t, page, heading, string(out))
+
+	varying := regexp.MustCompile(`\d+|leader|follower`)
+	stableWords := func(text string) []string { return strings.Fields(varying.ReplaceAllString(text, "_")) }
+	sample := strings.TrimPrefix(example(c.t, page, heading, "text"), "...\n")
+	if !slices.Equal(stableWords(string(out)), stableWords(sample)) {
+		c.t.Errorf("%s shows:\n%sbut the commands print:\n%s", page, sample, out)
+	}
 }
 
 var privateHosts atomic.Uint32
