@@ -16,7 +16,7 @@ func (n *Node) Init(ctx context.Context) (leader string, err error) {
 	if n.replica.Raft() == nil {
 		return "", errors.New("the node is not running")
 	}
-	if n.Status().LeaderID != "" {
+	if n.Status().LeaderClientAddr != "" { // unlike its name, known only once a quorum has stored its takeover
 		return "", nil
 	}
 

@@ -35,7 +35,7 @@ func (c *Client) initOnce(ctx context.Context) (done adminapi.Changed, err error
 	for _, node := range nodes {
 		switch {
 		case node.ClusterID == "":
-		case node.Leader.Node != "":
+		case node.Leader.ClientAddr != "": // unlike its name, known only once a quorum has stored its takeover
 			return adminapi.Changed{Done: adminapi.AlreadyFormed, Cluster: node.Cluster, ClusterID: node.ClusterID}, nil
 		default:
 			leaderless = Errorf(ErrUnavailable, "the cluster has formed already, but %s knows no leader: it is waiting for %s",

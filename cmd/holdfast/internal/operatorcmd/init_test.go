@@ -2,6 +2,7 @@ package operatorcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -261,6 +263,49 @@ func TestRepeatedInitWaitsForTheLeader(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		start(c.Nodes[1])
 		command.Wait()
+	})
+}
+
+// A node that has won an election leads only once a quorum has stored its takeover.
+func TestRepeatedInitWaitsForTheTakeover(t *testing.T) {
+	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
+		start(c.Nodes...)
+		all.exits(0, "init", formed)
+		c.WaitReady()
+		for _, n := range c.Nodes {
+			n.Kill()
+			n.SetDiskLatency(10 * time.Millisecond)
+		}
+
+		start(c.Nodes...)
+		virtual.Eventually(all.t, func() error {
+			if slices.ContainsFunc(c.Nodes, func(n *virtual.Node) bool { return n.Status().LeaderID == "" }) {
+				return errors.New("a node knows no winner")
+			}
+			return nil
+		})
+		for _, n := range c.Nodes {
+			n.PauseDisk(time.Second)
+		}
+		if c.Leader() != nil {
+			all.t.Fatal("the takeover was stored before the disks paused")
+		}
+
+		var commands sync.WaitGroup
+		for _, n := range c.Nodes {
+			commands.Go(func() {
+				if n.Change("/v1/init", adminapi.Change{}) == nil {
+					all.t.Errorf("the route of %s has succeeded without a leader", n.ID)
+				}
+			})
+			commands.Go(func() {
+				all.at(n).exits(0, "init", formedAlready)
+				if c.Leader() == nil {
+					all.t.Errorf("init at %s has succeeded without a leader", n.ID)
+				}
+			})
+		}
+		commands.Wait()
 	})
 }
 
