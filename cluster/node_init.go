@@ -24,6 +24,9 @@ func (n *Node) Init(ctx context.Context) (leader string, err error) {
 	if slices.ContainsFunc(probes, probeResult.isFromLeader) {
 		return "", nil
 	}
+	if elected := n.Status().LeaderID; elected != "" {
+		return "", fmt.Errorf("the cluster has formed already, but its leader %s is still taking over", elected)
+	}
 	if !n.joiner.isFresh() || anyPeerHasState(probes) {
 		return "", fmt.Errorf("the cluster has formed already, but %s knows no leader: it is waiting for %s",
 			n.cfg.NodeID, cmp.Or(n.Status().Waiting, "an election"))

@@ -37,6 +37,8 @@ func (c *Client) initOnce(ctx context.Context) (done adminapi.Changed, err error
 		case node.ClusterID == "":
 		case node.Leader.ClientAddr != "": // unlike its name, known only once a quorum has stored its takeover
 			return adminapi.Changed{Done: adminapi.AlreadyFormed, Cluster: node.Cluster, ClusterID: node.ClusterID}, nil
+		case node.Leader.Node != "":
+			leaderless = Errorf(ErrUnavailable, "the cluster has formed already, but its leader %s is still taking over", node.Leader.Node)
 		default:
 			leaderless = Errorf(ErrUnavailable, "the cluster has formed already, but %s knows no leader: it is waiting for %s",
 				node.Node, cmp.Or(node.Waiting, "an election"))

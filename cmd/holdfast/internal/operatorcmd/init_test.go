@@ -23,6 +23,7 @@ const (
 	formed        = "has formed, and its leader is n"
 	formedAlready = "formed already; nothing was changed"
 	noLeader      = `formed already, but n\d knows no leader`
+	takingOver    = "is still taking over"
 )
 
 // beforeInit runs a test on empty nodes that have not been started, and that wait for an init.
@@ -294,10 +295,11 @@ func TestRepeatedInitWaitsForTheTakeover(t *testing.T) {
 		var commands sync.WaitGroup
 		for _, n := range c.Nodes {
 			commands.Go(func() {
-				if n.Change("/v1/init", adminapi.Change{}) == nil {
-					all.t.Errorf("the route of %s has succeeded without a leader", n.ID)
+				if err := n.Change("/v1/init", adminapi.Change{}); err == nil || !strings.Contains(err.Error(), takingOver) {
+					all.t.Errorf("the route of %s returns %v", n.ID, err)
 				}
 			})
+			commands.Go(func() { all.at(n).exits(exit.Unavailable, "init --timeout 1ms", takingOver) })
 			commands.Go(func() {
 				all.at(n).exits(0, "init", formedAlready)
 				if c.Leader() == nil {
