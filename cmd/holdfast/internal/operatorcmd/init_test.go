@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/node"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
@@ -267,6 +268,21 @@ func TestRepeatedInitWaitsForTheLeader(t *testing.T) {
 	})
 }
 
+// awaitWinner returns a node within 1 ms after it has won an election. virtual.Eventually can be later than that.
+func awaitWinner(t *testing.T, c *virtual.Cluster) *virtual.Node {
+	t.Helper()
+	for range virtual.Patience / time.Millisecond {
+		for _, n := range c.Nodes {
+			if n.Status().Role == cluster.RoleElected {
+				return n
+			}
+		}
+		time.Sleep(time.Millisecond)
+	}
+	t.Fatal("no node has won an election")
+	return nil
+}
+
 // A node that has won an election leads only once a quorum has stored its takeover.
 func TestRepeatedInitWaitsForTheTakeover(t *testing.T) {
 	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
@@ -279,21 +295,22 @@ func TestRepeatedInitWaitsForTheTakeover(t *testing.T) {
 		}
 
 		start(c.Nodes...)
+		winner := awaitWinner(all.t, c)
+		for _, n := range c.Others(winner) {
+			n.PauseDisk(time.Second) // the winner is still writing its first entry, so no follower has begun to
+		}
+		var follower *virtual.Node
 		virtual.Eventually(all.t, func() error {
-			if slices.ContainsFunc(c.Nodes, func(n *virtual.Node) bool { return n.Status().LeaderID == "" }) {
-				return errors.New("a node knows no winner")
+			for _, follower = range c.Others(winner) {
+				if follower.Status().LeaderID == winner.ID {
+					return nil
+				}
 			}
-			return nil
+			return errors.New("no follower knows the winner")
 		})
-		for _, n := range c.Nodes {
-			n.PauseDisk(time.Second)
-		}
-		if c.Leader() != nil {
-			all.t.Fatal("the takeover was stored before the disks paused")
-		}
 
 		var commands sync.WaitGroup
-		for _, n := range c.Nodes {
+		for _, n := range []*virtual.Node{winner, follower} {
 			commands.Go(func() {
 				if err := n.Change("/v1/init", adminapi.Change{}); err == nil || !strings.Contains(err.Error(), takingOver) {
 					all.t.Errorf("the route of %s returns %v", n.ID, err)
