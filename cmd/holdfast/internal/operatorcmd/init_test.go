@@ -245,23 +245,33 @@ func TestOutageNeedsNoInit(t *testing.T) {
 	}
 }
 
+// formAndKill leaves the data of a formed cluster on nodes that do not run.
+func (o operator) formAndKill() {
+	o.t.Helper()
+	start(o.c.Nodes...)
+	o.exits(0, "init", formed)
+	o.c.WaitReady()
+	for _, n := range o.c.Nodes {
+		n.Kill()
+	}
+}
+
+// wantInitToAwaitALeader repeats init, and checks that a leader serves when it succeeds.
+func (o operator) wantInitToAwaitALeader() {
+	o.t.Helper()
+	o.exits(0, "init", formedAlready)
+	if o.c.Leader() == nil {
+		o.t.Errorf("init at %s has succeeded without a leader", o.admins)
+	}
+}
+
 func TestRepeatedInitWaitsForTheLeader(t *testing.T) {
 	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
-		start(c.Nodes...)
-		all.exits(0, "init", formed)
-		c.WaitReady()
-		for _, n := range c.Nodes {
-			n.Kill()
-		}
+		all.formAndKill()
 
 		start(c.Nodes[0])
 		var command sync.WaitGroup
-		command.Go(func() {
-			all.exits(0, "init", formedAlready)
-			if c.Leader() == nil {
-				all.t.Error("init has succeeded without a leader")
-			}
-		})
+		command.Go(all.wantInitToAwaitALeader)
 		time.Sleep(20 * time.Second)
 		start(c.Nodes[1])
 		command.Wait()
@@ -286,11 +296,8 @@ func awaitWinner(t *testing.T, c *virtual.Cluster) *virtual.Node {
 // A node that has won an election leads only once a quorum has stored its takeover.
 func TestRepeatedInitWaitsForTheTakeover(t *testing.T) {
 	beforeInit(t, 3, func(all operator, c *virtual.Cluster) {
-		start(c.Nodes...)
-		all.exits(0, "init", formed)
-		c.WaitReady()
+		all.formAndKill()
 		for _, n := range c.Nodes {
-			n.Kill()
 			n.SetDiskLatency(10 * time.Millisecond)
 		}
 
@@ -317,12 +324,7 @@ func TestRepeatedInitWaitsForTheTakeover(t *testing.T) {
 				}
 			})
 			commands.Go(func() { all.at(n).exits(exit.Unavailable, "init --timeout 1ms", takingOver) })
-			commands.Go(func() {
-				all.at(n).exits(0, "init", formedAlready)
-				if c.Leader() == nil {
-					all.t.Errorf("init at %s has succeeded without a leader", n.ID)
-				}
-			})
+			commands.Go(all.at(n).wantInitToAwaitALeader)
 		}
 		commands.Wait()
 	})
