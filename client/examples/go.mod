@@ -8,7 +8,7 @@ replace github.com/holdfast-lock/holdfast/client/gocronlock => ../gocronlock
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/holdfast-lock/holdfast v0.20.0
+	github.com/holdfast-lock/holdfast v0.21.0
 	github.com/holdfast-lock/holdfast/client/gocronlock v0.0.0-00010101000000-000000000000
 	github.com/jonboulle/clockwork v0.5.0
 	go.opentelemetry.io/otel v1.48.0

@@ -8,7 +8,7 @@ replace github.com/holdfast-lock/holdfast => ../../
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
-	github.com/holdfast-lock/holdfast v0.20.0
+	github.com/holdfast-lock/holdfast v0.21.0
 )
 
 require (

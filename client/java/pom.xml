@@ -4,7 +4,7 @@
 
   <groupId>io.github.holdfast-lock</groupId>
   <artifactId>holdfast-client</artifactId>
-  <version>0.20.0</version>
+  <version>0.21.0</version>
 
   <name>holdfast client</name>
   <description>Client for holdfast, a replicated lock service</description>

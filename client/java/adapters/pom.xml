@@ -4,7 +4,7 @@
 
   <groupId>io.github.holdfast-lock</groupId>
   <artifactId>holdfast-adapters</artifactId>
-  <version>0.20.0</version>
+  <version>0.21.0</version>
   <packaging>pom</packaging>
 
   <description>Framework adapters for holdfast, a replicated lock service</description>

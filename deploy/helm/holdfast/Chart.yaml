@@ -2,7 +2,7 @@ apiVersion: v2
 name: holdfast
 description: A replicated lock service with leases and fencing tokens
 type: application
-version: 0.20.0
+version: 0.21.0
 # The default image tag: that of "make image" in a checkout. "make release" sets it to the release's tag.
 appVersion: latest
 home: https://github.com/holdfast-lock/holdfast

@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.github.holdfast-lock</groupId>
     <artifactId>holdfast-adapters</artifactId>
-    <version>0.20.0</version>
+    <version>0.21.0</version>
   </parent>
   <artifactId>holdfast-shedlock</artifactId>
   <description>ShedLock provider for holdfast</description>
