@@ -5,7 +5,6 @@ import { RECENT_CALL_MS } from "./connector";
 import { enclosingGrants, refuseIfEnclosed } from "./enclosing";
 import {
   BusyError, IndeterminateError, messageOf, printable, quote, refusal, TimeoutError, UnavailableError, UnknownRunError,
-  UnsupportedError,
 } from "./errors";
 import type { Exchange } from "./exchange";
 import type { LockSettings } from "./input";
@@ -15,11 +14,10 @@ import { monotonic } from "./realtime";
 import { keep } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
-import { checkRevision, isOnce, unusedResult } from "./scheduled";
-import type { Session } from "./session";
+import { isOnce, unusedResult } from "./scheduled";
 import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
-import { isShort, MAX_SHORT_MS, RefusalCode, ReplyOp, RequestOp, REVISION_RUNS } from "./wire";
+import { isShort, MAX_SHORT_MS, RefusalCode, ReplyOp, RequestOp } from "./wire";
 import type { GrantReply, Request } from "./wire";
 
 /** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
@@ -151,8 +149,8 @@ export class Acquisition {
   async #conclude(error: unknown): Promise<unknown> {
     if (!this.#orphans) return error;
 
-    // These say that the job must not run, whatever has become of those attempts (rules once-skip and once-old-leader).
-    const endsRun = error === ALREADY_DONE || error instanceof UnknownRunError || error instanceof UnsupportedError;
+    // These say that the job must not run, whatever has become of those attempts (rule once-skip).
+    const endsRun = error === ALREADY_DONE || error instanceof UnknownRunError;
     if (isOnce(this.settings) && endsRun) return error;
 
     if (error instanceof TimeoutError) {
@@ -179,9 +177,8 @@ export class Acquisition {
       const prompt = now() - this.#start < RECENT_CALL_MS;
       const promptAt = prompt ? 0 : Infinity;
       const session = connector.session ?? await connector.awaitLeader(this.#sendDeadline, this.signals, promptAt);
-      if (isOnce(this.settings)) checkRevision(session, () => this.#name);
 
-      const exchange = session.sendAcquire((time) => this.#build(time, session), owner, this.#sendDeadline);
+      const exchange = session.sendAcquire((time) => this.#build(time), owner, this.#sendDeadline);
       exchange.toleratesDelay = !prompt;
       await until(exchange.settled, this.#sendDeadline, this.signals);
       session.withdraw(exchange);
@@ -213,14 +210,14 @@ export class Acquisition {
     }
   }
 
-  #build(time: number, session: Session): Request | undefined {
+  #build(time: number): Request | undefined {
     if (time >= this.#sendDeadline || aborted(this.signals)) return undefined;
     const { key, settings, leaseMs } = this;
     const { limit, value, run } = settings;
 
     // The server gets only what is left of the wait, and 0 stays 0 (rules wire-wait and wait-zero).
     const waitMs = Math.min(Math.ceil(this.#sendDeadline - time), this.#waitMs);
-    if (run && session.revision >= REVISION_RUNS) {
+    if (run) {
       return { op: RequestOp.Run, waitMs, leaseMs, periodMs: run.periodMs, callMs: time - run.calledAt, key, value };
     }
 

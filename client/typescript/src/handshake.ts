@@ -8,7 +8,7 @@ import type { Expectation } from "./identity";
 import { Session } from "./session";
 import type { Route } from "./session";
 import { at, now, onAbort } from "./time";
-import { PROBE_OWNER, RefusalCode, ReplyOp, RequestOp, STANDBY_OWNER } from "./wire";
+import { MIN_REVISION, PROBE_OWNER, RefusalCode, ReplyOp, RequestOp, STANDBY_OWNER } from "./wire";
 import type { Reply } from "./wire";
 
 /** The bits of a probe's owner that carry the epoch of a silent leader. */
@@ -96,9 +96,9 @@ export class Handshake {
     const welcome = await this.#roundTrip(replyTo(hello));
     if (welcome.op === ReplyOp.Welcome) {
       session.peer = { name: welcome.name, id: welcome.id };
-      session.revision = welcome.revision;
+      checkIdentity(this.expected, session.peer); // first, because an upgrade is no remedy for a wrong address
+      if (welcome.revision < MIN_REVISION) throw tooOld();
     }
-    checkIdentity(this.expected, session.peer);
 
     const { known, probe } = pipelined ?? sendRest();
     if (known) await this.#roundTrip(replyTo(known));
@@ -112,7 +112,7 @@ export class Handshake {
 
 /** Returns the error of the rule old-node. A closed connection is no sign of such a node: a full one does that. */
 function tooOld(): UnsupportedError {
-  return new UnsupportedError("the node is too old for this client; upgrade it to release 0.19 or later");
+  return new UnsupportedError("the node is too old for this client; upgrade it to release 0.20 or later");
 }
 
 /** Waits for the reply. It throws for a refusal, and if the session ends first. */

@@ -9,7 +9,6 @@ import type { ScheduledRun } from "./input";
 import { checkGeneration } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
-import { checkRevision } from "./scheduled";
 import type { OnceSettings } from "./scheduled";
 import { aborted, at, now, sleep } from "./time";
 import type { Signals } from "./time";
@@ -81,15 +80,11 @@ async function sendSuccess(
   succeededAt: number,
 ): Promise<Recorded> {
   const { key, token } = grant;
-  const name = () => `release ${quote(key)}`;
   const { reply, retried } = await call(connector, {
-    name,
+    name: () => `release ${quote(key)}`,
     deadline: now() + TRANSPORT_TIMEOUT_MS,
     mutates: true,
-    check(session) {
-      checkGeneration(grant, session);
-      checkRevision(session, name);
-    },
+    check: (session) => checkGeneration(grant, session),
     build(time) {
       const ages = { callMs: time - calledAt, ageMs: time - succeededAt };
       return { op: RequestOp.Success, delayMs: 0, token, periodMs, ...ages, key };

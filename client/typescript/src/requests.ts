@@ -9,7 +9,7 @@ import type { Session } from "./session";
 import type { Term } from "./term";
 import { now } from "./time";
 import type { Signals } from "./time";
-import { isShort, ReplyOp, RequestOp, REVISION_REPORTS } from "./wire";
+import { isShort, ReplyOp, RequestOp } from "./wire";
 import type { JobResult } from "./wire";
 
 /** Identifies a grant. */
@@ -42,10 +42,9 @@ export async function release(connector: Connector, grant: GrantRef, holdUntil =
     deadline: now() + TRANSPORT_TIMEOUT_MS,
     mutates: true,
     check: (session) => checkGeneration(grant, session),
-    build(_, session) {
+    build() {
       const delayMs = Math.max(Math.ceil(holdUntil - monotonic()), 0);
-      const reports = result !== undefined && session.revision >= REVISION_REPORTS;
-      if (reports) return { op: RequestOp.Report, delayMs, token, result, key };
+      if (result !== undefined) return { op: RequestOp.Report, delayMs, token, result, key };
       if (delayMs === 0) return { op: RequestOp.Release, token, key };
       return { op: RequestOp.ReleaseAfter, delayMs, token, key };
     },

@@ -2,12 +2,12 @@
 // wire/PROTOCOL.md.
 
 import type { LockOptions } from "./api";
-import { RefusedError, UnsupportedError } from "./errors";
+import { RefusedError } from "./errors";
 import { checkDuration, checkLockOptions, checkText, DAY_MS } from "./input";
 import type { LockSettings, ScheduledRun } from "./input";
 import { refuseGeneratorFunction } from "./lazy";
 import { now } from "./time";
-import { JobResult, REVISION_RUNS } from "./wire";
+import { JobResult } from "./wire";
 
 /** The leader appends 14 bytes to the key of a job, to name the marker of its success. */
 const MAX_JOB_KEY_BYTES = 498;
@@ -67,10 +67,4 @@ export function isOnce({ run }: LockSettings): boolean {
 /** Returns what the release of a grant reports if no function has run under it. */
 export function unusedResult({ run }: LockSettings): JobResult | undefined {
   return run ? JobResult.NotStarted : undefined;
-}
-
-/** Throws if the leader does not know the requests of once (rule once-old-leader). */
-export function checkRevision({ revision }: { revision: number }, name: () => string): void {
-  if (revision >= REVISION_RUNS) return;
-  throw new UnsupportedError(`${name()}: the leader runs holdfast 0.19 or older; upgrade all nodes to use once`);
 }

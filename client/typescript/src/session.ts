@@ -44,8 +44,6 @@ export interface Supervisor {
 export class Session {
   /** What the node has presented in its welcome. */
   peer = NO_IDENTITY;
-  /** From the welcome too. It says which requests the node accepts. */
-  revision = 0;
   /** The cluster's generation when the session was admitted. */
   generation = 0;
   /** Why the session has ended. */

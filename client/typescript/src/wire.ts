@@ -5,10 +5,8 @@ import { Buffer } from "./node";
 
 /** Of the protocol. */
 const VERSION = 2;
-/** The lowest revision of a node that accepts Report. */
-export const REVISION_REPORTS = 3;
-/** The lowest revision of a node that accepts Run and Success. */
-export const REVISION_RUNS = 4;
+/** The lowest revision of a node that knows every request of this client. It is that of release 0.20. */
+export const MIN_REVISION = 4;
 export const UNLIMITED = 0xffffffff;
 /** The longest wait or lease of version 1. */
 export const MAX_SHORT_MS = 255_000;

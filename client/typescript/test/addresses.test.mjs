@@ -30,7 +30,7 @@ async function start(t) {
   leader.members = [];
   leader.on.H = ({ reply }) => {
     if (cluster.id !== 1n) cluster.hellos++;
-    reply("I", 0n, cluster.id, [2], "prod");
+    reply("I", 0n, cluster.id, [4], "prod");
   };
   leader.on.U = ({ reply }) => {
     if (cluster.id !== 1n) cluster.secrets++;

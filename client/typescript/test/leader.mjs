@@ -16,7 +16,7 @@ export class Leader {
   on = { X() {}, C() {} };
   acquires = [];
   /** What the welcome of the next session says. */
-  revision = 2;
+  revision = 4;
   /** If set, a ping is answered with a view and this list of voters, in one write. */
   members;
   /** The owner of each token that has not been released. */

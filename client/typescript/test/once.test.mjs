@@ -2,9 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import {
-  BusyError, LockLostError, NotRecordedError, RefusedError, TimeoutError, UnknownRunError, UnsupportedError,
-} from "../dist/index.js";
+import { BusyError, LockLostError, NotRecordedError, RefusedError, TimeoutError, UnknownRunError } from "../dist/index.js";
 import { eventually, runScript } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
 
@@ -24,7 +22,7 @@ const runOf = ({ frame }) => ({ waitMs: frame.readUInt32BE(1), periodMs: frame.r
 const successOf = ({ frame }) => ({ periodMs: frame.readUInt32BE(25), callMs: frame.readUInt32BE(29), ageMs: frame.readUInt32BE(33) });
 
 /** Starts a leader that grants and confirms everything. `endings` has the results that it gets, or else the ops of the releases. */
-async function start(t, revision = 4) {
+async function start(t) {
   const [endings, warnings, losses] = [[], [], []];
   const options = { onWarning: (text) => warnings.push(text), hooks: { lost: (_, why) => losses.push(why) } };
   const { leader, client } = await Leader.start(t, options);
@@ -34,7 +32,6 @@ async function start(t, revision = 4) {
     request.reply("R");
   };
 
-  leader.revision = revision;
   leader.on.X = leader.on.Y = (request) => leader.grant(request);
   leader.on.L = ({ reply }) => reply("K");
   leader.on.J = confirm(({ frame }) => RESULTS[frame.readUInt32BE(21) - 0x10000]);
@@ -113,22 +110,17 @@ describe("the acquire of once", { concurrency: true }, () => {
   }
 
   const finals = [
-    ["a skip", 4, done, (call) => call.then((result) => assert.deepEqual(result, { ran: false }))],
-    ["an unknown run", 4, ({ reply }) => reply("E", [17]), (call) => assert.rejects(call, UnknownRunError)],
-    ["an old leader", 3, notCalled, (call) => assert.rejects(call, UnsupportedError)],
+    ["a skip", done, (call) => call.then((result) => assert.deepEqual(result, { ran: false }))],
+    ["an unknown run", ({ reply }) => reply("E", [17]), (call) => assert.rejects(call, UnknownRunError)],
   ];
-  for (const [name, revision, answer, check] of finals) {
+  for (const [name, answer, check] of finals) {
     it(`ends with ${name} after an attempt without a reply, whose grant has not started`, async (t) => {
       const { leader, client, endings } = await start(t);
-      const loseReply = (request) => {
-        leader.revision = revision;
-        leader.grantAndHangUp(request);
-      };
-      const runs = script(leader, "Y", loseReply, answer);
+      const runs = script(leader, "Y", (request) => leader.grantAndHangUp(request), answer);
       await check(client.once("k", PERIOD, notCalled));
       await eventually(() => endings.length > 0);
       assert.equal(endings[0], "not started");
-      if (revision === 4) assert.ok(runOf(runs[1]).callMs > runOf(runs[0]).callMs);
+      assert.ok(runOf(runs[1]).callMs > runOf(runs[0]).callMs);
     });
   }
 
@@ -140,13 +132,6 @@ describe("the acquire of once", { concurrency: true }, () => {
     await assert.rejects(client.once("k", PERIOD, notCalled, { signal: cancel.signal }));
     await eventually(() => endings.length > 0);
     assert.equal(endings[0], "not started");
-  });
-
-  it("is refused under an old leader, which still serves other calls", async (t) => {
-    const { leader, client } = await start(t, 3);
-    await assert.rejects(client.once("k", PERIOD, notCalled), { name: "UnsupportedError", message: /0\.19 or older; upgrade all nodes/ });
-    assert.deepEqual(leader.acquires, []);
-    assert.equal(await client.withLock("k", LONG, () => 7), 7);
   });
 });
 
@@ -251,7 +236,6 @@ describe("the recording", { concurrency: true }, () => {
     ["it is refused", ({ leader }) => script(leader, "Z", ({ reply }) => reply("E", [1])), /refused with code 1/],
     ["the caller cancels", ({ leader, cancel }) => script(leader, "Z", (request) => cancel.abort() ?? busy(request)), /aborted/],
     ["the client is closed", ({ leader, client }) => script(leader, "Z", (request) => client.close() && busy(request)), /closed/],
-    ["an old leader takes over", ({ leader }) => script(leader, "Z", () => Object.assign(leader, { revision: 3 }).hangUp()), /upgrade/],
   ];
   for (const [name, prepare, why] of failures) {
     it(`fails if ${name}, and the release reports the success`, async (t) => {
@@ -321,16 +305,14 @@ describe("a listed job", { concurrency: true }, () => {
     await Promise.all(cases.map(([call, message]) => assert.rejects(call, { name: "RefusedError", message })));
   });
 
-  for (const [revision, acquire, release, want] of [[4, "Y", "J", "succeeded"], [3, "X", "J", "succeeded"], [2, "X", "D", "D"]]) {
-    it(`sends ${acquire} and ${release} to a leader of revision ${revision}`, async (t) => {
-      const { leader, client, endings } = await start(t, revision);
-      const [acquires, releases] = [script(leader, acquire), script(leader, release)];
-      assert.equal(await client.withLock("k", LISTED, () => 7), 7);
-      assert.deepEqual([acquires.length, endings], [1, [want]]);
-      if (acquire === "Y") assert.equal(runOf(acquires[0]).periodMs, 0);
-      assert.ok(releases[0].ms > 500_000 && releases[0].ms <= 600_000);
-    });
-  }
+  it("is a run without a period, whose release reports its result", async (t) => {
+    const { leader, client, endings } = await start(t);
+    const [runs, reports] = [script(leader, "Y"), script(leader, "J")];
+    assert.equal(await client.withLock("k", LISTED, () => 7), 7);
+    assert.deepEqual([runs.length, endings], [1, ["succeeded"]]);
+    assert.equal(runOf(runs[0]).periodMs, 0);
+    assert.ok(reports[0].ms > 500_000 && reports[0].ms <= 600_000);
+  });
 
   it("reports a failure or a cancel, and ends as any withLock does", async (t) => {
     const { client, endings } = await start(t);

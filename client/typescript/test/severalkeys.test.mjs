@@ -42,7 +42,7 @@ describe("when the first key is granted as the wait ends", { concurrency: true }
       request.reply("M");
       leader.on.H = async ({ reply }) => {
         await sleep(request.ms + 20);
-        reply("I", 0n, 1n, [2], "prod");
+        reply("I", 0n, 1n, [4], "prod");
         delete leader.on.H;
       };
       return undefined;
@@ -58,7 +58,7 @@ it("a first key that no leader takes within the wait gets no later attempt", asy
   leader.on.X = (request) => leader.grant(request);
   leader.on.H = async ({ reply }) => {
     await sleep(320);
-    reply("I", 0n, 1n, [2], "prod");
+    reply("I", 0n, 1n, [4], "prod");
   };
   await assert.rejects(client.acquireAll(["a", "b"], { ...OPTIONS, waitMs: 300 }), UnavailableError);
   assert.deepEqual(leader.acquires, []);

@@ -23,9 +23,9 @@ final class Call extends Job<Session.Request> {
     private Session.Request latest;
     private boolean answered;
 
-    /** Encodes the request just before each attempt is written, for a node of the given revision. */
+    /** Encodes the request just before each attempt is written. */
     interface Encoder {
-        Frame encode(long owner, int revision);
+        Frame encode(long owner);
     }
 
     Call(Engine engine, long until, long timeout, Encoder encoder) {
@@ -47,7 +47,7 @@ final class Call extends Job<Session.Request> {
 
     /** Renews a grant, and tries until the given time. */
     static Call keep(Engine engine, Grant grant, long seconds, long until) {
-        return new Call(engine, until, keepTimeout(seconds), grant.generation, (owner, _) -> {
+        return new Call(engine, until, keepTimeout(seconds), grant.generation, owner -> {
             if (seconds <= Wire.MAX_SECONDS_V1) {
                 return Frame.keep(owner, grant.key, grant.token, seconds);
             }
@@ -58,11 +58,11 @@ final class Call extends Job<Session.Request> {
     /** Releases a grant, but keeps its key taken until a time of Clock.monotonic. It tries for five seconds. */
     static Call release(Engine engine, Grant grant, long takenUntil) {
         long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
-        var call = new Call(engine, until, SECOND, grant.generation, (owner, revision) -> {
+        var call = new Call(engine, until, SECOND, grant.generation, owner -> {
             // Each attempt sends what is left of the delay (delayed-release).
             long delayMillis = Math.ceilDiv(Math.max(takenUntil - Clock.monotonic(), 0), MILLI);
             Outcome outcome = grant.outcome;
-            if (outcome != Outcome.UNKNOWN && revision >= Wire.REVISION_REPORTS) {
+            if (outcome != Outcome.UNKNOWN) {
                 return Frame.report(owner, grant.key, grant.token, delayMillis, outcome);
             }
             if (delayMillis == 0) {
@@ -78,11 +78,7 @@ final class Call extends Job<Session.Request> {
     /** Reports the success of a job under once, and tries until it is answered or cancelled (once-record). */
     static Call success(Hold hold, long succeededAt) {
         Grant grant = hold.grants.getFirst();
-        var call = new Call(hold.engine, Clock.NEVER, SECOND, grant.generation, (owner, revision) -> {
-            if (revision < Wire.REVISION_RUNS) {
-                throw UnsupportedException.leaderLacksOnce();
-            }
-
+        var call = new Call(hold.engine, Clock.NEVER, SECOND, grant.generation, owner -> {
             long now = Clock.now();
             long callMillis = (now - hold.call.began) / MILLI;
             long ageMillis = (now - succeededAt) / MILLI;
@@ -141,7 +137,7 @@ final class Call extends Job<Session.Request> {
             throw new NotHeldException("the token belongs to a cluster that has been replaced");
         }
 
-        Frame frame = encoder.encode(engine.requestOwner(), session.revision);
+        Frame frame = encoder.encode(engine.requestOwner());
         latest = session.send(this, frame, toleratesDelay || (background && inFleet));
         sent.add(latest);
         sleepUntil(retryAt());

@@ -151,17 +151,11 @@ final class Claim extends Job<Grant> {
             return;
         }
 
-        boolean knowsRuns = session.revision >= Wire.REVISION_RUNS;
-        if (options.isOnce() && !knowsRuns) { // a plain acquire would repeat a completed job (once-old-leader)
-            super.fail(UnsupportedException.leaderLacksOnce());
-            return;
-        }
-
         // An owner that was drawn while the call waited would be part of a memory image taken meanwhile (owners).
         if (owner == 0) {
             owner = engine.owners.next();
         }
-        request = session.send(this, encode(options.isJob() && knowsRuns), !prompt);
+        request = session.send(this, encode(), !prompt);
         session.flushBy(sendUntil);
 
         generation = engine.generation;
@@ -170,12 +164,12 @@ final class Claim extends Job<Grant> {
         await();
     }
 
-    private Frame encode(boolean asRun) {
+    private Frame encode() {
         long now = Clock.now();
         // Send only the rest of the wait. It stays above 0 unless the caller's wait is 0 (wire-wait, wait-zero).
         long left = Math.min(Math.max(sendUntil - now, 1), wait);
 
-        if (asRun) { // once-request, listed-job
+        if (options.isJob()) { // once-request, listed-job
             waitEnd = now + left;
             return Frame.run(owner, key, options, leaseSeconds, Math.ceilDiv(left, MILLI), (now - began) / MILLI);
         }

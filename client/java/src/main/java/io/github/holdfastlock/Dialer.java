@@ -214,7 +214,10 @@ final class Dialer extends Task {
             if (skipsLookup && !session.peer.id().equals(verifier.cluster.id())) {
                 throw new UnavailableException("the last known address now leads to " + session.peer);
             }
-            verifier.check(this, session.peer);
+            verifier.check(this, session.peer); // first, because an upgrade is no remedy for a wrong address
+            if (welcome.revision() < Wire.MIN_REVISION) { // old-node
+                throw UnsupportedException.nodeTooOld();
+            }
         }
     }
 

@@ -108,7 +108,7 @@ final class Enclosing {
     /** Asks for the holders, because a grant in the environment may have ended or belong to another cluster. */
     Call listing(Engine engine, long until) {
         long oldest = owners.keySet().stream().min(Long::compareUnsigned).orElseThrow();
-        return new Call(engine, until, SECOND, (owner, _) -> Frame.holders(owner, key, 0, 0, oldest - 1));
+        return new Call(engine, until, SECOND, owner -> Frame.holders(owner, key, 0, 0, oldest - 1));
     }
 
     /** Throws if the grants on the page alone leave no room for an acquire with this limit, an unsigned number. */

@@ -157,7 +157,6 @@ public final class HoldfastClient implements AutoCloseable {
      * @throws LockTimeoutException if other runs kept the key for the whole wait. This is no skip
      * @throws UnknownRunException if the cluster cannot tell whether the job has succeeded
      * @throws NotRecordedException if the work has succeeded, but the job may run again
-     * @throws UnsupportedException if the leader runs release 0.19 or older
      * @throws IllegalArgumentException if the options have a limit, a minimum hold or no renewal, or if the result is
      *     one that {@link #withLock(String, LockOptions, Work)} rejects
      */

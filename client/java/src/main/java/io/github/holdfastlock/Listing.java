@@ -69,7 +69,7 @@ final class Listing extends Job<Holders> {
         long wait = awaitsChange ? WATCH_WAIT : 0;
         long until = Clock.now() + wait + Engine.TRANSPORT_TIMEOUT;
 
-        var call = new Call(engine, until, wait + 2 * SECOND, (owner, _) -> {
+        var call = new Call(engine, until, wait + 2 * SECOND, owner -> {
             long knownVersion = awaitsChange ? known : 0;
             return Frame.holders(owner, key, wait / MILLI, knownVersion, after);
         });

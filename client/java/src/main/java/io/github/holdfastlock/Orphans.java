@@ -128,7 +128,7 @@ final class Orphans extends Job<Void> {
 
         long until = roundAt + Math.max(Engine.TRANSPORT_TIMEOUT, lease);
         for (long holder : owners) {
-            var query = new Call(engine, until, SECOND, (owner, _) -> Frame.find(owner, key, holder));
+            var query = new Call(engine, until, SECOND, owner -> Frame.find(owner, key, holder));
             query.cleanup = true;
             query.background = true;
             round.add(query.started(() -> queried(query, holder)));

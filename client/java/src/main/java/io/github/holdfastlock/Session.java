@@ -39,8 +39,6 @@ final class Session {
     // What the node has said.
     Identity peer = Identity.NONE;
     Term term = Term.NONE;
-    /** Says which requests the node knows. It closes the session at any other. */
-    int revision;
     /** Whether the node keeps the session open as a follower, and announces leaders. */
     boolean subscribed;
     /** The leader's address or "", or null if this node leads. */
@@ -429,10 +427,6 @@ final class Session {
         if (servesCall && !served) {
             engine.connector.finder.served();
             served = true;
-        }
-
-        if (reply instanceof Reply.Welcome welcome) {
-            revision = welcome.revision();
         }
 
         if (reply instanceof Reply.Leader leader) {

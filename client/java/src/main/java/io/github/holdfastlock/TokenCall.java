@@ -47,7 +47,7 @@ abstract class TokenCall extends Job<Void> {
         return new TokenCall(engine, "renew", key, token) {
             @Override
             Call first(Grant grant) {
-                return new Call(engine, until, SECOND, (owner, _) -> Frame.holders(owner, key, 0, 0, token - 1));
+                return new Call(engine, until, SECOND, owner -> Frame.holders(owner, key, 0, 0, token - 1));
             }
 
             @Override

@@ -1,6 +1,6 @@
 package io.github.holdfastlock;
 
-/** The nodes are too old for this client, or for this call. The request was not executed. */
+/** The nodes are too old for this client. The request was not executed. */
 public final class UnsupportedException extends RefusedException {
     private static final long serialVersionUID = 1;
 
@@ -10,10 +10,6 @@ public final class UnsupportedException extends RefusedException {
     }
 
     static UnsupportedException nodeTooOld() {
-        return new UnsupportedException("the node is too old for this client; upgrade it to release 0.19 or later");
-    }
-
-    static UnsupportedException leaderLacksOnce() {
-        return new UnsupportedException("the leader runs release 0.19 or older, and once needs all nodes upgraded");
+        return new UnsupportedException("the node is too old for this client; upgrade it to release 0.20 or later");
     }
 }

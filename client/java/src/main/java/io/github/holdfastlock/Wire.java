@@ -21,9 +21,8 @@ final class Wire {
     /** The limit of a shared lock. */
     static final int UNLIMITED = -1;
 
-    // The first revisions of a node that know the request REPORT, and the requests RUN and SUCCESS.
-    static final int REVISION_REPORTS = 3;
-    static final int REVISION_RUNS = 4;
+    /** The lowest revision of a node that knows every request of this client. It is that of release 0.20. */
+    static final int MIN_REVISION = 4;
 
     // The codes of refusals.
     static final int BAD_VERSION = 6;

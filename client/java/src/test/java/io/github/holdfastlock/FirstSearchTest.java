@@ -10,6 +10,7 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.net.SocketException;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -30,6 +31,8 @@ class FirstSearchTest {
     private static final Duration ENDLESS = Duration.ofMinutes(10);
     private static final byte BAD_VERSION = 6;
     private static final byte BAD_SECRET = 10;
+    private static final byte REVISION_OF_0_19 = 3;
+    private static final byte REVISION_OF_0_20 = 4;
 
     private final List<Closeable> sockets = new ArrayList<>();
     // Each endpoint hangs unless the test answers there.
@@ -107,13 +110,28 @@ class FirstSearchTest {
 
     @Test
     void nodesThatAreTooOldFailACallAsUnsupported() throws Exception {
-        build(first, second);
+        ServerSocket third = listen();
+        build(first, second, third);
         Future<HeldLock> call = client.lockAsync("k", LockOptions.waiting(ENDLESS));
         send(accept(first), frame('E').put(BAD_VERSION).putLong(Wire.NO_OWNER));
         answer(accept(second), 1, 'P');
+        welcome(accept(third), 1, REVISION_OF_0_19);
 
-        var error = Node.fails(ExecutionException.class, "too old for this client; upgrade it", call::get);
+        String remedy = "too old for this client; upgrade it to release 0.20 or later";
+        var error = Node.fails(ExecutionException.class, remedy, call::get);
         assertInstanceOf(UnsupportedException.class, error.getCause());
+    }
+
+    @Test
+    void anOldNodeIsClosedAndTheSearchGoesOn() throws Exception {
+        build(first, second);
+        client.lockAsync("k", LockOptions.waiting(ENDLESS));
+        Socket old = accept(first);
+        welcome(old, 1, REVISION_OF_0_19);
+        awaitClose(old);
+
+        answer(accept(second), 1, 'L');
+        Node.eventually(() -> inLoop(engine.sessions::reached));
     }
 
     @Test
@@ -187,12 +205,25 @@ class FirstSearchTest {
 
     /** Completes a handshake, with L as a leader, M as a follower, or P as a leader that is too old. */
     private static void answer(Socket socket, long clusterId, char op) throws IOException {
-        send(socket, frame('I').putLong(Wire.STANDBY_OWNER).putLong(0).putLong(clusterId).put((byte) 2));
+        welcome(socket, clusterId, REVISION_OF_0_20);
         ByteBuffer answer = frame(op).putLong(Wire.PROBE_OWNER);
         if (op == 'L') {
             answer.putLong(1).putLong(socket.getLocalPort()); // the epoch and the node
         }
         send(socket, answer);
+    }
+
+    private static void welcome(Socket socket, long clusterId, byte revision) throws IOException {
+        send(socket, frame('I').putLong(Wire.STANDBY_OWNER).putLong(0).putLong(clusterId).put(revision));
+    }
+
+    private static void awaitClose(Socket socket) throws IOException {
+        socket.setSoTimeout(60_000); // the test's timeout cannot interrupt a read
+        try {
+            socket.getInputStream().readAllBytes();
+        } catch (SocketException _) {
+            // The client has closed it with a reset.
+        }
     }
 
     private static void refuse(Socket socket) throws IOException {
