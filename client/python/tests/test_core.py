@@ -23,6 +23,7 @@ class World:
     def __init__(self) -> None:
         self.time = 0.0
         self.cluster_id, self.cluster_name = 1, b"prod"
+        self.revision = 4  # in the handshake of each new session
         self.engine = Engine(Config(["node:1"]), self, lambda: self.time)
         self.requests: list[tuple[str, tuple[int, ...]]] = []
         self.resets = 0
@@ -53,7 +54,7 @@ class World:
 
     def answer_at_once(self, op: bytes, owner: int) -> bytes:
         if op == wire.OP_HELLO:
-            return struct.pack(">cQQQB", b"I", owner, 0, self.cluster_id, 2) + self.cluster_name + b"\n"
+            return struct.pack(">cQQQB", b"I", owner, 0, self.cluster_id, self.revision) + self.cluster_name + b"\n"
         if owner >> 16 == wire.PROBE_OWNER >> 16:
             return struct.pack(">cQQQ", b"L", owner, 1, 1) + b"\n"
         return struct.pack(">cQ", b"P", owner) + b"\n"
@@ -109,6 +110,27 @@ def test_only_a_short_wait_skips_the_ping_of_an_idle_session(world: World, wait:
     world.engine.start(Acquire(world.engine, [b"k"], Spec(wait=wait)).task)
     world.engine.run()
     assert bool(world.requests) == sent
+
+
+@pytest.mark.parametrize("options", [{}, {"period": 600}, {"at_least": 60, "listed": True}])
+@pytest.mark.parametrize("revision", [1, 2, 3])
+def test_a_node_below_revision_4_gets_no_request(world: World, revision: int, options: dict[str, float]) -> None:
+    world.revision = revision
+    call = world.acquire(**options)
+    world.advance(1)
+    assert type(call.task.error) is holdfast.Unsupported and not world.requests
+    assert "the node is too old for this client; upgrade it to release 0.20 or later" in str(call.task.error)
+
+
+@pytest.mark.parametrize("revision", [4, 5])
+def test_a_node_is_accepted_after_its_upgrade(world: World, revision: int) -> None:
+    world.revision = 3
+    refused = world.acquire()
+    world.advance(1)
+    world.revision = revision
+    world.acquire()
+    world.advance(1)
+    assert refused.task.error and len(world.requests) == 1
 
 
 def test_a_campaign_logs_an_outage_every_minute(world: World, caplog: pytest.LogCaptureFixture) -> None:

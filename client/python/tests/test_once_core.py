@@ -17,23 +17,17 @@ from holdfast._core.wire import Result
 
 
 class JobLeader(Leader):
-    """A leader whose revision applies to each new session, with one call of a job."""
+    """A leader with one call of a job."""
 
-    def __init__(self, revision: int = 4, **options: float) -> None:
+    def __init__(self, **options: float) -> None:
         super().__init__()
-        self.revision = revision
         self.call = Acquire(self.engine, [b"k"], Spec(**({"period": 600, "lease": 3} if not options else options)))
         self.call.group.job = "a function"
         self.engine.start(self.call.task)
         self.advance()
 
-    def answer_at_once(self, op: bytes, owner: int) -> bytes:
-        if op == wire.OP_HELLO:
-            return struct.pack(">cQQQB", b"I", owner, 0, 1, self.revision) + b"prod\n"
-        return super().answer_at_once(op, owner)
-
     def start_job(self) -> Lease:
-        self.reply("A", 7, 0) if self.ops == "A" else self.reply("G", 7, 0, 0)
+        self.reply("G", 7, 0, 0)
         self.call.deliver()
         return self.call.leases[0]
 
@@ -60,10 +54,6 @@ class JobLeader(Leader):
     def refuse(self, code: int) -> None:
         self.session.received(struct.pack(">cBQ", b"E", code, list(self.session.pending)[-1]) + b"the reason\n")
         self.advance()
-
-    def replace(self, revision: int) -> None:
-        self.revision = revision
-        self.hang_up()
 
     def reported(self) -> Result:
         return Result(self.latest("J")[3] - wire.FLAG_SCHEDULED)
@@ -115,26 +105,13 @@ def test_a_grant_that_no_function_used_is_reported_as_not_started() -> None:
     assert leader.ops == "YCJ" and leader.reported() is Result.NOT_STARTED
 
 
-@pytest.mark.parametrize("after_failover", [False, True])
-def test_an_old_leader_is_sent_no_acquire(after_failover: bool) -> None:
-    leader = JobLeader(revision=4 if after_failover else 3)
-    if after_failover:
-        leader.replace(3)
-        leader.respond(0.5, F="S")
-    error = leader.call.task.error
-    assert isinstance(error, holdfast.Unsupported) and "0.19" in str(error) and "upgrade" in str(error)
-    assert leader.ops.replace("F", "") == "Y" * after_failover
-
-
-@pytest.mark.parametrize("revision, ops", [(2, "AD"), (3, "AJ"), (4, "YJ")])
-def test_a_listed_job_uses_what_the_leader_knows(revision: int, ops: str) -> None:
-    leader = JobLeader(revision, at_least=60, listed=True)
+def test_a_listed_job_sends_no_period_and_reports_its_result() -> None:
+    leader = JobLeader(at_least=60, listed=True)
     leader.start_job()
     leader.advance(1)
     leader.end_job()
-    assert leader.ops == ops and leader.requests[1][1][0] == 59000
-    if revision == 4:
-        assert leader.latest("Y")[1:3] == (60000, 0) and leader.reported() is Result.SUCCEEDED
+    assert leader.ops == "YJ" and leader.latest("Y")[1:3] == (60000, 0)
+    assert leader.latest("J")[0] == 59000 and leader.reported() is Result.SUCCEEDED
 
 
 @pytest.mark.parametrize("events, result, error", [
@@ -213,7 +190,7 @@ def test_only_a_prompt_done_shows_a_broken_lock(before: str, lost: bool) -> None
 
 
 @pytest.mark.parametrize("fault, cause", [
-    ("not held", "both ended"), ("refused", "the reason"), ("old leader", "upgrade"), ("busy", "gave up after 60 s"),
+    ("not held", "both ended"), ("refused", "the reason"), ("busy", "gave up after 60 s"),
     ("interrupt", "cancelled"), ("token", "cancelled"), ("close", "closed"),
 ])
 def test_a_success_that_is_not_recorded_is_an_error_and_releases_the_key(fault: str, cause: str) -> None:
@@ -225,8 +202,6 @@ def test_a_success_that_is_not_recorded_is_an_error_and_releases_the_key(fault: 
             leader.reply("N")
         case "refused":
             leader.refuse(1)
-        case "old leader":
-            leader.replace(3)
         case "busy":
             leader.respond(59.5, K="K", Z="B")
             assert not recording.done
@@ -240,6 +215,17 @@ def test_a_success_that_is_not_recorded_is_an_error_and_releases_the_key(fault: 
     assert type(recording.error) is holdfast.NotRecorded
     assert "succeeded but may run again" in str(recording.error) and cause in str(recording.error)
     assert leader.reported() is Result.SUCCEEDED
+
+
+def test_a_success_is_not_sent_to_an_old_leader() -> None:
+    leader = JobLeader()
+    leader.start_job()
+    leader.revision = 3
+    leader.hang_up()
+    recording = leader.end_job()
+    leader.advance(1)
+    assert type(recording.error) is holdfast.NotRecorded and "upgrade" in str(recording.error)
+    assert leader.ops == "Y"
 
 
 def test_the_attempt_in_progress_survives_a_cancellation() -> None:

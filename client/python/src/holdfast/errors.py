@@ -37,7 +37,7 @@ class Refused(Error):
 
 
 class Unsupported(Refused):
-    """The nodes are too old for this client, or for this call."""
+    """The nodes are too old for this client."""
 
 
 class Unavailable(Error):

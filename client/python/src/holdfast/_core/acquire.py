@@ -5,12 +5,12 @@ import random
 from functools import partial
 from logging import DEBUG, INFO
 
-from ..errors import Busy, Error, Indeterminate, LockLost, Refused, Timeout, Unavailable, UnknownRun, Unsupported
+from ..errors import Busy, Error, Indeterminate, LockLost, Refused, Timeout, Unavailable, UnknownRun
 from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine
 from .grant import Grant
 from .lease import Group, Lease
-from .listing import Listing, Skipped, require_runs
+from .listing import Listing, Skipped
 from .maximum import start_maximum_hold
 from .options import Spec
 from .orphans import Orphans
@@ -172,7 +172,7 @@ class Acquire:
                     retries += 1
         except Error as error:
             # These answer a call of once, whatever has become of its earlier attempts.
-            ends_run = self.spec.period > 0 and isinstance(error, (Skipped, UnknownRun, Unsupported))
+            ends_run = isinstance(error, (Skipped, UnknownRun))
             if orphans.owners and not ends_run and not isinstance(error, Indeterminate):
                 error = yield from self._account_for_orphans(error, orphans)
             error.args = (f"{self._name(key)}: {error}",)
@@ -262,7 +262,7 @@ class Acquire:
                 continue
 
             owner = owner or new_owner()  # only now, or a memory image of a waiting call would repeat it
-            frame, wait_sent = self._encode(session, key, owner, again)
+            frame, wait_sent = self._encode(key, owner, again)
             request = session.send(owner, frame, droppable=True, tolerates_delay=not urgent)
             if request is None:  # definitely unsent
                 continue
@@ -305,7 +305,7 @@ class Acquire:
             return self.engine.interruption()
         return self._timeout()
 
-    def _encode(self, session: Session, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
+    def _encode(self, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
         """Return the frame to write now, and the wait in it."""
         spec = self.spec
         lease = self._first_lease(key)
@@ -317,9 +317,7 @@ class Acquire:
         whole_seconds = math.ceil(left)
 
         listing = self.group.listing
-        if spec.period:
-            require_runs(session)
-        if listing and session.revision >= wire.REVISION_RUNS:
+        if listing:
             frame = wire.encode_run(owner, key, spec.value, wait_ms=math.ceil(left * 1000), lease_ms=lease * 1000,
                                     period_ms=listing.period_ms, call_ms=int((now - listing.called_at) * 1000))
             return frame, left

@@ -43,9 +43,9 @@ class Grant:
         """Release the grant, but keep the key taken until the given time."""
         engine = self.engine
 
-        def build(session: Session, owner: int) -> bytes:
+        def build(_: Session, owner: int) -> bytes:
             delay_ms = math.ceil(max(hold_until - engine.now(), 0) * 1000)  # each attempt sends what is left of it
-            if self.result and session.revision >= wire.REVISION_REPORTS:
+            if self.result:
                 return wire.encode_report(owner, self.key, self.token, self.result, delay_ms)
             if delay_ms:
                 return wire.encode_release_after(owner, self.key, self.token, delay_ms)

@@ -14,7 +14,7 @@ from .sessions import Sessions
 
 def _too_old() -> Unsupported:
     """Return the error of the rule old-node. A closed connection is no sign of such a node: a full one does that."""
-    return Unsupported("the node is too old for this client; upgrade it to release 0.19 or later",
+    return Unsupported("the node is too old for this client; upgrade it to release 0.20 or later",
                        wire.CODE_UNSUPPORTED)
 
 
@@ -102,8 +102,9 @@ class Handshake:
                 raise _too_old()
             if isinstance(reply, wire.Welcome):
                 session.peer = Identity(reply.cluster_name, int.from_bytes(reply.cluster_id))
-                session.revision = reply.revision
                 self._check(session.peer)
+                if reply.revision < wire.MIN_REVISION:
+                    raise _too_old()
 
     def _await_reply(self, request: Request) -> Steps[wire.Reply]:
         timeout = self.config.connect_timeout

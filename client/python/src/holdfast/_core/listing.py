@@ -3,10 +3,8 @@
 import math
 from collections.abc import Callable
 
-from ..errors import Error, Unsupported
-from . import wire
+from ..errors import Error
 from .options import Spec
-from .session import Session
 
 
 class Skipped(Error):
@@ -22,10 +20,3 @@ class Listing:
         self.called_at = called_at
         self.ended_at: float | None = None  # of its function
         self.is_cancelled: Callable[[], bool] = lambda: False  # by its caller
-
-
-def require_runs(session: Session) -> None:
-    """Raise unless the leader knows the requests of `once`. This is the rule once-old-leader."""
-    if session.revision < wire.REVISION_RUNS:
-        raise Unsupported("the leader runs release 0.19 or older, and once needs all nodes upgraded",
-                          wire.CODE_UNSUPPORTED)

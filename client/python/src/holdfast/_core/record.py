@@ -6,7 +6,7 @@ from ..errors import Busy, Error, Indeterminate, NotRecorded, Unavailable
 from . import wire
 from .engine import TRANSPORT_TIMEOUT
 from .grant import Grant
-from .listing import Listing, require_runs
+from .listing import Listing
 from .scheduler import Steps
 from .session import Session
 
@@ -31,8 +31,7 @@ def record_success(grant: Grant, listing: Listing) -> Steps[bool]:
     warned = False
     sent_before = False
 
-    def build(session: Session, owner: int) -> bytes:
-        require_runs(session)
+    def build(_: Session, owner: int) -> bytes:
         now = engine.now()
         call_ms = int((now - listing.called_at) * 1000)
         age_ms = int((now - succeeded_at) * 1000)

@@ -140,7 +140,6 @@ class Session:
 
         # What the node has said.
         self.peer = Identity()
-        self.revision = 0
         self.term = Term()
         self.subscribed = False  # the node keeps the session open as a follower, and announces leaders
         self.leads = True  # until it says otherwise

@@ -12,8 +12,7 @@ UNLIMITED = 0xFFFFFFFF  # the limit of a shared lock
 MAX_SECONDS_V1 = 255
 MAX_MILLISECONDS = 0xFFFFFFFF
 ROLE_LEADER = 1
-REVISION_REPORTS = 3  # from which a node knows OP_REPORT
-REVISION_RUNS = 4  # from which it knows OP_RUN and OP_SUCCESS
+MIN_REVISION = 4  # the first in which a node knows all requests of this client
 MARKER_SUFFIX = b".holdfast-once"  # of the key under which the leader records a success
 FLAG_SCHEDULED = 1 << 16  # in the result of a job
 
