@@ -96,12 +96,12 @@ class Cluster:
                 "HOLDFAST_ADMIN_ENDPOINTS": ",".join(admin)}
 
 
-def finish(process: subprocess.Popen[str]) -> str:
+def finish(process: subprocess.Popen[str], exit_code: int = 0) -> str:
     try:
         output, _ = process.communicate(timeout=300)
     finally:
         process.kill()
-    assert process.returncode == 0
+    assert process.returncode == exit_code, output
     return output
 
 

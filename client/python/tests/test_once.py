@@ -9,7 +9,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from conftest import BINARY, Cluster, until
+from conftest import BINARY, Cluster, finish, until
 
 import holdfast
 from holdfast import aio
@@ -220,7 +220,7 @@ def test_unfinished_work_decides_the_result(cluster: Cluster, client: holdfast.C
             return rows(result)
         return [Future() if work == "future" else end_future(Future(), result)]
 
-    def finish(value) -> None:
+    def end(value) -> None:
         if work != "finished future":
             assert client.holders(key) and not client.holders(key + ".holdfast-once")
         if work == "future":
@@ -231,9 +231,9 @@ def test_unfinished_work_decides_the_result(cluster: Cluster, client: holdfast.C
         await_result(cluster, key, result)
 
     async def main(locks: aio.Client) -> None:
-        await asyncio.to_thread(finish, (await locks.once(key, 600, job)).value)
+        await asyncio.to_thread(end, (await locks.once(key, 600, job)).value)
 
-    with_aio(cluster, main) if use_aio else finish(client.once(key, 600, job).value)
+    with_aio(cluster, main) if use_aio else end(client.once(key, 600, job).value)
     assert bool(client.holders(key + ".holdfast-once")) == (result == "succeeded")
 
     # once has returned, so only the log shows these endings. A generator's exception reaches its consumer.
@@ -250,6 +250,84 @@ def test_an_async_generator_decides_the_result(cluster: Cluster, key: str, resul
 
     with_aio(cluster, main)
     await_result(cluster, key, result)
+
+
+ONCE = {
+    "threads": "def once(job, period=600): return client.once(sys.argv[1], period, job)",
+    "asyncio": """
+import asyncio, holdfast.aio
+locks = holdfast.aio.Client.from_env()
+def once(job, period=600): return runner.run(locks.once(sys.argv[1], period, job))
+runner = asyncio.Runner()
+""",
+}
+
+
+def script_errors(cluster: Cluster, key: str, driver: str, script: str, exit_code: int = 0) -> list[str]:
+    """Run a script that does not configure logging, and return the lines of its stderr."""
+    with cluster.python(f"{ONCE[driver]}\n{script}", key, before="import os; os.dup2(1, 2)") as process:
+        return finish(process, exit_code).splitlines()
+
+
+@pytest.mark.parametrize("driver", ONCE)
+def test_the_next_tick_warns_under_the_default_logging(cluster: Cluster, key: str, driver: str) -> None:
+    # The first run lasts for longer than the period, and ends only when the second call waits for it.
+    script = """
+def first(_):
+    time.sleep(2.5)
+    started.set()
+    while not client.holders(sys.argv[1]).waiters:
+        time.sleep(0.01)
+
+started = threading.Event()
+threading.Thread(target=client.once, args=(sys.argv[1], 2, first)).start()
+started.wait()
+assert not once(print, period=2)
+"""
+    warning, = script_errors(cluster, key, driver, script)
+    assert key in warning and "was due" in warning and "succeeded only while this one waited" in warning
+
+
+@pytest.mark.parametrize("driver", ONCE)
+@pytest.mark.parametrize("code, warns", [(0, True), (None, True), (3, False)])
+def test_an_exit_is_no_success_and_warns_if_it_looks_like_one(cluster: Cluster, key: str, driver: str,
+                                                              code: int | None, warns: bool) -> None:
+    errors = script_errors(cluster, key, driver, f"once(lambda _: sys.exit({code}))", exit_code=code or 0)
+    assert [key in line and "sys.exit(0)" in line and "return" not in line for line in errors] == [True] * warns
+    await_result(cluster, key, "stopped")
+
+
+@pytest.mark.parametrize("script", [
+    "once(lambda _: None); sys.exit(0)",
+    "with client.lock(sys.argv[1]): sys.exit(0)",
+    "with client.lock(sys.argv[1], at_least=60, listed=True): sys.exit(0)",
+    "rows = client.lock(sys.argv[1])(lambda: map(str, [1]))()",
+])
+def test_an_exit_that_repeats_no_job_is_silent(cluster: Cluster, key: str, script: str) -> None:
+    assert not script_errors(cluster, key, "threads", script)
+
+
+@pytest.mark.parametrize("driver", ONCE)
+@pytest.mark.parametrize("then, warns", [
+    pytest.param("", True, id="unread"),
+    pytest.param("next(result.value)", True, id="partly read"),
+    pytest.param("client.close()", True, id="closed"),
+    pytest.param("del result", True, id="dropped"),
+    pytest.param("list(result.value)", False, id="read"),
+    pytest.param("os.wait() if os.fork() else sys.exit(); list(result.value)", False, id="read after a fork"),
+])
+def test_a_script_that_leaves_the_iterator_unread_warns(cluster: Cluster, key: str, driver: str, then: str,
+                                                        warns: bool) -> None:
+    script = f"""
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+warnings.simplefilter("ignore", DeprecationWarning)  # of a fork beside threads
+with ThreadPoolExecutor() as pool:
+    result = once(lambda _: pool.map(str, [1, 2]))
+{then}
+"""
+    errors = script_errors(cluster, key, driver, script)
+    assert [key in line and "left unread" in line for line in errors] == [True] * warns
 
 
 def test_a_result_that_cannot_be_held_is_a_failure(cluster: Cluster, client: holdfast.Client, key: str) -> None:

@@ -97,6 +97,49 @@ def test_an_answer_after_an_indeterminate_attempt(answer: str, error: type) -> N
     assert leader.latest("J")[2] == 9 and leader.reported() is Result.NOT_STARTED
 
 
+def skip(leader: Leader, *, call_ms: int, age_ms: int, waited: float = 0, period: float = 600) -> None:
+    """Make a call of once, and answer after a wait that another call has completed the job."""
+    call = leader.acquire(period=period)
+    leader.advance(waited)
+    leader.reply("D", 1, call_ms, age_ms)
+    assert type(call.task.error) is Skipped
+
+
+@pytest.mark.parametrize("period, call_ms, age_ms, waited, warning", [
+    pytest.param(600, 600_000, 590_000, 0, "600 s earlier, so if this is the next scheduled run", id="next tick"),
+    pytest.param(600, 540_000, 1000, 0, "540 s earlier, so", id="nine tenths"),
+    pytest.param(600, 539_999, 1000, 0, None, id="below nine tenths"),
+    pytest.param(600, 600_999, 1000, 0, "600 s earlier, so", id="truncated in the text"),
+    pytest.param(2, 1999, 1000, 0, None, id="truncated before the comparison"),
+    pytest.param(2, 2000, 1000, 0, "2 s earlier, so", id="short period"),
+    pytest.param(600, 700_000, 0, 100, "600 s earlier, and succeeded only while this one waited", id="overlong run"),
+    pytest.param(600, 700_000, 100_000, 100, "600 s earlier, so", id="success before the wait"),
+    pytest.param(600, 300, 100, 0, None, id="same tick"),
+    pytest.param(600, 900_300, 0, 900, None, id="same tick after a long wait"),
+    pytest.param(600, 1000, 0, 900, None, id="earlier than the call that succeeded"),
+    pytest.param(600, 0, 599_000, 0, None, id="unknown start"),
+])
+def test_a_skip_warns_if_it_is_probably_the_next_tick(caplog: pytest.LogCaptureFixture, period: float, call_ms: int,
+                                                      age_ms: int, waited: float, warning: str | None) -> None:
+    skip(Leader(), period=period, call_ms=call_ms, age_ms=age_ms, waited=waited)
+    assert [record.levelname for record in caplog.records] == (["WARNING"] if warning else [])
+    if warning:
+        assert "the job 'k'" in caplog.text and f"that run was due {warning}" in caplog.text
+
+
+def test_each_client_warns_of_a_skip_once_a_minute(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO")
+    leader = Leader()
+    skip(leader, call_ms=300, age_ms=100)  # an ordinary skip does not use up the warning
+    for pause in 1, 30, 29, 1, 59:
+        leader.advance(pause)
+        skip(leader, call_ms=600_000, age_ms=1000)
+    skip(Leader(), call_ms=600_000, age_ms=1000)
+
+    levels = [record.levelname for record in caplog.records if "skipped the job" in record.message]
+    assert levels == ["INFO", "WARNING", "INFO", "INFO", "WARNING", "INFO", "WARNING"]
+
+
 def test_a_grant_that_no_function_used_is_reported_as_not_started() -> None:
     leader = JobLeader()
     leader.engine.cancel(leader.call.task)

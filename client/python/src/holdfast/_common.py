@@ -359,9 +359,8 @@ class BaseLock:
     def _end_job(self, raised: BaseException | None) -> Error | None:
         """See Lease.end_job."""
         lease = self._call.leases[0]
-        if isinstance(raised, GeneratorExit) and lease.awaits_result():  # once has returned, so no caller learns of it
-            log.warning("the job %r was not completed, because the generator or future that its function returned was "
-                        "dropped or cancelled; finish that work in the function", lease.grant.key.decode())
+        if lease.awaits_result() and not self._call.engine.forked:  # a child's copy is not the job
+            _warn_of_silent_end(lease.grant.key.decode(), raised)
         return lease.end_job(raised)
 
     def _abandon(self) -> None:
@@ -390,6 +389,17 @@ class BaseLock:
     def __repr__(self) -> str:
         grants = ", ".join(f"{lease.grant.key.decode()!r} token={lease.grant.token}" for lease in self._call.leases)
         return f"<{type(self).__name__} {grants}>"
+
+
+def _warn_of_silent_end(key: str, raised: BaseException | None) -> None:
+    """Warn if a run of once has ended without a success, and without an error that anyone would see."""
+    if isinstance(raised, GeneratorExit):  # once has returned, so no caller learns of it
+        log.warning("the job %r was not completed, because the iterator or future that its function returned was "
+                    "left unread, dropped or cancelled; finish that work in the function", key)
+    elif isinstance(raised, SystemExit) and raised.code in (0, None):
+        # The warning does not advise `return`: a job that SIGTERM has cut off would then record a success.
+        log.warning("the job %r has ended with sys.exit(0), which does not count as a success, "
+                    "so another machine may run it again", key)
 
 
 class OneKey(BaseLock):

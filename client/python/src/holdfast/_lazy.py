@@ -2,8 +2,13 @@
 
 These rules are frozen, as are those of _aio_work. They infer from a result's type whether it has work left, and each
 extension has also caught results that had none. A program with another kind of result uses a `with` block.
+
+`once` neither refuses a returned iterator nor waits for a returned future. The work behind an iterator may have begun,
+as with `pool.map`, so every machine would fail and repeat it. A future may need the caller to go on, so the wait could
+deadlock.
 """
 
+import atexit
 import gc
 import inspect
 import itertools
@@ -28,6 +33,8 @@ _RESPONSE_BODIES = {
     ("werkzeug.wrappers.response", "Response"): ("response", "response"),
     ("starlette.responses", "StreamingResponse"): ("body_iterator", "body_iterator"),
 }
+
+_iterated_jobs: weakref.WeakSet[BaseLock] = weakref.WeakSet()  # the locks of once whose functions returned iterators
 
 
 class Future(Protocol):
@@ -275,4 +282,13 @@ def _hold_for_iterator(held: ExitStack, lock: BaseLock, source: Iterable[Any]) -
 
     generator = run()
     next(generator)  # a generator that has not started would not clean up
+    if lock._call.spec.period:
+        _iterated_jobs.add(lock)
     return generator
+
+
+@atexit.register
+def _end_unread_jobs() -> None:
+    """Warn of each job whose iterator is still unread. Later, the globals of any module may be None."""
+    for lock in list(_iterated_jobs):
+        lock._end_job(GeneratorExit())

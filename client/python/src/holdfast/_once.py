@@ -17,7 +17,11 @@ class OnceResult[T](NamedTuple):
 
 
 class BaseOnceDecorator:
-    """The result of `once` without a function, which runs nothing by itself."""
+    """The result of `once` without a function, which runs nothing by itself.
+
+    The key alone names the job, so a call with other arguments is skipped too. A warning about differing arguments
+    would also fire for correct programs, which pass `self` or a timestamp.
+    """
 
     _exiting = staticmethod(sys.is_finalizing)  # kept here, because the globals of any module may be None by then
 

@@ -16,6 +16,7 @@ A job is the block or function that runs under a lock. Concepts and rules have t
     handshake            protocol version, identity and secret
     connector            carrying out the plans of discovery, and accepting the leader's cluster
     background_releases  releases that got no reply in time
+    skips                the log records of calls that `once` skips
     engine               retries and closing
     grant                the requests that renew and release a token
     listing              a job whose result the cluster lists

@@ -3,7 +3,7 @@
 import math
 import random
 from functools import partial
-from logging import DEBUG, INFO
+from logging import DEBUG
 
 from ..errors import Busy, Error, Indeterminate, LockLost, Refused, Timeout, Unavailable, UnknownRun
 from . import wire
@@ -289,10 +289,10 @@ class Acquire:
     def _not_granted(self, key: bytes, reply: wire.Reply) -> Error:
         if isinstance(reply, wire.Busy):
             return Busy(reply.cause or "the key's queue or the server is full, try again later")
-        if isinstance(reply, wire.Done):
-            completed = f"{reply.label or 'another client'!r} completed it {reply.age_ms / 1000:.0f} s ago"
-            self.engine.log(INFO, "skipped the job %r, because %s", key.decode(), completed)
-            return Skipped(completed)
+        if isinstance(reply, wire.Done) and self.group.listing:
+            listing = self.group.listing
+            self.engine.skips.report(key, reply, listing.called_at, listing.period_ms)
+            return Skipped("the job has succeeded within its period")
         if isinstance(reply, wire.Refused) and reply.code == wire.CODE_UNKNOWN_RUN:
             return UnknownRun(f"the job was not started: {reply.reason!r}; "
                               "check whether it is complete, and run it again if not")

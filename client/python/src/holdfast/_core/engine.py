@@ -13,6 +13,7 @@ from .connector import Connector
 from .options import Config
 from .scheduler import Scheduler, Steps, Task
 from .session import Network, Request, Session, new_owner, refusal
+from .skips import SkipLog
 
 TRANSPORT_TIMEOUT = 5.0  # for finding the leader and getting its reply, besides any wait for a key
 MAX_ATTEMPT_TIMEOUT = 1.0  # before a request that the server answers at once is sent again
@@ -67,6 +68,7 @@ class Engine(Scheduler):
         self.sessions = self.connector.sessions
         self.leases: set[HeldLease] = set()  # held, or lost but still taken for a block
         self.background_releases = BackgroundReleases(self)
+        self.skips = SkipLog(self)
         self.awaited: list[HeldLease] = []  # lost by closing, and to be released when their blocks end
         self.generation = 0  # counts replaced clusters; a token is valid only within its generation
         self.closing = False

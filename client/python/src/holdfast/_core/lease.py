@@ -140,6 +140,8 @@ class Lease:
 
         key = self.grant.key
         error: Error | None = self.failure()
+        # sys.exit(0) is no success either. Handlers of SIGTERM call it, so a job that was cut off would be recorded as
+        # complete, and no machine would finish it.
         interrupted = raised is not None and not isinstance(raised, Exception)
         if listing.ended_at >= self.maximum_at:
             self.grant.result = wire.Result.OVERRAN
