@@ -10,7 +10,7 @@ import type { Exchange } from "./exchange";
 import type { LockSettings } from "./input";
 import { leaseDeadline } from "./lease";
 import { Orphans } from "./orphans";
-import { monotonic } from "./realtime";
+import { afterInput, monotonic } from "./realtime";
 import { keep } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
@@ -18,7 +18,7 @@ import { isOnce, unusedResult } from "./scheduled";
 import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
 import { isShort, MAX_SHORT_MS, RefusalCode, ReplyOp, RequestOp } from "./wire";
-import type { GrantReply, Request } from "./wire";
+import type { DoneReply, GrantReply, Request } from "./wire";
 
 /** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
 const CANCEL_GRACE_MS = 500;
@@ -191,6 +191,7 @@ export class Acquisition {
         case ReplyOp.Granted:
           return this.#deliver(exchange, this.#grantOf(exchange, outcome));
         case ReplyOp.Done:
+          await this.#warnIfNextTick(outcome, exchange.settledAt);
           throw ALREADY_DONE;
         case ReplyOp.Timeout:
           aborted(this.signals)?.throwIfAborted();
@@ -208,6 +209,14 @@ export class Acquisition {
         default: // it is unsent, so the next session takes it
       }
     }
+  }
+
+  async #warnIfNextTick(done: DoneReply, receivedAt: number): Promise<void> {
+    const { run } = this.settings;
+    const warned = run && this.runtime.nextTickWarning.warnIfDue(this.key, run, done, receivedAt);
+
+    // Node prints a warning only after the pending microtasks, in which the caller could call process.exit.
+    if (warned) await new Promise<void>(afterInput);
   }
 
   #build(time: number): Request | undefined {

@@ -5,6 +5,7 @@ import type { Config } from "./config";
 import { Connector } from "./connector";
 import { readEnclosing } from "./enclosing";
 import { BusyError, ClosedError } from "./errors";
+import { NextTickWarning } from "./nexttick";
 import type { Observer } from "./observer";
 import { startTimer } from "./realtime";
 import type { Timer } from "./realtime";
@@ -39,6 +40,7 @@ export class Runtime {
   readonly connector: Connector;
   readonly releaser: Releaser;
   readonly observer: Observer;
+  readonly nextTickWarning: NextTickWarning;
   readonly enclosing = readEnclosing();
   /** Those that are held, or lost but still taken for work that may be running. */
   readonly locks = new Set<Tracked>();
@@ -57,6 +59,7 @@ export class Runtime {
 
   constructor(config: Config) {
     this.observer = config.observer;
+    this.nextTickWarning = new NextTickWarning(config.observer);
     this.connector = new Connector(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)));
     this.releaser = new Releaser(this.connector);
   }

@@ -156,12 +156,22 @@ export interface PageReply {
   leasesMs: Map<bigint, number>;
 }
 
+/** The job has a recorded success. */
+export interface DoneReply {
+  op: ReplyOp.Done;
+  /** The time since the call that completed the job began, or 0 if the leader does not know it. */
+  callMs: number;
+  /** The time since the success. */
+  ageMs: number;
+}
+
 export type Reply = { owner: bigint } & (
   | GrantReply
+  | DoneReply
   | ViewReply
   | PageReply
   | { op: ReplyOp.Busy; reason?: string }
-  | { op: ReplyOp.Done | ReplyOp.Timeout | ReplyOp.Released | ReplyOp.Kept | ReplyOp.NotHeld }
+  | { op: ReplyOp.Timeout | ReplyOp.Released | ReplyOp.Kept | ReplyOp.NotHeld }
   | { op: ReplyOp.Pong | ReplyOp.Known }
   | { op: ReplyOp.State; token: bigint; holder: bigint; remainingMs: number; waiters: number }
   | { op: ReplyOp.Leader; epoch: bigint; node: bigint }
@@ -360,6 +370,8 @@ function parse(op: ReplyOp, header: DataView, text: string): Reply {
       const slot = op === ReplyOp.Granted ? u32(21) : 0;
       return { op, owner: u64(1), token: u64(9), waitedMs: u32(17), slot };
     }
+    case ReplyOp.Done:
+      return { op, owner: u64(1), callMs: u32(13), ageMs: u32(17) };
     case ReplyOp.State:
       return { op, owner: u64(1), token: u64(9), holder: u64(17), remainingMs: u32(25), waiters: u32(29) };
     case ReplyOp.Leader:

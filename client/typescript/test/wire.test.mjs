@@ -40,7 +40,7 @@ const holder = { token, owner, slot: 9, limit: 10, remainingMs: 10000, released:
 const replies = {
   acquired: { op: "A", owner, token, waitedMs: 2570, slot: 0 },
   busy: { op: "B", owner },
-  done: { op: "D", owner },
+  done: { op: "D", owner, callMs: 300000, ageMs: 2570 },
   granted: { op: "G", owner, token, waitedMs: 2570, slot: 9 },
   holders: { op: "O", owner: 0xa10n, version, count: 2, waiters: 10, next: token, holders: [holder], leasesMs },
   holders_free: { op: "O", owner: 0xa10n, version, count: 0, waiters: 0, next: 0n, holders: [], leasesMs },

@@ -85,7 +85,7 @@ final class Acquire extends Job<Hold> {
             failedKey = keys.get(hold.grants.size());
             throw claim.error;
         }
-        if (claim != null && claim.skipped) {
+        if (claim != null && claim.skip != null) {
             succeed(hold);
             return;
         }
@@ -156,7 +156,8 @@ final class Acquire extends Job<Hold> {
 
     /** Makes the final validity check, on the thread that returns the lock (late-grant). A skip gives null. */
     HeldLock deliver(Hold granted) {
-        if (claim.skipped) {
+        if (claim.skip != null) {
+            engine.nextTickWarning.warnIfDue(keys.getFirst(), options.periodMillis(), began, claim.skip);
             return null;
         }
         if (Clock.now() >= deadline || !granted.held()) {

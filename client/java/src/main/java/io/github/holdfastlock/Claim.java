@@ -16,8 +16,8 @@ final class Claim extends Job<Grant> {
     private static final long FIRST_PAUSE = 40 * MILLI;
     private static final long LAST_PAUSE = 500 * MILLI;
 
-    /** Whether it has ended without a grant, because the job has a recorded success (once-skip). */
-    boolean skipped;
+    /** Null unless it has ended without a grant, because the job has a recorded success. */
+    Skip skip;
 
     private final Acquire call;
     private final LockOptions options;
@@ -218,8 +218,8 @@ final class Claim extends Job<Grant> {
 
         if (reply instanceof Reply.Granted granted) {
             granted(granted);
-        } else if (reply instanceof Reply.Completed) {
-            skipped = true;
+        } else if (reply instanceof Reply.Completed completed) {
+            skip = new Skip(completed, Clock.now());
             succeed(null);
         } else if (reply instanceof Reply.Refused refused && refused.code() == Wire.UNKNOWN_RUN) {
             // Like a skip, this answers the call, whatever has become of its earlier attempts (once-skip).

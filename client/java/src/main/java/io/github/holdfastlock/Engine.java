@@ -27,6 +27,7 @@ final class Engine {
     final Events events;
     final Releases releases = new Releases(this);
     final Owners owners = new Owners();
+    final NextTickWarning nextTickWarning = new NextTickWarning();
     final Set<Job<?>> jobs = new LinkedHashSet<>();
     final Set<Hold> holds = new HashSet<>();
     /** Every connection that has not been closed, including those in their handshake. */

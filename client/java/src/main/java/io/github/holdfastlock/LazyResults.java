@@ -81,7 +81,7 @@ final class LazyResults {
     private LazyResults() { }
 
     /** Returns the result, unless its work may be still to come. It looks into no collection, which may load lazily. */
-    static <T> T check(T result) {
+    static <T> T check(T result, LockOptions options) {
         Object work = inspectable(result);
         if (work == null) {
             return result;
@@ -89,14 +89,22 @@ final class LazyResults {
 
         boolean pending = work instanceof Future<?> future && !future.isDone();
         if (pending || isCold(work) || isLazyIterable(work) || isPendingLibraryFuture(work)) {
+            // withLockAsync records no success, so in place of once it would run the job on every machine.
+            String remedy = options.isOnce()
+                    ? "finish it inside the function, as with get() or join() on a future"
+                    : "finish it first, or give withLockAsync a stage that completes when it has finished";
             throw new IllegalArgumentException("the function returned a " + result.getClass().getName()
-                    + ", whose work would run without the lock; "
-                    + "finish it first, or give withLockAsync a stage that completes when it has finished");
+                    + ", whose work would run without the lock; " + remedy);
         }
         return result;
     }
 
-    /** Returns what joining the result would throw if it is a future that has failed, and otherwise null. */
+    /**
+     * Returns what joining the result would throw if it is a future that has failed, and otherwise null.
+     *
+     * <p>Do not look for failed futures in a list, such as that of invokeAll. A job may tolerate them: one that accepts
+     * a bounced mail would fail on each machine in turn, and send all its other mails each time.
+     */
     static RuntimeException failureOf(Object result) {
         if (!(inspectable(result) instanceof Future<?> future)) {
             return null;

@@ -18,8 +18,11 @@ sealed interface Reply {
     /** The key is granted. The lease started no sooner than waitedMillis after the acquire was sent. */
     record Granted(char op, long owner, long token, long waitedMillis, int slot) implements Reply { }
 
-    /** The job has a recorded success. A request to run it is not granted, and never will be. */
-    record Completed(char op, long owner) implements Reply { }
+    /**
+     * The job has a recorded success, which is ageMillis old. A request to run it is not granted, and never will be.
+     * callMillis is the time since the call that completed it began, or 0 if the leader does not know that.
+     */
+    record Completed(char op, long owner, long callMillis, long ageMillis) implements Reply { }
 
     /** The wait has ended or was cancelled, and the request will never be granted. */
     record Timeout(char op, long owner) implements Reply { }

@@ -51,7 +51,7 @@ final class Scopes {
         try {
             noteStart(lock);
             result = work.run(lock);
-            LazyResults.check(result);
+            LazyResults.check(result, lock.hold.options);
             noteEnd(lock, Thread.currentThread().isInterrupted(), returnedFailure(lock, result));
         } catch (Throwable failure) {
             try {
@@ -130,7 +130,7 @@ final class Scopes {
             boolean failed = true;
             try {
                 failure = error;
-                result = LazyResults.check(value);
+                result = LazyResults.check(value, lock.hold.options);
                 failed = error != null || returnedFailure(lock, value);
             } catch (RuntimeException | Error e) {
                 failure = e;

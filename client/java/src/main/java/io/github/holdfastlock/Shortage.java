@@ -32,7 +32,8 @@ final class Shortage {
             SocketChannel.open().close();
             for (Class<?> type : List.of(Wire.class, Level.class, CompletableFuture.class, Collectors.class,
                     Acquire.Releaser.class, LockOptions.class, Scopes.class, LazyResults.class, Transport.class,
-                    HostLookup.class, Config.Tls.class, Op.class, Frame.class, PoolWait.class, Outcome.class)) {
+                    HostLookup.class, Config.Tls.class, Op.class, Frame.class, PoolWait.class, Outcome.class,
+                    Skip.class)) {
                 Class.forName(type.getName());
             }
             Reply.class.getDeclaredClasses(); // loads each type of reply, which may need a descriptor

@@ -186,11 +186,11 @@ final class Wire {
     private static Reply readCompleted(ByteBuffer in) throws InvalidReply {
         long owner = in.getLong();
         in.getInt(); // remaining_ms
-        in.getInt(); // call_ms
-        in.getInt(); // age_ms
+        long callMillis = u32(in);
+        long ageMillis = u32(in);
 
         String label = text(in, COMPLETED, MAX_LABEL);
-        return label == null ? null : new Reply.Completed(COMPLETED, owner);
+        return label == null ? null : new Reply.Completed(COMPLETED, owner, callMillis, ageMillis);
     }
 
     private static Reply readWelcome(ByteBuffer in) throws InvalidReply {

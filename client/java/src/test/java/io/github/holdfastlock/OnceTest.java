@@ -76,6 +76,25 @@ class OnceTest {
         assertResults("a", "succeeded");
     }
 
+    /** The first call seems to last a period, as that of a job whose next tick comes just after its success. */
+    @Test
+    void aSkipWarnsIfItIsProbablyTheNextTick() throws Exception {
+        try (var warnings = new Warnings(); var other = node.client()) {
+            client.once("same", PERIOD, _ -> null);
+            assertFalse(client.once("same", PERIOD, _ -> null).ran());
+            assertEquals(0, warnings.count("was due"));
+
+            client.once("next", PERIOD, LONG, _ -> {
+                skip(PERIOD);
+                return null;
+            });
+            for (HoldfastClient caller : List.of(client, client, other)) {
+                assertFalse(caller.once("next", PERIOD, _ -> null).ran());
+            }
+            assertEquals(2, warnings.count("\"next\", because another run has completed it; that run was due 6"));
+        }
+    }
+
     @Test
     void anExceptionAnErrorAndALazyResultAreFailures() throws Exception {
         var checked = new IOException("disk full");
@@ -85,8 +104,26 @@ class OnceTest {
         assertThrows(StackOverflowError.class, () -> client.once("b", PERIOD, _ -> {
             throw new StackOverflowError();
         }));
-        Node.fails(IllegalArgumentException.class, "finish it first", () -> client.once("b", PERIOD, _ -> Stream.of()));
+        rejects("finish it", () -> client.once("b", PERIOD, _ -> Stream.of()));
         assertResults("b", "failed", "failed", "failed");
+    }
+
+    /** withLockAsync would run the job on every machine. */
+    @Test
+    void theErrorForUnfinishedWorkAdvisesWithLockAsyncOnlyOutsideOnce() {
+        for (Object work : List.of(new CompletableFuture<>(), Stream.of())) {
+            var error = Node.fails(IllegalArgumentException.class, "finish it inside the function",
+                    () -> client.once("pending", PERIOD, _ -> work));
+            assertFalse(error.getMessage().contains("withLockAsync"), error.getMessage());
+            rejects("give withLockAsync a stage", () -> client.withLock("pending", _ -> work));
+        }
+    }
+
+    @Test
+    void aFailedFutureInAReturnedListIsNoFailure() throws Exception {
+        var mails = List.of(CompletableFuture.completedFuture(1), CompletableFuture.failedFuture(new IOException()));
+        assertTrue(client.once("list", PERIOD, _ -> mails).ran());
+        assertResults("list", "succeeded");
     }
 
     @Test
