@@ -3,7 +3,6 @@ package datacmd
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"slices"
 	"syscall"
 	"time"
@@ -12,9 +11,9 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/backupfile"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/operatorcmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
@@ -64,7 +63,7 @@ func (o *recoverOptions) withoutSurvivor(env *cli.Env, newDir string) error {
 	m, table := cluster.NoBackup(node.ClusterName)
 	source := "without a backup"
 	if !o.empty {
-		m, table, err = operatorcmd.LoadBackup(env, o.backupFile, io.Discard)
+		m, table, err = backupfile.Load(env, o.backupFile, backupfile.Options{})
 		if err != nil {
 			return err
 		}
@@ -127,7 +126,7 @@ func newRebuildDir(env *cli.Env) *cobra.Command {
 			return err
 		}
 
-		m, table, err := operatorcmd.LoadBackup(env, "-", io.Discard)
+		m, table, err := backupfile.Load(env, backupfile.Stdio, backupfile.Options{})
 		if err != nil {
 			return err
 		}

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/backupfile"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
@@ -35,7 +35,7 @@ func newSnapshotInspect(env *cli.Env) *cobra.Command {
 	}
 	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		m, _, err := LoadBackup(env, args[0], io.Discard)
+		m, _, err := backupfile.Load(env, args[0], backupfile.Options{})
 		if err != nil {
 			return err
 		}
@@ -87,7 +87,7 @@ before anything changes. With -, the backup is read from standard input.`,
 	env.Flags(cmd).Bool(&noPause, "no-pause", "Do not pause grants, even if jobs may hold locks that the backup lacks")
 	return change(env, cmd, func(ctx context.Context, o *adminclient.Client, args []string) (done adminapi.Changed, err error) {
 		var archive bytes.Buffer
-		if _, _, err := LoadBackup(env, args[0], &archive); err != nil {
+		if _, _, err := backupfile.Load(env, args[0], backupfile.Options{Archive: &archive}); err != nil {
 			return done, err
 		}
 		return o.Restore(ctx, archive.Bytes(), !noPause)

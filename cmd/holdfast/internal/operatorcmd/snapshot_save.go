@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/backupfile"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
@@ -53,7 +54,7 @@ ID is never deleted: --keep spares it, and FILE is first renamed to FILE.ID.`,
 	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.AwaitTLSChange = cmd.Flags().Changed("timeout")
-		if args[0] == stdio {
+		if args[0] == backupfile.Stdio {
 			return saveToStdout(cmd.Context(), o, keep, out)
 		}
 		return saveToPath(cmd.Context(), o, args[0], keep, out)
@@ -76,7 +77,7 @@ func saveToStdout(ctx context.Context, o *adminclient.Client, keep int, out *cli
 		if err := o.Download(ctx, s, &archive); err != nil {
 			return backup.Manifest{}, err
 		}
-		m, _, err := verifyBackup(s.Address, bytes.NewReader(archive.Bytes()), io.Discard)
+		m, _, err := backupfile.Verify(s.Address, bytes.NewReader(archive.Bytes()), backupfile.Options{})
 		return m, err
 	})
 	if err != nil {
@@ -202,7 +203,7 @@ func saveFrom(ctx context.Context, o *adminclient.Client, out *cli.Output, s adm
 		m, _, err = backup.Read(f)
 	}
 	if err == nil && !s.HasLeader() {
-		if old, _, err := ReadBackup(name(m), io.Discard); err == nil && old.ClusterID == m.ClusterID && old.Index > m.Index {
+		if old, _, err := backupfile.Read(name(m), backupfile.Options{}); err == nil && old.ClusterID == m.ClusterID && old.Index > m.Index {
 			return m, adminclient.Errorf(adminclient.ErrUnavailable, "%s: the node has no leader and its state is older than %s; the file was not replaced", s.Address, name(m))
 		}
 	}

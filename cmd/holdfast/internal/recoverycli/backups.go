@@ -10,13 +10,13 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/operatorcmd"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/backupfile"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
 // readBackup verifies a backup file, and copies it to archive without compression.
 func readBackup(file string, archive io.Writer) (recovery.Backup, error) {
-	m, table, err := operatorcmd.ReadBackup(file, archive)
+	m, table, err := backupfile.Read(file, backupfile.Options{Archive: archive})
 	if err != nil {
 		return recovery.Backup{}, err
 	}

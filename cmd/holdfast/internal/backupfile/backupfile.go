@@ -1,11 +1,15 @@
-package operatorcmd
+// Package backupfile reads and verifies the backup that a command is given, which may be gzipped.
+package backupfile
 
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/gzip"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
@@ -14,22 +18,31 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// stdio is the file name that stands for standard input or output.
-const stdio = "-"
+// Stdio is the file name that stands for standard input or output.
+const Stdio = "-"
 
-// LoadBackup is ReadBackup for a command's argument, which may be stdio.
-func LoadBackup(env *cli.Env, arg string, archive io.Writer) (backup.Manifest, *fsm.Table, error) {
-	if arg != stdio {
-		return ReadBackup(arg, archive)
+// Options say how to read a backup. The zero value only verifies it.
+type Options struct {
+	// Archive gets a copy of the backup, without compression.
+	Archive io.Writer
+	// MaxTableBytes limits the memory of the backup's locks. A larger table is not read to its end, and the result
+	// is its unverified manifest and [fsm.ErrSnapshotTooLarge].
+	MaxTableBytes int
+}
+
+// Load is Read for a command's argument, which may be Stdio.
+func Load(env *cli.Env, arg string, o Options) (backup.Manifest, *fsm.Table, error) {
+	if arg != Stdio {
+		return Read(arg, o)
 	}
 	if env.In == nil || cli.IsTerminal(env.In) {
 		return backup.Manifest{}, nil, exit.Usagef("standard input is not a file or a pipe: redirect it from a backup, or name a file")
 	}
-	return verifyBackup("standard input", env.In, archive)
+	return Verify("standard input", env.In, o)
 }
 
-// ReadBackup verifies a backup file, and copies it to archive without compression.
-func ReadBackup(path string, archive io.Writer) (backup.Manifest, *fsm.Table, error) {
+// Read is Verify for a file.
+func Read(path string, o Options) (backup.Manifest, *fsm.Table, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return backup.Manifest{}, nil, exit.Errorf(exit.Failed, "%v", err)
@@ -44,25 +57,33 @@ func ReadBackup(path string, archive io.Writer) (backup.Manifest, *fsm.Table, er
 	if err == nil && info.Size() > backup.MaxBytes {
 		return backup.Manifest{}, nil, exit.Errorf(exit.Failed, "%s: %v", path, errTooLarge(backup.MaxBytes))
 	}
-	return verifyBackup(path, f, archive)
+	return Verify(path, f, o)
 }
 
-// verifyBackup verifies a backup as it reads it, so that anything else is rejected by its first bytes. It copies
-// the backup to archive, without compression.
-func verifyBackup(source string, r io.Reader, archive io.Writer) (m backup.Manifest, table *fsm.Table, err error) {
-	in, err := decompress(r, backup.MaxBytes)
-	if err == nil {
-		if m, table, err = backup.Read(io.TeeReader(in, archive)); err == nil {
-			_, err = io.Copy(io.Discard, in) // gzip's checksum comes last
-		}
-		if in.err != nil { // it explains why the archive is incomplete
-			err = in.err
-		}
-	}
-	if err != nil {
+// Verify checks a backup as it reads it, so that anything else is rejected by its first bytes. Its errors name source.
+func Verify(source string, r io.Reader, o Options) (backup.Manifest, *fsm.Table, error) {
+	m, table, err := decode(r, o)
+	switch {
+	case errors.Is(err, fsm.ErrSnapshotTooLarge):
+		return m, nil, err
+	case err != nil:
 		return m, nil, exit.Errorf(exit.Failed, "%s: %v", source, err)
 	}
 	return m, table, nil
+}
+
+func decode(r io.Reader, o Options) (backup.Manifest, *fsm.Table, error) {
+	in, err := decompress(r, backup.MaxBytes)
+	if err != nil {
+		return backup.Manifest{}, nil, err
+	}
+
+	archive := io.TeeReader(in, cmp.Or(o.Archive, io.Discard))
+	m, table, err := backup.ReadWithin(archive, cmp.Or(o.MaxTableBytes, math.MaxInt))
+	if err == nil {
+		_, err = io.Copy(io.Discard, in) // gzip's checksum comes last
+	}
+	return m, table, cmp.Or(in.err, err) // in.err explains why the archive is incomplete
 }
 
 func errTooLarge(limit int) error {
