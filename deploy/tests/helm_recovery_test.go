@@ -3,11 +3,9 @@ package tests
 import (
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	certsv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -30,10 +28,6 @@ func helmNames(t *testing.T) string {
 	return documented(t, "kubernetes.md", "## Set the names", "```sh\n([^`]*)")[0]
 }
 
-func pauseValues(until string) string {
-	return fmt.Sprintf("settings: {no-grants-until: %q}", until)
-}
-
 func TestChartKeepsRecoveredDirectory(t *testing.T) {
 	t.Parallel()
 	const want = "set settings.data-dir=/var/lib/holdfast/recovered,settings.join-only=true,"
@@ -41,65 +35,6 @@ func TestChartKeepsRecoveredDirectory(t *testing.T) {
 	_, err := helmRelease{live: live}.template(t)
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
-	}
-}
-
-// The chart lets no upgrade lose the pause of a no-grants-until, which only nodes of 0.19 obey.
-func TestChartRefusesToLoseNoGrantsUntil(t *testing.T) {
-	t.Parallel()
-	const (
-		future = "2200-01-01T00:00:00Z"
-		past   = "2000-01-01T00:00:00Z"
-	)
-	now := time.Now().UTC()
-	upgrade := func(running, values string) error {
-		live := helmRelease{}.render(t)
-		node := &live.set(t).Spec.Template.Spec.Containers[0]
-		node.Env = append(node.Env, corev1.EnvVar{Name: "HOLDFAST_NO_GRANTS_UNTIL", Value: running})
-		_, err := helmRelease{values: values, live: live.objects}.template(t)
-		return err
-	}
-
-	for name, c := range map[string]struct {
-		running, values string
-		refused         bool
-	}{
-		"dropped":                 {future, "", true},
-		"emptied":                 {future, pauseValues(""), true},
-		"kept":                    {future, pauseValues(future), true},
-		"new":                     {"", pauseValues(future), true},
-		"outdated values":         {future, pauseValues(now.Add(-2 * time.Hour).Format(time.RFC3339)), true},
-		"without seconds":         {"2200-01-01 00:00 utc", "", true},
-		"in another zone":         {"2199-12-31t23:00:00,0-0100", "", true},
-		"with a bare zone":        {"2199-12-31 22:00:00 -02", "", true},
-		"the current time":        {future, pauseValues(now.Format(time.RFC3339)), false},
-		"a past time, kept":       {past, pauseValues(past), false},
-		"a past time, dropped":    {past, "", false},
-		"the values of 0.19":      {"", "guardPause: false", false},
-		"a guard that has passed": {past, "guardPause: true", false},
-	} {
-		err := upgrade(c.running, c.values)
-		if refused := err != nil && strings.Contains(err.Error(), "no longer pauses grants"); refused != c.refused || (err != nil) != c.refused {
-			t.Errorf("%s: got %v, want a refusal: %v", name, err, c.refused)
-		}
-	}
-
-	if err := fmt.Sprint(upgrade(future, "")); !strings.Contains(err, `"/holdfast pause 43200m" in a pod, unless`) {
-		t.Errorf("the advised pause exceeds the limit, or may replace a longer one: %s", err)
-	}
-
-	// Without a leader, no pause can be stored, and an upgrade with the current time would let the nodes grant at once.
-	if err := fmt.Sprint(upgrade(future, "")); !strings.Contains(err, "no leader, keep the setting, and use the chart and the image of release 0.19") {
-		t.Errorf("the refusal has no remedy for a cluster that is down: %s", err)
-	}
-
-	running := now.Add(time.Hour).Format(time.RFC3339)
-	remedy := regexp.MustCompile(`"/holdfast pause (?:5\d|6[01])m" .* settings.no-grants-until=(\S+Z)`).FindStringSubmatch(fmt.Sprint(upgrade(running, "")))
-	if remedy == nil {
-		t.Fatalf("the refusal names no remedy: %v", upgrade(running, ""))
-	}
-	if err := upgrade(running, pauseValues(remedy[1])); err != nil {
-		t.Errorf("the remedy is refused: %v", err)
 	}
 }
 

@@ -38,7 +38,6 @@ func TestLive(t *testing.T) {
 		r.step("deploy the application", deployWithoutCredentials)
 		r.whileHeld("upgrade", upgradeChartThenImage)
 		r.whileHeld("downgrade", downgradeRelease)
-		r.whileHeld("upgrade during a no-grants-until", upgradeWithNoGrantsUntil)
 	})
 	t.Run("upgrade with a plain admin port", func(t *testing.T) {
 		t.Parallel()

@@ -126,11 +126,6 @@ func Compare(members map[string]Settings) (found []Difference) {
 	values := map[string]map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(members)) {
 		for setting, value := range members[node] {
-			// A node of 0.19 reports a time for no-grants-until, and Unset once that has passed. The last report of an
-			// unreachable one still has the time.
-			if until, err := time.Parse(time.RFC3339, value); err == nil && !until.After(time.Now()) {
-				value = Unset
-			}
 			if values[setting] == nil {
 				values[setting] = map[string][]string{}
 			}

@@ -1,24 +1,18 @@
 package drift
 
-import (
-	"testing"
-	"time"
-)
+import "testing"
 
-// Nodes of 0.19 report no-grants-until, and later ones do not.
+// A setting that only some members' version reports is compared among those members.
 func TestCompareDuringAnUpgrade(t *testing.T) {
-	old := func(value string) Settings { return Settings{"max-lease": "1h", "no-grants-until": value} }
-	upgraded := Settings{"max-lease": "1h"}
-	future := time.Now().Add(time.Hour).Format(time.RFC3339Nano)
-	past := time.Now().Add(-time.Hour).Format(time.RFC3339Nano)
+	old := Settings{"max-lease": "1h"}
+	upgraded := func(value string) Settings { return Settings{"max-lease": "1h", "added": value} }
 
 	for name, c := range map[string]struct {
 		members     map[string]Settings
 		differences int
 	}{
-		"the old nodes agree":             {map[string]Settings{"n1": old(future), "n2": old(future), "n3": upgraded}, 0},
-		"one old node lacks the time":     {map[string]Settings{"n1": old(future), "n2": old(Unset), "n3": upgraded}, 1},
-		"the last report has a past time": {map[string]Settings{"n1": old(past), "n2": old(Unset), "n3": upgraded}, 0},
+		"the upgraded nodes agree":  {map[string]Settings{"n1": upgraded("set"), "n2": upgraded("set"), "n3": old}, 0},
+		"the upgraded nodes differ": {map[string]Settings{"n1": upgraded("set"), "n2": upgraded(Unset), "n3": old}, 1},
 	} {
 		if found := Compare(c.members); len(found) != c.differences {
 			t.Errorf("%s: %v", name, found)

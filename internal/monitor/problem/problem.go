@@ -19,7 +19,7 @@ const (
 	SessionLimit Kind = "session_limit"
 	// Undialable means that the node cannot open new connections to a voter that is running.
 	Undialable Kind = "undialable"
-	// GrantsPaused means that the cluster is paused. A node of 0.19 also reports it for its own setting no-grants-until.
+	// GrantsPaused means that the cluster is paused.
 	GrantsPaused Kind = "grants_paused"
 	// ReplicasDiffer means that the lock table of another member differs from the node's after the same log entries.
 	ReplicasDiffer Kind = "replicas_differ"

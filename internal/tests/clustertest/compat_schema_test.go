@@ -48,7 +48,6 @@ func TestCompatibleChartValues(t *testing.T) {
 	}
 	r := lastRelease(t)
 	old := record(t, r.source(t))
-	delete(old, "values.guardPause has a default") // it has no effect any longer, but the schema must still accept it
 	requireKept(t, old, record(t, "../../.."), "values.guardPause has type boolean",
 		"values.backup.storage.size has a default", "values.prepareToGrow has type boolean", "values.external.type may be NodePort")
 }
@@ -68,8 +67,6 @@ func TestCompatibleOpenAPI(t *testing.T) {
 	}
 	r := lastRelease(t)
 	old, now := record(t, r.source(t)), record(t, "../../..")
-	// The last release describes the status 501, but never sends it.
-	maps.DeleteFunc(old, func(fact string, _ bool) bool { return strings.Contains(fact, " 501") })
 	requireKept(t, old, now, "post /v1/acquire request.shared has type boolean", "get /v1/holders ?key exists",
 		"post /v1/acquire 200.token has type string", "post /v1/renew request requires lease")
 	for fact := range now {

@@ -98,7 +98,7 @@ const releasedAccessKeys = `{
 `
 
 // retiredKeys are those of the last release that this version never sends, and whose absence that release accepts.
-var retiredKeys = []string{"json:protocol"}
+var retiredKeys = []string{"json:no_grants_until", "json:stores_pause"}
 
 // TestCompatibleStructTags covers the keys that a session does not show: optional ones, request
 // bodies, the drill report, files and peer messages. All JSON and YAML keys of a released struct

@@ -28,7 +28,7 @@ func TestRebuildFromBackup(t *testing.T) {
 
 	r.run("touch 10.0.0.2/off 10.0.0.3/off")
 	r.on("10.0.0.1", 0, "", "echo 'memory-budget: 1MiB' >>/etc/holdfast/holdfast.yaml")
-	r.on("10.0.0.1", 0, `"memory_budget":1048576,"stores_pause":true`, "holdfast examine-host prod n1 /var/lib/holdfast")
+	r.on("10.0.0.1", 0, `"memory_budget":1048576,`, "holdfast examine-host prod n1 /var/lib/holdfast")
 	r.on("10.0.0.1", 0, "", "sed -i /^memory-budget/d /etc/holdfast/holdfast.yaml")
 	r.expect(0, `(?s)written to n1.*locks +2\n.*lease +24h0m0s.*voters: n1\n.*"holdfast pause 7h1m0s"`, "yes | "+command)
 	r.fails("holdfast acquire missing --lease 15s --wait 0", 73, "")

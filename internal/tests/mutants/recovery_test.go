@@ -32,10 +32,6 @@ var recoveryMutants = []mutant{
 	{"a repeat recovers a second survivor", "cmd/holdfast/internal/recovery/assess.go",
 		"s.checkEarlierPlans()", "error(nil)",
 		"./cmd/holdfast/internal/recovery", "TestRepeatWithoutTheSurvivor"},
-	// The key of a grant that an earlier recovery has lost is granted.
-	{"a recovery drops a host's no-grants-until", "cmd/holdfast/internal/recovery/hosts_refusals.go",
-		"s.checkObsoletePause()", "error(nil)",
-		"./cmd/holdfast/internal/recovery", "TestObsoletePauseOfAHost"},
 	// The key of a lost grant is granted.
 	{"a repeat starts a directory with too short a pause", "cmd/holdfast/internal/recovery/plan.go",
 		"n.data(l).PauseLeft < pause", "n.data(l).PauseLeft < 0",

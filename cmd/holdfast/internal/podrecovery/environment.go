@@ -24,9 +24,6 @@ const (
 
 var writtenSettings = []string{dataDirSetting, joinOnlySetting}
 
-// obsoletePauseSetting has paused grants up to release 0.19.
-const obsoletePauseSetting = "no-grants-until"
-
 // imageDataDir is the data directory unless the template names one.
 const imageDataDir = "/var/lib/holdfast"
 
@@ -108,14 +105,13 @@ func (c container) hiddenSource(setting string) string {
 
 // nodeSettings are the settings of "holdfast serve" that a recovery reads.
 type nodeSettings struct {
-	clusterName   string // empty if it is unknown
-	logStore      string
-	memoryBudget  int // 0 if it depends on the machine
-	peers         []string
-	dataDir       string
-	joinOnly      bool
-	noGrantsUntil time.Time
-	maxLease      time.Duration // its upper bound, if it is unknown
+	clusterName  string // empty if it is unknown
+	logStore     string
+	memoryBudget int // 0 if it depends on the machine
+	peers        []string
+	dataDir      string
+	joinOnly     bool
+	maxLease     time.Duration // its upper bound, if it is unknown
 }
 
 // settings leaves out those that have a hidden source.
@@ -128,7 +124,6 @@ func (c container) settings() (nodeSettings, error) {
 	t.List(&s.peers, "peers", "list", "")
 	t.String(&s.dataDir, dataDirSetting, "name", "")
 	t.Bool(&s.joinOnly, joinOnlySetting, "")
-	t.Time(&s.noGrantsUntil, obsoletePauseSetting, "")
 	t.Duration(&s.maxLease, "max-lease", "")
 
 	var environ []string

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"os"
 	"testing"
-	"time"
 )
 
 // Release 0.13 left these StatefulSets of its chart on Kubernetes 1.34, in a recovery with
@@ -14,10 +13,9 @@ func TestReleasedAnnotations(t *testing.T) {
 	for file, want := range map[string]struct {
 		size            int
 		usesRevertedDir bool
-		pauseEnd        int64
 	}{
-		"43e5053-stopped.json":   {3, true, time.Time{}.Unix()},
-		"43e5053-recovered.json": {0, false, 1799042488},
+		"43e5053-stopped.json":   {3, true},
+		"43e5053-recovered.json": {0, false},
 	} {
 		t.Run(file, func(t *testing.T) {
 			text, err := os.ReadFile("testdata/" + file)
@@ -38,9 +36,6 @@ func TestReleasedAnnotations(t *testing.T) {
 			}
 			if got := set.usesRevertedDir(); got != want.usesRevertedDir {
 				t.Errorf("a pod would use a reverted directory: %t", got)
-			}
-			if got := set.settings().noGrantsUntil; got.Unix() != want.pauseEnd {
-				t.Errorf("no-grants-until is %v", got)
 			}
 		})
 	}

@@ -221,7 +221,7 @@ func TestRecoveries(t *testing.T) {
 
 func checkRecovered(f *fake) {
 	pause := f.pauseLeft(f.dataOf(f.pods["h-0"]))
-	if len(f.formed) != 1 || pause < lease || f.set.recordedSize() != 0 || f.node().Env.get(obsoletePauseSetting).Name != "" {
+	if len(f.formed) != 1 || pause < lease || f.set.recordedSize() != 0 {
 		f.Errorf("clusters %q, a pause of %v, annotations %v and variables %v", f.formed, pause, f.set.Annotations, f.node().Env)
 	}
 }

@@ -1,17 +1,15 @@
 package podrecovery
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 )
 
 func (s *site) Check(now recovery.Situation) error {
-	if err := cmp.Or(s.checkNoDeletedClaims(), s.checkObsoletePause(now)); err != nil {
+	if err := s.checkNoDeletedClaims(); err != nil {
 		return err
 	}
 
@@ -52,26 +50,6 @@ func (s *site) checkNoDeletedClaims() error {
 	}
 	return recovery.Refuse(`the claims of %s are being deleted, so a stop could erase their volumes: run %s, and see "Bring a volume back" in the manual`,
 		strings.Join(ids, " "), s.retainLine(strings.Join(volumes, " ")))
-}
-
-// checkObsoletePause refuses a StatefulSet whose pause this release would not keep, and with which its nodes would not start.
-func (s *site) checkObsoletePause(now recovery.Situation) error {
-	until := s.set.settings().noGrantsUntil
-	if !until.After(time.Now()) {
-		return nil
-	}
-	member := s.ids[max(slices.IndexFunc(now.Nodes(), recovery.Node.HasLeader), 0)]
-
-	// The setting is emptied, because "helm upgrade --reuse-values" cannot remove a value: see showValues.
-	removal := fmt.Sprintf(`change the setting to "" in your values or manifests, run "%s set env statefulset/%s %s="`,
-		s.kubectlLine(), s.name, variableName(obsoletePauseSetting))
-
-	// Without a quorum, a rollout replaces at most one pod.
-	start := `apply its chart or manifests with its image, and see "Restart all pods" in the manual`
-	if s.set.isStopped() {
-		start = s.Advice(now).Start(now.Survivors())
-	}
-	return now.RefuseObsoletePause(until, time.Now(), s.execLine(member), removal, start)
 }
 
 // checkNotCordoned refuses if a node's pod could not return to its machine.

@@ -134,61 +134,6 @@ func TestPauseFlagsRestartNoPod(t *testing.T) {
 	}
 }
 
-func TestObsoletePause(t *testing.T) {
-	const until = "2000-01-01T05:00:00Z"
-	const removal = `set env statefulset/h HOLDFAST_NO_GRANTS_UNTIL=", and repeat the command`
-	set := func(f *fake, value string) { f.node().Env = f.node().Env.with(obsoletePauseSetting, value) }
-	withLostMachines(t, func(f *fake) {
-		set(f, until)
-		f.run(lost, "saved rescue.*"+removal+" with --no-grants-until "+until+".*exit 78$")
-		checkNothingChanged(f)
-
-		set(f, "")
-		f.run(lost+" --no-grants-until "+until, "until "+until+" as you have chosen.*"+recovered)
-
-		set(f, "2000-01-01T07:00:00Z")
-		f.run("", `exec h-0 -c holdfast -- /holdfast pause 6h5\w+", then .*`+removal+"\nexit 78$")
-		checkNothingChanged(f)
-	})
-	withLostMachines(t, func(f *fake) {
-		set(f, "1999-12-31T23:59:00Z")
-		f.run(lost, recovered)
-	})
-
-	// An intact quorum is started, which a rollout alone does not do.
-	withLostMachines(t, func(f *fake) {
-		set(f, until)
-		f.bootMachines()
-		f.crashing = []string{"h-1", "h-2"}
-		f.run("", "a quorum still has its data.*Restart all pods.*exit 78$")
-		f.scale(0)
-		f.run("--replicas 3", "a quorum still has its data.*--give-up.*exit 78$")
-	})
-
-	// The final steps keep Helm from restoring the time, and name the setting only if the StatefulSet has it emptied.
-	for value, want := range map[string]string{
-		"":                     `join-only: true\n  no-grants-until: ""\n.*join-only=true,settings.no-grants-until= &&`,
-		"1999-12-31T23:59:00Z": `join-only: true\n\n.*join-only=true &&`,
-	} {
-		withLostMachines(t, func(f *fake) {
-			f.set.Labels = map[string]string{chartLabel: "holdfast-0.19.0"}
-			f.set.Annotations = map[string]string{releaseAnnotation: "locks"}
-			set(f, value)
-			f.run(lost, want)
-		})
-	}
-
-	// Giving up keeps the setting, so a node either honors it or refuses to start.
-	withLostMachines(t, func(f *fake) {
-		set(f, until)
-		f.scale(0)
-		f.run("--give-up --replicas 3", "exit 0$")
-		if f.set.settings().noGrantsUntil.IsZero() {
-			f.Error("the setting was dropped")
-		}
-	})
-}
-
 func TestRepeatReturnsTheSurvivorsMachine(t *testing.T) {
 	withLostMachines(t, func(f *fake) {
 		recoverAlone(f)

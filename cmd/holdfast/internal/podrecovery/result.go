@@ -96,15 +96,9 @@ const (
 )
 
 func (s *site) showValues() {
-	// If the operator has emptied no-grants-until, Helm still stores its time, which --reuse-values would bring back.
-	shown := writtenSettings
-	if v := s.set.container().Env.get(obsoletePauseSetting); v.Value == "" && v.ValueFrom == nil {
-		shown = slices.Concat(shown, []string{obsoletePauseSetting})
-	}
-
 	values := []string{"settings:"}
 	var assignments []string
-	for _, setting := range shown {
+	for _, setting := range writtenSettings {
 		v := s.set.container().Env.get(setting)
 		if v.Name == "" {
 			continue

@@ -67,14 +67,12 @@ type Host struct {
 	Running bool      `json:"running"`
 
 	// The installed settings. DataDir is empty on a new host.
-	DataDir       string        `json:"data_dir"`
-	JoinOnly      bool          `json:"join_only"`
-	NoGrantsUntil time.Time     `json:"no_grants_until"` // only from release 0.19
-	MaxLease      time.Duration `json:"max_lease"`
+	DataDir  string        `json:"data_dir"`
+	JoinOnly bool          `json:"join_only"`
+	MaxLease time.Duration `json:"max_lease"`
 
 	MemoryBudget int `json:"memory_budget"` // as installed, or else the default for its memory
 
-	StoresPause  bool   `json:"stores_pause"`  // always true: a recovery by release 0.19 refuses a host without it
 	StartProblem string `json:"start_problem"` // why its node would refuse its settings, as for a port without authentication
 
 	Data map[Lineage]Data `json:"data"` // the base directory, and every data directory inside it

@@ -8,19 +8,7 @@ import (
 )
 
 func (hostSite) Check(s Situation) error {
-	return cmp.Or(s.checkObsoletePause(), s.checkCopy(), s.checkHosts())
-}
-
-// checkObsoletePause refuses while a host of release 0.19 has a pause in its settings, which a push would drop.
-// The host of a later release refuses to report such settings.
-func (s Situation) checkObsoletePause() error {
-	paused := s.nodes.reached().where(func(n Node) bool { return n.Host.NoGrantsUntil.After(n.Host.Clock) })
-	if len(paused) == 0 {
-		return nil
-	}
-	last := slices.MaxFunc(paused, func(a, b Node) int { return a.Host.NoGrantsUntil.Compare(b.Host.NoGrantsUntil) })
-	removal := "delete the setting from /etc/holdfast/holdfast.yaml on " + paused.String()
-	return s.RefuseObsoletePause(last.Host.NoGrantsUntil, last.Host.Clock, "holdfast", removal, s.startAdvice(s.survivors))
+	return cmp.Or(s.checkCopy(), s.checkHosts())
 }
 
 // checkCopy refuses a copy of the setup directory that would roll the credentials or the rules back. A host that was lost or

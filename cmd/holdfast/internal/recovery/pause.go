@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -77,28 +76,6 @@ func (list Nodes) storedPause() (left time.Duration) {
 		left = max(left, n.Status.PauseLeft())
 	}
 	return left
-}
-
-// RefuseObsoletePause is the refusal of a setting no-grants-until that lies in the future. program is the command with which
-// the operator runs holdfast. removal says how to remove the setting, and start how to start the survivors without removing it.
-func (s Situation) RefuseObsoletePause(until, now time.Time, program, removal, start string) error {
-	const cause = "the setting no-grants-until is %s, but it no longer pauses grants: "
-	if slices.ContainsFunc(s.nodes, Node.HasLeader) {
-		pause := max(timeLeft(until, now), s.nodes.storedPause()) // the command replaces a stored pause
-		return Refuse(cause+`run "%s pause %v", then %s, and repeat the command`, FormatTime(until), program, pause, removal)
-	}
-
-	// An intact quorum is not recovered, but started. Without the setting, it would grant at once.
-	if !s.isCommitted() && s.checkQuorum() != nil {
-		return Refuse(cause+"keep it for now, because a quorum still has its data. If a node was reverted or is damaged, name it in --reverted. "+
-			`Otherwise start the nodes with release 0.19: %s. Once they have a leader, run "%s pause %v" `+
-			`unless "%[3]s status" shows a longer pause, and only then remove the setting`, FormatTime(until), start, program, timeLeft(until, now))
-	}
-
-	end := later(until, now.Add(s.earlierPause(nil))) // the flag replaces a stored pause
-	return Refuse(cause+"%s, and repeat the command with --no-grants-until %s. "+
-		"Leave --yes out, and choose a later time if the plan warns that this pause is too short",
-		FormatTime(until), removal, FormatTime(end))
 }
 
 // clock returns the latest of the hosts' clocks.

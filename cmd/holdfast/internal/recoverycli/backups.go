@@ -31,7 +31,7 @@ func readBackupOf(clusterName, file string, archive io.Writer) (recovery.Backup,
 	return b, err
 }
 
-// standInBackup returns the source of --empty. It is an ordinary archive, so the hosts of release 0.19 can write it too.
+// standInBackup returns the source of --empty. It is an ordinary archive, which "holdfast rebuild-dir" writes like any other.
 func standInBackup(clusterName string) (recovery.Backup, error) {
 	m, table := cluster.NoBackup(clusterName)
 	view := table.Freeze()

@@ -43,7 +43,6 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			h.Running = exec.CommandContext(cmd.Context(), "systemctl", "is-active", "--quiet", "holdfast").Run() == nil
 			base, _ := recovery.SplitDir(cmp.Or(h.DataDir, args[2]))
 			h.Data = examineTree(base)
-			h.StoresPause = true
 			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment,EnvironmentFiles,ExecStart").Output()
 			machine, _ := memlimit.Of(os.DirFS("/"))
 			h.MemoryBudget = cmp.Or(h.MemoryBudget, serviceMemoryBudget(string(unit), machine))

@@ -161,8 +161,6 @@ The StatefulSet may hold the mistake that this upgrade undoes, so no guard relie
 {{- printf "# WARNING: %s. Ignore this if a patch of your own mounts a volume there.\n" $problem -}}
 {{- end -}}
 
-{{- include "holdfast.checkNoGrantsUntil" (list $env.HOLDFAST_NO_GRANTS_UNTIL $nextEnv.HOLDFAST_NO_GRANTS_UNTIL) -}}
-
 {{- /* A ready pod is a member. One that is not ready may be too, which only the Job in check.yaml can tell. */ -}}
 {{- range untilStep 4 (sub $replicas 1 | int) -1 -}}
 {{- $pod := printf "%s-%d" $name . -}}
