@@ -2,6 +2,8 @@ package datacmd
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"syscall"
@@ -17,6 +19,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
@@ -48,8 +51,8 @@ func leasesOf(m backup.Manifest) cluster.Recovered {
 }
 
 // withoutSurvivor is "holdfast recover" with --from-backup or --empty. The node is that of this machine.
-func (o *recoverOptions) withoutSurvivor(env *cli.Env, newDir string) error {
-	node, limits, err := servecmd.LocalSettings(env)
+func (o *recoverOptions) withoutSurvivor(ctx context.Context, env *cli.Env, newDir string) error {
+	node, limits, err := servecmd.LocalSettings(ctx, env)
 	if err != nil {
 		return err
 	}
@@ -63,15 +66,11 @@ func (o *recoverOptions) withoutSurvivor(env *cli.Env, newDir string) error {
 	m, table := cluster.NoBackup(node.ClusterName)
 	source := "without a backup"
 	if !o.empty {
-		m, table, err = backupfile.Load(env, o.backupFile, backupfile.Options{})
+		m, table, err = loadBackupFor(env, o.backupFile, node.ClusterName, limits.MemoryBudget)
 		if err != nil {
 			return err
 		}
 		source = "from a backup of " + m.Taken.UTC().Format(time.RFC3339)
-	}
-	if m.Cluster != node.ClusterName {
-		return exit.Errorf(exit.Refused, "the backup is of cluster %s, but this machine's node belongs to %s: "+
-			"use another backup, or correct the node's cluster-name", m.Cluster, node.ClusterName)
 	}
 
 	node.DataDir = newDir
@@ -93,6 +92,26 @@ others with empty directories and --join-only. Never start them with their old d
 		fmt.Fprintln(env.Out, adminapi.ShorterPauseAdvice("holdfast", shorter, m.LongestLease()))
 	}
 	return nil
+}
+
+// loadBackupFor reads a backup, unless it is of another cluster, or its locks do not fit in the node's memory budget.
+// With such a table, the new cluster would answer every request for a lock with Busy.
+func loadBackupFor(env *cli.Env, file, clusterName string, budget int) (backup.Manifest, *fsm.Table, error) {
+	// The limit also keeps this process alive in a container that has only the node's memory.
+	m, table, err := backupfile.Load(env, file, backupfile.Options{MaxTableBytes: backup.RestoreLimit(budget)})
+	isTooLarge := errors.Is(err, fsm.ErrSnapshotTooLarge)
+	switch {
+	case err != nil && !isTooLarge:
+		return m, nil, err
+	case m.Cluster != clusterName:
+		return m, nil, exit.Errorf(exit.Refused, "the backup is of cluster %s, but this machine's node belongs to %s: "+
+			"use another backup, or correct the node's cluster-name", m.Cluster, clusterName)
+	case isTooLarge:
+		return m, nil, exit.Errorf(exit.Refused, "the backup's %d locks do not fit in the memory budget of %s, so nothing was changed: "+
+			"give the nodes more memory (see --memory-budget). If this machine's node will start with a larger budget, "+
+			"as from a flag, give that budget to this command in %s", m.Locks, bytesize.Format(budget), servecmd.MemoryBudgetVariable)
+	}
+	return m, table, nil
 }
 
 // ownPeerAddr returns the node's entry in --peers, which valid settings have.

@@ -54,7 +54,8 @@ If no node survives, give --from-backup in place of DATA-DIR, or --empty if ther
 is no backup either. Run that on one host only. The node's ID, address, cluster
 name and log store then come from its settings: the variables of "holdfast serve",
 and the file in HOLDFAST_CONFIG or else /etc/holdfast/holdfast.yaml. The pause
-lasts for their max-lease plus a minute.
+lasts for their max-lease plus a minute. A backup whose locks do not fit in the
+node's memory budget is refused.
 
 No file in DATA-DIR is modified, and NEW-DIR may be inside it. Set NEW-DIR as
 --data-dir on all nodes, so that none of them has to give up its old data.
@@ -105,7 +106,7 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 		}
 
 		if o.empty || o.backupFile != "" {
-			return o.withoutSurvivor(env, args[0])
+			return o.withoutSurvivor(cmd.Context(), env, args[0])
 		}
 		return o.fromSurvivor(cmd.Context(), env, args[0], args[1])
 	}
@@ -147,6 +148,12 @@ func refuseExisting(env *cli.Env, oldDir, newDir string) error {
 	if _, err := os.Lstat(newDir); err != nil {
 		return nil // Recover reports any other error
 	}
+	if isEmptyDir(newDir) {
+		return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed. It has no data: repeat the command with a new "+
+			"directory inside it as NEW-DIR, such as %s, and make that the node's data-dir",
+			escape.Text(newDir), escape.Text(filepath.Join(newDir, "recovered")))
+	}
+
 	dirs := append([]string{filepath.Clean(oldDir)}, datadir.Nested(oldDir)...)
 	newDir = filepath.Clean(newDir)
 	if !slices.Contains(dirs, newDir) {
@@ -159,4 +166,11 @@ func refuseExisting(env *cli.Env, oldDir, newDir string) error {
 		"To recover again, stop all nodes, recover from the directory that clients were last served from, "+
 		"and choose another NEW-DIR. A later write does not prove that a directory has the locks: "+
 		"its node may have been started empty", escape.Text(newDir))
+}
+
+// isEmptyDir reports whether dir is a directory with no more in it than a new file system has.
+func isEmptyDir(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	isData := func(e os.DirEntry) bool { return e.Name() != "lost+found" }
+	return err == nil && !slices.ContainsFunc(entries, isData)
 }

@@ -107,7 +107,7 @@ func (c container) hiddenSource(setting string) string {
 type nodeSettings struct {
 	clusterName  string // empty if it is unknown
 	logStore     string
-	memoryBudget int // 0 if it depends on the machine
+	memoryBudget int // 0 if it depends on the machine, or is hidden
 	peers        []string
 	dataDir      string
 	joinOnly     bool
@@ -134,7 +134,9 @@ func (c container) settings() (nodeSettings, error) {
 	}
 	err := t.Load(settings.Sources{Environ: environ})
 	s.dataDir = path.Join("/", s.dataDir)
-	s.memoryBudget = cmp.Or(s.memoryBudget, c.defaultMemoryBudget())
+	if !c.hidesMemoryBudget() {
+		s.memoryBudget = cmp.Or(s.memoryBudget, c.defaultMemoryBudget())
+	}
 	return s, err
 }
 
@@ -162,6 +164,13 @@ func (c container) startProblem(ctx context.Context) string {
 		return exit.OneLine(err)
 	}
 	return ""
+}
+
+// hidesMemoryBudget reports whether an argument or a reference sets the budget, so that the default proves nothing.
+// An envFrom does not count: it rarely has the setting, and the operator can then repeat the value under env.
+func (c container) hidesMemoryBudget() bool {
+	source := c.hiddenSource("memory-budget")
+	return source != "" && source != "envFrom"
 }
 
 func (c container) defaultMemoryBudget() int {

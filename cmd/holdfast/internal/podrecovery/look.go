@@ -177,7 +177,9 @@ func (s *site) examine(n *recovery.Node) {
 		host.Clock = report.Clock
 		host.Data = report.Data
 		host.StartProblem = report.StartProblem
-		host.MemoryBudget = report.MemoryBudget
+		if !s.set.container().hidesMemoryBudget() {
+			host.MemoryBudget = report.MemoryBudget // the default for the machine
+		}
 		n.Host = &host
 	}
 }

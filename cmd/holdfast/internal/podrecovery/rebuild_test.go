@@ -57,6 +57,10 @@ func TestRebuilds(t *testing.T) {
 		"no backup, and reverted": {lost + " --reverted h-0 --empty --replicas 3", "every lock is lost.*" + recovered, func(f *fake) { f.scale(0) }},
 		"empty volume":            {fromBackup, recovered, func(f *fake) { f.setAside("h-0") }},
 		"reverted":                {lost + " --reverted h-0 --from-backup b.tar", recovered, unchanged},
+		"budget in an argument": {fromZero, recovered, noVolume(func(f *fake) {
+			f.node().Resources.Limits["memory"] = "200"
+			f.node().Args = append(f.node().Args, "--memory-budget=1MiB")
+		})},
 		"unbound claim": {fromZero, recovered, noVolume(func(f *fake) {
 			f.claims["data-h-0"] = claim{metadata: metadata{Name: "data-h-0"}}
 		})},

@@ -2,6 +2,7 @@ package servecmd
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"strings"
 
@@ -29,7 +30,8 @@ func localSources(env *cli.Env) settings.Sources {
 }
 
 // LocalSettings returns the settings of this machine's node. Unlike LocalNode, it validates them all, and says what is wrong.
-func LocalSettings(env *cli.Env) (cluster.Config, frontend.Config, error) {
+// The memory budget is the one with which the node would start, even if no setting gives it.
+func LocalSettings(ctx context.Context, env *cli.Env) (cluster.Config, frontend.Config, error) {
 	var c serveConfig
 	sources := localSources(env)
 	err := serveSettings(&c).Load(sources)
@@ -39,6 +41,8 @@ func LocalSettings(env *cli.Env) (cluster.Config, frontend.Config, error) {
 
 	switch {
 	case err == nil:
+		c.file = sources.File
+		c.frontend.MemoryBudget = c.localMemoryBudget(ctx, env)
 	case sources.File == "" && c.node.NodeID == "":
 		err = exit.Configf("found no node's settings on this machine: install them as %s, name their file in HOLDFAST_CONFIG, "+
 			"or set the node's variables, such as HOLDFAST_NODE_ID", ServiceConfig)

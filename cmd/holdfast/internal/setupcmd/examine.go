@@ -21,7 +21,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/recovery"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
-	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 )
 
@@ -45,7 +44,7 @@ func newExamineHost(env *cli.Env) *cobra.Command {
 			h.Data = examineTree(base)
 			unit, _ := exec.CommandContext(cmd.Context(), "systemctl", "show", "holdfast", "-p", "MemoryMax,Environment,EnvironmentFiles,ExecStart").Output()
 			machine, _ := memlimit.Of(os.DirFS("/"))
-			h.MemoryBudget = cmp.Or(h.MemoryBudget, serviceMemoryBudget(string(unit), machine))
+			h.MemoryBudget = servecmd.ServiceMemoryBudget(string(unit), h.MemoryBudget, machine)
 			h.FileDecidesExposure = servecmd.FileDecidesExposure(string(unit))
 			h.noteStartProblem(cmd.Context(), configDir, "its host's "+configFile) // a push keeps the edits in that file
 			h.Clock = time.Now()
@@ -70,16 +69,6 @@ func (h *hostReport) noteStartProblem(ctx context.Context, dir, origin string) {
 	if err := servecmd.CheckExposure(ctx, settings.Sources{File: filepath.Join(dir, configFile)}); err != nil {
 		h.StartProblem = "with " + origin + ", " + exit.OneLine(err)
 	}
-}
-
-// serviceMemoryBudget returns the node's default budget, given the properties of its unit, if any, and the machine's memory.
-func serviceMemoryBudget(unit string, machine int) int {
-	size := func(name string) int {
-		assignment := regexp.MustCompile(`\b` + name + `=\w+`).FindString(unit)
-		bytes, _ := bytesize.Parse(strings.TrimPrefix(assignment, name+"=")) // 0 for "infinity"
-		return bytes
-	}
-	return servecmd.DefaultMemoryBudget(size("GOMEMLIMIT"), min(machine, cmp.Or(size("MemoryMax"), machine)))
 }
 
 // installedSettings fails on the host of another node, which must not be stopped.

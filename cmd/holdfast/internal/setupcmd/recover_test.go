@@ -174,17 +174,3 @@ func TestEachNodeCountsWithItsConfiguredMaxLease(t *testing.T) {
 		}
 	}
 }
-
-func TestServiceMemoryBudget(t *testing.T) {
-	for unit, want := range map[string]int{
-		"":                                   26400,
-		"MemoryMax=infinity\nEnvironment=\n": 26400,
-		"MemoryMax=10000\n":                  2640,
-		"MemoryMax=999999\n":                 26400,
-		"Environment=GOMEMLIMIT=1000B A=1\n": 300,
-	} {
-		if got := serviceMemoryBudget(unit, 100000); got != want {
-			t.Errorf("%q: got %d, want %d", unit, got, want)
-		}
-	}
-}

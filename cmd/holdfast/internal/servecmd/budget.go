@@ -1,0 +1,50 @@
+package servecmd
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"regexp"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/memlimit"
+	"github.com/holdfast-lock/holdfast/internal/bytesize"
+)
+
+// This file predicts the memory budget of a node that is not this process, for a rebuild from a backup.
+
+// MemoryBudgetVariable sets --memory-budget.
+const MemoryBudgetVariable = "HOLDFAST_MEMORY_BUDGET"
+
+// localMemoryBudget returns the budget with which this machine's node would start, or 0 if it would have none.
+// Unless the systemd unit starts the node, this process stands for it, as in a container.
+func (c *serveConfig) localMemoryBudget(ctx context.Context, env *cli.Env) int {
+	configured := c.frontend.MemoryBudget
+	available, _ := memlimit.Of(os.DirFS("/"))
+
+	// The variable overrides the unit too, so that the operator can always correct the prediction.
+	properties := c.unitProperties(ctx)
+	if c.isStartedBy(parseUnit(properties)) && env.Getenv(MemoryBudgetVariable) == "" {
+		return ServiceMemoryBudget(properties, configured, available)
+	}
+
+	goLimit, _ := bytesize.Parse(env.Getenv("GOMEMLIMIT")) // 0 if it is unset or "off"
+	return cmp.Or(configured, DefaultMemoryBudget(goLimit, available))
+}
+
+// ServiceMemoryBudget returns the budget of a node, given the properties of its systemd unit, if any, the budget in its
+// configuration file, and the machine's memory. In the arguments and in the result, 0 means none.
+func ServiceMemoryBudget(properties string, inFile, machine int) int {
+	size := func(name string) int {
+		assignment := regexp.MustCompile(name + `[= ]([\d.]+(?i: ?[kmgt]?i?b?))\b`).FindStringSubmatch(properties)
+		if assignment == nil { // also for "infinity"
+			return 0
+		}
+		bytes, _ := bytesize.Parse(assignment[1])
+		return bytes
+	}
+
+	available := min(machine, cmp.Or(size(`\bMemoryMax`), machine))
+	byDefault := DefaultMemoryBudget(size(`\bGOMEMLIMIT`), available)
+	return cmp.Or(size("--memory[-_]budget"), size(MemoryBudgetVariable), inFile, byDefault)
+}
