@@ -8,14 +8,11 @@ import (
 
 // The site's generator builds a page that its navigation omits, and says nothing.
 func TestSiteListsEveryPage(t *testing.T) {
-	const (
-		config  = "deploy/site/zensical.toml"
-		pointer = "docs/rebuild.md" // it only leads the links of a release to another page
-	)
+	const config = "deploy/site/zensical.toml"
 	listed := matches(`"(\S+\.md)"`, read(t, config))
 	for _, page := range files(t, ".md") {
 		isInManual := strings.HasPrefix(page, "docs/") || strings.HasPrefix(page, "client/")
-		if isInManual && page != pointer && !slices.Contains(listed, page) {
+		if isInManual && !slices.Contains(listed, page) {
 			t.Errorf("add %s to nav in %s", page, config)
 		}
 	}

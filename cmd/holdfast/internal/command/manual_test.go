@@ -23,7 +23,6 @@ var (
 // ignoredVariables lists, by page, the variables that the page names only to say that they have no effect.
 var ignoredVariables = map[string][]string{
 	"docs/troubleshooting.md": {"HOLDFAST_ONCE"},
-	"docs/upgrading.md":       {"HOLDFAST_MAX_AGE"},
 }
 
 // TestDocumentedCommands parses every holdfast command line in the README and the manual with the real
