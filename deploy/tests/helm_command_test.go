@@ -112,6 +112,9 @@ const release02, release03 = "a36f0d0", "be9331a"
 // The commits of the last release whose chart keeps no record that its cluster has formed, and of the first that does.
 const release17, release18 = "84475a6", "67f14c9"
 
+// The commit of the first release whose chart has two names for the permission to form a cluster.
+const release20 = "e009750"
+
 // lastRelease returns the commit of the last release.
 func lastRelease(t *testing.T) string {
 	t.Helper()

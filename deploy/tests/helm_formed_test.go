@@ -316,6 +316,34 @@ func TestReinstallInheritsNoPermission(t *testing.T) {
 	}
 }
 
+// The permission under its second name is stored data too. Every later chart must go on importing it without a restart of
+// the pods, and must let no later install inherit it.
+func TestReleasedSecondPermissionIsKept(t *testing.T) {
+	t.Parallel()
+	const values = "image: {tag: pinned}"
+	released := releasedChart(t, release20)
+	s := newAPIServer(t)
+	s.run = withoutLeader
+	s.helmFails("post-install", s.upgrade(released, values)...)
+	s.mustHelm("uninstall", "locks", "--no-hooks")
+	s.helmFails("post-install", s.upgrade(released, values)...)
+
+	sources := func() []corev1.EnvFromSource { return s.live().set(t).Spec.Template.Spec.Containers[0].EnvFrom }
+	before := sources()
+	if name := before[0].ConfigMapRef.Name; name != "locks-holdfast-bootstrap-2" {
+		t.Fatalf("the released chart imports %s", name)
+	}
+	s.mustHelm(s.upgrade(chartDir, values)...)
+	s.wantJoinOnly(formsByItself, "after the upgrade")
+	if after := sources(); !reflect.DeepEqual(before, after) {
+		t.Errorf("the upgrade restarts the pods, because their sources %v become %v", before, after)
+	}
+
+	s.mustHelm("uninstall", "locks", "--no-hooks")
+	s.mustHelm(s.upgrade(chartDir, values, "--no-hooks")...)
+	s.wantJoinOnly(awaitsInit, "after another install")
+}
+
 // Helm 4 passes the hooks to a post-renderer too, and Kustomize, which is Flux's, rejects two objects of one name.
 func TestHooksHaveDistinctNames(t *testing.T) {
 	t.Parallel()
