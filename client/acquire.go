@@ -13,7 +13,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -126,7 +125,7 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 		k.run = config.run
 	}
 	if config.listed {
-		k.run = &scheduledRun{Run: clienthook.Run{Key: key, CalledAt: now}}
+		k.run = &scheduledRun{Run: jobs.Run{Key: key, CalledAt: now}}
 		k.results = &jobs.Reporter{Key: key, Scheduled: true}
 	}
 

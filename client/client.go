@@ -74,6 +74,7 @@ type Client struct {
 	closed        bool             // Close has begun: only releases and the renewals for running jobs continue
 	terminated    bool             // Close has stopped waiting for those too
 	waitNotice    string           // the latest notice, unless a Busy has followed it; see clienthook.TakeWaitNotice
+	nextTickAfter time.Duration    // from when warnOfNextTick may warn again
 	deferred      []func()         // calls into external code, run by unlock
 	toSignal      []chan struct{}  // signaled by unlock, because the woken callers need mu
 	pendingEvents []func()         // hook calls and log records not yet delivered
@@ -363,7 +364,7 @@ func (c *Client) whyNoLeader() error { return c.diagnosis.whyNoLeader() }
 func (c *Client) startSession(nc *nodeConn, now time.Duration) *session {
 	s := &session{
 		c: c, id: newOwner(), generation: c.generation, standby: true,
-		conn: nc.conn, raw: nc.raw, addr: nc.addr, peer: nc.peer, term: nc.term, subscribed: nc.subscribed, revision: nc.revision,
+		conn: nc.conn, raw: nc.raw, addr: nc.addr, peer: nc.peer, term: nc.term, subscribed: nc.subscribed,
 		wake: make(chan struct{}, 1), readerDone: make(chan struct{}), pending: make(map[uint64]*call),
 		pingOwner: newOwner(), roundTrip: nc.roundTrip, silenceStart: now, lastRead: now,
 	}

@@ -20,8 +20,8 @@ func init() {
 	}
 	clienthook.WithResults = func(results *jobs.Reporter) any { return withResults(results) }
 	clienthook.Now = clock.Now
-	clienthook.WithRun = func(run clienthook.Run) any { return withRun(run) }
-	clienthook.RecordSuccess = func(ctx context.Context, lock any, success clienthook.Success) (bool, error) {
+	clienthook.WithRun = func(run jobs.Run) any { return withRun(run) }
+	clienthook.RecordSuccess = func(ctx context.Context, lock any, success jobs.Success) (bool, error) {
 		return lock.(*Lock).recordSuccess(ctx, success)
 	}
 	clienthook.ReleaseLost = func(ctx context.Context, lock any, delay time.Duration) error {

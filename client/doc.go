@@ -100,7 +100,7 @@
 //
 // # Old nodes
 //
-// The client needs nodes of release 0.19 or later. It sends no request to a node that the handshake shows to be too
+// The client needs nodes of release 0.20 or later. It sends no request to a node that the handshake shows to be too
 // old, and fails with [ErrRefused] and [ErrUnsupported] if all nodes are.
 package client
 

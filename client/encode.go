@@ -63,7 +63,7 @@ func (k *call) append(buf []byte, now time.Duration) []byte {
 	case k.seeksOrphan():
 		req.Op = wire.OpFind
 		req.Holder = k.selector.holder
-	case k.run != nil && k.session.revision >= wire.RevisionRuns:
+	case k.run != nil:
 		k.encodeRun(&req, wait, now)
 	case req.Result != 0:
 		req.Op = wire.OpReport

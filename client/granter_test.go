@@ -107,7 +107,7 @@ func (g *granter) answer(req *wire.Request) wire.Reply {
 	rep := wire.Reply{Op: req.Op, Owner: req.Owner}
 	switch req.Op {
 	case wire.OpHello:
-		rep = wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: prod.id, Version: wire.Revision, Text: []byte(prod.name)}
+		rep = wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: prod.id, Version: wire.RevisionRuns, Text: []byte(prod.name)}
 	case wire.OpPing:
 		if isProbe(req.Owner) {
 			rep = wire.Reply{Op: wire.OpLeader, Owner: req.Owner, Epoch: 1, Node: 1}

@@ -20,7 +20,6 @@ type nodeConn struct {
 	conn, raw  net.Conn
 	replies    *wire.ReplyReader
 	peer       identity
-	revision   uint8 // of protocol version 2
 	term       term
 	roundTrip  time.Duration // of the first reply
 	moved      *movedError   // nil if the node leads
@@ -53,7 +52,7 @@ func (e *movedError) Error() string {
 // errTooOld is the result of a handshake with a node that refuses protocol version 2, that would close the session at
 // wire.OpReport, or that does not say in which term it leads. A closed connection is no sign of any of these: a full node
 // or a tunnel may close one at any moment.
-var errTooOld = unsupported("the node is too old for this client; upgrade it to release 0.19 or later")
+var errTooOld = unsupported("the node is too old for this client; upgrade it to release 0.20 or later")
 
 // A handshaker holds the parameters of one handshake.
 type handshaker struct {
@@ -246,12 +245,11 @@ func (h handshaker) readWelcome(nc *nodeConn) error {
 		return refusal(&reply)
 	case reply.Op != wire.OpWelcome || reply.Owner != wire.StandbyOwner:
 		return unexpectedInHandshake(reply.Op)
-	case reply.Version < wire.Revision:
+	case reply.Version < wire.RevisionRuns:
 		return errTooOld
 	}
 
 	nc.peer = identity{string(reply.Text), reply.ClusterID}
-	nc.revision = reply.Version
 	return h.expect.check(nc.peer)
 }
 

@@ -15,6 +15,7 @@ var oldNodes = map[string]func(*node){
 	"only version 1":    func(n *node) { n.version1 = true },
 	"pong to the probe": func(n *node) { n.pongsProbes = true },
 	"revision 2":        func(n *node) { n.revision = wire.Version2 },
+	"revision 3":        func(n *node) { n.revision = wire.Revision },
 }
 
 func TestNodesThatAreTooOld(t *testing.T) {
@@ -38,7 +39,7 @@ func TestNodesThatAreTooOld(t *testing.T) {
 					cl, _, _ := w.timeOpen(endpoints, WithLazyConnect())
 					_, err := cl.TryAcquire(t.Context(), "k")
 					wantErr(t, err, want...)
-					wantText(t, err, "too old", "upgrade it to release 0.19")
+					wantText(t, err, "too old", "upgrade it to release 0.20")
 					if n := requests.Load(); n > 0 {
 						t.Errorf("the old nodes got %d requests", n)
 					}

@@ -33,7 +33,7 @@ type node struct {
 	identity    identity // presented in the welcome
 	process     uint64   // the node number in the answer to a probe
 	version1    bool     // it refuses a version 2 hello
-	revision    uint8    // in its welcome; 0 stands for wire.Revision
+	revision    uint8    // in its welcome; 0 stands for wire.RevisionRuns
 	pongsProbes bool     // it answers a probe like any other ping
 }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
-	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -18,19 +17,19 @@ import (
 // nil, and otherwise the next of them runs it. ran reports whether f was called, so a skip is false and nil.
 //
 // The period is how long a success is remembered, not how often the job runs; see "Choose the values" in
-// docs/scheduled-jobs.md. "holdfast jobs" lists the job, and "holdfast lock --once" can share it.
+// docs/scheduled-jobs.md. "holdfast jobs" lists the job, and "holdfast lock --once" can share it. If a skipped call is
+// probably the schedule's next tick, the client logs a warning, to slog's default logger if it has none.
 //
 // The default wait is an hour, or three runs that reach [WithAtMost] if that is longer. The options for a semaphore, a read
 // lock, a minimum hold and manual renewal are refused.
 //
 // The errors are those of Do. A run is no success if ctx was done or the lock was about to expire before f returned,
-// even if f returns nil. The error then matches ctx.Err() or [ErrNotHeld]. There are three more:
+// even if f returns nil. The error then matches ctx.Err() or [ErrNotHeld]. There are two more:
 //   - [ErrUnknownRun]: f was not called, and the job may be complete or due.
 //   - [ErrNotRecorded]: f has succeeded, but another caller may repeat it. In an outage, Once tries to record a success for
 //     as long as its wait, at least a minute, or until ctx is done.
-//   - [ErrUnsupported]: f was not called, because the leader runs release 0.19 or older.
 func (c *Client) Once(ctx context.Context, key string, period time.Duration, f func(ctx context.Context) error, opts ...AcquireOption) (ran bool, err error) {
-	run := clienthook.Run{Key: key, Period: period, CalledAt: c.now()}
+	run := jobs.Run{Key: key, Period: period, CalledAt: c.now()}
 	opts = append(slices.Clip(opts), forDo())
 	wait, err := checkOnce(run, opts)
 	if err != nil {
@@ -40,12 +39,12 @@ func (c *Client) Once(ctx context.Context, key string, period time.Duration, f f
 	results := &jobs.Reporter{Key: key, Scheduled: true}
 	l, err := c.Acquire(ctx, key, append(opts, WithWait(wait), withRun(run), withResults(results))...)
 	if err != nil {
-		return false, explainRun(key, err)
+		return false, c.endWithoutRun(run, err)
 	}
 
 	end := l.call(ctx, f)
 	if end.result == jobs.Succeeded {
-		success := clienthook.Success{Run: run, At: c.now(), Limit: clientconf.RecordTime(wait), AwaitsAttempt: true}
+		success := jobs.Success{Run: run, At: c.now(), Limit: clientconf.RecordTime(wait), AwaitsAttempt: true}
 		return true, l.completeOnce(ctx, success)
 	}
 
@@ -59,7 +58,7 @@ func (c *Client) Once(ctx context.Context, key string, period time.Duration, f f
 var errStopped = errors.New("the job was told to stop, so no success is recorded and the next caller runs it")
 
 // checkOnce validates the arguments of Once, and returns its wait.
-func checkOnce(run clienthook.Run, opts []AcquireOption) (wait time.Duration, err error) {
+func checkOnce(run jobs.Run, opts []AcquireOption) (wait time.Duration, err error) {
 	a, err := newAcquireConfig(run.Key, opts)
 	switch {
 	case run.Period < MinLease || run.Period > MaxExtendedLease:
@@ -82,24 +81,40 @@ func checkOnce(run clienthook.Run, opts []AcquireOption) (wait time.Duration, er
 	return clientconf.OnceWait(a.atMost, 0, a.lease), err
 }
 
-// explainRun returns the result of Once for an acquire that has failed. It is nil for a skip.
-func explainRun(key string, err error) error {
+// endWithoutRun returns the result of Once for an acquire that has failed. It is nil for a skip.
+func (c *Client) endWithoutRun(run jobs.Run, err error) error {
+	done, isDone := errors.AsType[*jobs.Done](err)
 	refusal, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
-	case isSkip(err):
+	case isDone:
+		c.warnOfNextTick(run, done)
 		return nil
 	case isRefusal && refusal.Code == wire.CodeUnknownRun:
-		return newError("once", key, ErrUnknownRun, errors.New(refusal.Reason+"; check the job, and run it again if it is not complete"))
-	case errors.Is(err, clienthook.ErrOtherRevision):
-		return newError("once", key, ErrRefused, errOldLeader)
+		return newError("once", run.Key, ErrUnknownRun, errors.New(refusal.Reason+"; check the job, and run it again if it is not complete"))
 	}
 	return err
 }
 
-var errOldLeader = unsupported("the leader runs release 0.19 or older, which knows no scheduled runs; upgrade all nodes")
+// nextTickInterval is the least time between two warnings of warnOfNextTick. A program that calls a job far more often than
+// its period meets the condition at the end of each period.
+const nextTickInterval = time.Minute
+
+// warnOfNextTick warns if a skipped call is probably the schedule's next tick.
+func (c *Client) warnOfNextTick(run jobs.Run, done *jobs.Done) {
+	now := c.now()
+	warning := done.NextTickWarning(now-run.CalledAt, run.Period, "the period")
+
+	c.lock()
+	defer c.unlock()
+	if warning == "" || now < c.nextTickAfter {
+		return
+	}
+	c.nextTickAfter = now + nextTickInterval
+	c.warnVisibly("skipped the job, because another run has completed it; "+warning, "key", run.Key)
+}
 
 // completeOnce records a success, and returns the result of Once.
-func (l *Lock) completeOnce(ctx context.Context, success clienthook.Success) error {
+func (l *Lock) completeOnce(ctx context.Context, success jobs.Success) error {
 	notice := time.AfterFunc(transportTimeout, func() {
 		l.c.lock()
 		defer l.c.unlock()
@@ -116,9 +131,6 @@ func (l *Lock) completeOnce(ctx context.Context, success clienthook.Success) err
 		return nil
 	}
 
-	if errors.Is(err, clienthook.ErrOtherRevision) {
-		err = errOldLeader
-	}
 	_ = l.Release(context.WithoutCancel(ctx)) // it goes on in the background
 	return newError("once", l.key, ErrNotRecorded, opaque{err})
 }

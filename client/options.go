@@ -129,8 +129,9 @@ func WithClusterName(name string) Option { return func(c *config) { c.clusterNam
 func WithClusterNameIfKnown(name string) Option { return WithClusterName(name) }
 
 // WithLogger sets the logger for background activity such as reconnects and failed renewals. By default the
-// client logs only three warnings, to [slog.Default]: that it cannot read the kernel's clocks, that its TLS files have
-// become unusable (see [OpenFromEnv]), and that a lost lock is still renewed (see [Client.Do]).
+// client logs only the warnings that must not go unseen, to [slog.Default]: for example that its TLS files have become
+// unusable (see [OpenFromEnv]), that a lost lock is still renewed (see [Client.Do]), or that [Client.Once] has probably
+// skipped a scheduled run.
 // A slow logger delays only its own records and the [Hooks].
 func WithLogger(l *slog.Logger) Option {
 	return func(c *config) {

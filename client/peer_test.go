@@ -35,7 +35,7 @@ func (p *peer) read() (wire.Request, error) {
 	}
 	switch {
 	case req.Op == wire.OpHello && req.Version == wire.Version2:
-		p.send(wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: p.node.identity.id, Version: cmp.Or(p.node.revision, wire.Revision), Text: []byte(p.node.identity.name)})
+		p.send(wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: p.node.identity.id, Version: cmp.Or(p.node.revision, wire.RevisionRuns), Text: []byte(p.node.identity.name)})
 		return p.read()
 	case p.exact:
 	case req.Op == wire.OpAcquireExt:

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -18,7 +18,7 @@ var errRecordTooLate = errors.New("the lock and the period had both ended when t
 
 // recordSuccess implements clienthook.RecordSuccess. Unlike Lock.Release, it renews the lock until a leader has answered,
 // because the key must keep the waiters out until the success is recorded.
-func (l *Lock) recordSuccess(ctx context.Context, success clienthook.Success) (broken bool, err error) {
+func (l *Lock) recordSuccess(ctx context.Context, success jobs.Success) (broken bool, err error) {
 	c := l.c
 	validUntil := l.beginRecording()
 
@@ -48,8 +48,6 @@ func (l *Lock) recordSuccess(ctx context.Context, success clienthook.Success) (b
 			return wasGone && !mayHaveReleased && c.now() < validUntil, nil
 		case errors.Is(k.kind, ErrNotHeld) && k.cause == nil: // the leader's N, and not a replaced cluster
 			return false, errRecordTooLate
-		case mayHaveReleased && errors.Is(err, clienthook.ErrOtherRevision):
-			return false, newError("release", l.key, ErrIndeterminate, clienthook.ErrOtherRevision)
 		case !k.unanswered() && !errors.Is(err, ErrBusy), c.now() >= success.At+success.Limit:
 			return false, err
 		}

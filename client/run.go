@@ -8,18 +8,17 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // A scheduledRun makes an acquire a wire.OpRun, and a release a wire.OpSuccess.
 type scheduledRun struct {
-	clienthook.Run
+	jobs.Run
 	succeededAt time.Duration // of a release
 }
 
-func withRun(run clienthook.Run) AcquireOption {
+func withRun(run jobs.Run) AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
 		a.run = &scheduledRun{Run: run}
 		return a
@@ -31,19 +30,6 @@ func withResults(results *jobs.Reporter) AcquireOption {
 		a.results = results
 		return a
 	}}
-}
-
-// suits reports whether the call may be sent to a node of this revision. The leader can change between two attempts, so
-// each is checked. A minimum hold suits every node, because it is a plain acquire where wire.OpRun is unknown.
-func (k *call) suits(revision uint8) bool {
-	knowsRuns := revision >= wire.RevisionRuns
-	switch {
-	case k.op == wire.OpNotStarted:
-		return knowsRuns
-	case k.run == nil || k.run.Period == 0:
-		return true
-	}
-	return knowsRuns != k.run.ByMarker
 }
 
 // encodeRun turns req into the request for the call's scheduled run.
@@ -71,15 +57,12 @@ func (k *call) receiveDone(reply *wire.Reply) {
 		k.settle(nil, nil)
 		return
 	}
-	k.settle(ErrRefused, &clienthook.Done{
-		Label: string(reply.Text), Remaining: milliseconds(reply.RemainingMS),
-		Age: milliseconds(reply.AgeMS), CallAge: milliseconds(reply.CallMS),
-	})
+	k.settle(ErrRefused, jobs.DoneOf(reply))
 }
 
 // isSkip reports whether err is the answer that a job has succeeded within its period.
 func isSkip(err error) bool {
-	_, isDone := errors.AsType[*clienthook.Done](err)
+	_, isDone := errors.AsType[*jobs.Done](err)
 	return isDone
 }
 
@@ -87,7 +70,7 @@ func isSkip(err error) bool {
 func endsRun(cause error) bool {
 	refusal, isRefusal := errors.AsType[*wire.Refusal](cause)
 	isUnknown := isRefusal && refusal.Code == wire.CodeUnknownRun
-	return isSkip(cause) || isUnknown || errors.Is(cause, clienthook.ErrOtherRevision)
+	return isSkip(cause) || isUnknown
 }
 
 // reportNotStarted implements clienthook.ReportNotStarted.

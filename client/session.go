@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/clienthook"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -48,8 +47,7 @@ type session struct {
 	conn       net.Conn
 	raw        net.Conn // conn, or the connection beneath its TLS layer
 	addr       target
-	subscribed bool  // see nodeConn
-	revision   uint8 // of protocol version 2
+	subscribed bool // see nodeConn
 	generation generation
 	wake       chan struct{} // wakes the writer
 	readerDone chan struct{} // closed when the reader has exited
@@ -305,9 +303,6 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 		// In this cluster the same token may be another client's grant.
 		kind = ErrNotHeld
 		cause = s.c.replacedErr
-	case !k.suits(s.revision):
-		kind = ErrRefused
-		cause = clienthook.ErrOtherRevision
 	case k.relay != nil && !s.acceptRelayed(k.relay):
 		kind = ErrTimeout // see relay.Request.Leader
 	default:

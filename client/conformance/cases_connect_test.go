@@ -142,6 +142,7 @@ var connectCases = []testCase{
 	}},
 	{"old-node:only-version-1", func(c *trial) { c.reportsTooOld(c.node(version1), c.node(version1)) }},
 	{"old-node:pong-to-the-probe", func(c *trial) { c.reportsTooOld(c.node(pongsProbes)) }},
+	{"old-node:revision-3", func(c *trial) { c.reportsTooOld(c.node(withoutRuns)) }},
 	{"old-node:behind-a-redirect", func(c *trial) {
 		old := c.node(version1)
 		result := c.firstFailure(c.node(follows(old)))
@@ -233,7 +234,7 @@ func (c *trial) reportsTooOld(endpoints ...*script.Node) {
 
 // requireTooOld requires that the error names the cause and the remedy, and that no old node was greeted in version 1.
 func (c *trial) requireTooOld(result adapter.Reply, old ...*script.Node) {
-	explained := strings.Contains(result.Message, "too old") && strings.Contains(result.Message, "upgrade")
+	explained := strings.Contains(result.Message, "too old") && strings.Contains(result.Message, "upgrade") && strings.Contains(result.Message, "0.20")
 	c.require(explained, "the error does not name the cause and the remedy: %s", result.Message)
 	for _, n := range old {
 		fellBack := slices.ContainsFunc(n.Requests("H"), func(h *script.Request) bool { return h.Version == wire.Version })

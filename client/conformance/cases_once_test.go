@@ -212,21 +212,29 @@ var onceCases = []testCase{
 		c.sent(n, a).Refuse(wire.CodeUnknownRun)
 		a.fails(adapter.UnknownRun)
 	}},
-	{"once-old-leader:refused", func(c *trial) {
-		n := c.connected(withoutRuns)
-		a := c.send("once", command{Key: "k", PeriodMS: period, WaitMS: long, LeaseMS: long})
-		c.await("the result", func() bool { return a.done() || len(n.Requests("A")) > 0 })
-		c.none(n, "A", "the run went to a leader that cannot decide it")
-		message := a.optional().fails(adapter.Refused).Message
-		c.require(strings.Contains(message, "upgrade"), "the error does not name the remedy: %s", message)
-		c.hold(n, "other", long, 7)
+	{"once-next-tick:warns", func(c *trial) {
+		c.skipAfter(c.connected(), period+2000, 60_000)
+		c.requireNextTickWarning("next scheduled run")
 	}},
-	{"once-old-leader:during-the-run", func(c *trial) {
+	{"once-next-tick:behind-a-long-run", func(c *trial) {
+		c.skipAfter(c.connected(), period+2000, 0)
+		c.requireNextTickWarning("succeeded only while this one waited")
+	}},
+	{"once-next-tick:not-for-the-same-tick", func(c *trial) {
 		n := c.connected()
-		a := c.running(n, "once", command{})
-		n.Restart(withoutRuns)
-		a.finish(false).fails(adapter.NotRecorded)
-		c.noSuccess(n, jobs.Succeeded)
+		c.skipAfter(n, 2000, 1000)
+		c.skipAfter(n, 0, 1000)
+		c.skipAfter(n, period*9/10, 1000) // this call's own age makes the gap shorter than that
+		settle()
+		c.require(len(c.nextTickWarnings()) == 0, "the client warned of an ordinary skip")
+	}},
+	{"once-next-tick:once-a-minute", func(c *trial) {
+		n := c.connected()
+		for range 3 {
+			c.skipAfter(n, period+2000, 60_000)
+		}
+		settle()
+		c.requireNextTickWarning("next scheduled run")
 	}},
 	{"listed-job:results", func(c *trial) {
 		n := c.connected()
@@ -243,12 +251,6 @@ var onceCases = []testCase{
 			c.require(millis(int(r.DelayMS)) >= millis(minimum)-r.At.Sub(a.started), "the release ends the minimum early: %v", r)
 		}
 	}},
-	{"listed-job:old-leader", func(c *trial) {
-		n := c.connected(withoutRuns)
-		c.running(n, "run", command{AtLeastMS: minimum, Listed: true}).finish(false).succeeds()
-		c.require(n.Requests("A")[0].Op != wire.OpRun, "the run went to a leader that cannot decide it")
-		c.reports(c.next(n, "R"), jobs.Succeeded)
-	}},
 	{"listed-job:off-by-default", func(c *trial) {
 		n := c.connected()
 		c.running(n, "run", command{AtLeastMS: minimum}).finish(false).succeeds()
@@ -264,21 +266,19 @@ var onceCases = []testCase{
 	}},
 }
 
-// TestCommandCompletesJobs holds "holdfast lock" to the libraries' rules. The exceptions are that it works under a leader
-// without scheduled runs, and lists every job.
+// TestCommandCompletesJobs holds "holdfast lock" to the libraries' rules. The exceptions are that it lists every job, and that
+// each of its calls is a client of its own.
 func TestCommandCompletesJobs(t *testing.T) {
 	ownTest(t)
 	t.Parallel()
 	runCases(t, self(t, "lock")+" "+quote(clustertest.Binary(t)), slices.DeleteFunc(slices.Clone(onceCases), func(tc testCase) bool {
-		return tc.rule() == "once-old-leader" || tc.name == "listed-job:off-by-default" || tc.name == "listed-job:without-a-minimum"
+		return tc.name == "once-next-tick:once-a-minute" || tc.name == "listed-job:off-by-default" || tc.name == "listed-job:without-a-minimum"
 	}))
 }
 
-func withoutRuns(c *script.Config) { c.WithoutRuns = true }
-
-// callJob starts a once or a run of the key "k", and returns its first request. The wait and the lease default to long ones.
+// callJob starts a once or a run, and returns its first request. The key defaults to "k", and the wait and the lease to long ones.
 func (c *trial) callJob(n *script.Node, op string, cmd command) (a *call, r *script.Request) {
-	cmd.Key = "k"
+	cmd.Key = cmp.Or(cmd.Key, "k")
 	cmd.WaitMS = cmp.Or(cmd.WaitMS, long)
 	cmd.LeaseMS = cmp.Or(cmd.LeaseMS, long)
 	if op == "once" {
@@ -304,6 +304,29 @@ func (c *trial) running(n *script.Node, op string, cmd command) *call {
 // done answers that the job has a recorded success.
 func done(r *script.Request) {
 	r.Reply(wire.Reply{Op: wire.OpDone, RemainingMS: period - 1000, CallMS: 2000, AgeMS: 1000, Text: []byte("web1")})
+}
+
+// skipAfter has a call skipped for a call and a success of these ages, in milliseconds.
+func (c *trial) skipAfter(n *script.Node, callMS, ageMS uint32) {
+	a, r := c.callJob(n, "once", command{Key: skippedKey})
+	time.Sleep(50 * time.Millisecond) // so that the call has an age
+	r.Reply(wire.Reply{Op: wire.OpDone, RemainingMS: period - ageMS, CallMS: callMS, AgeMS: ageMS, Text: []byte("web1")})
+	a.skips()
+}
+
+// skippedKey is a key that no warning contains by accident.
+const skippedKey = "billing/skipped"
+
+func (c *trial) nextTickWarnings() []string { return c.logged("was due") }
+
+// requireNextTickWarning requires a single warning, which has the key and the given words.
+func (c *trial) requireNextTickWarning(words string) {
+	c.await("the warning of a skipped tick", func() bool { return len(c.nextTickWarnings()) > 0 })
+	warnings := c.nextTickWarnings()
+	c.require(len(warnings) == 1, "the client has warned %d times within a minute", len(warnings))
+	for _, want := range []string{skippedKey, words} {
+		c.require(strings.Contains(warnings[0], want), "the warning lacks %q", want)
+	}
 }
 
 func (a *call) skips() {

@@ -179,6 +179,7 @@ func leaderless(c *script.Config)   { c.Follower, c.Leader = true, "" }
 func silent(c *script.Config)       { c.Silent = true }
 func version1(c *script.Config)     { c.Version1 = true }
 func pongsProbes(c *script.Config)  { c.PongsProbes = true }
+func withoutRuns(c *script.Config)  { c.WithoutRuns = true }
 func otherID(c *script.Config)      { c.ID = 0xbb }
 func otherCluster(c *script.Config) { c.ID, c.Name = 0xbb, "other" }
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/escape"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 // maxJobsPerResponse keeps a response small enough to be relayed.
@@ -34,12 +34,12 @@ func (h *handler) jobs(w http.ResponseWriter, r *http.Request) {
 }
 
 // listJobs returns the jobs that the request selects and may query, by key.
-func (h *handler) listJobs(r *http.Request) (jobs.List, error) {
+func (h *handler) listJobs(r *http.Request) (jobindex.List, error) {
 	return h.selectJobs(r, "", math.MaxInt)
 }
 
 // selectJobs is listJobs for at most limit jobs, whose keys sort behind after.
-func (h *handler) selectJobs(r *http.Request, after string, limit int) (list jobs.List, err error) {
+func (h *handler) selectJobs(r *http.Request, after string, limit int) (list jobindex.List, err error) {
 	key, prefix, err := parseKeys(r.URL.Query())
 	if err != nil {
 		return list, &statusError{http.StatusBadRequest, err.Error()}
@@ -58,10 +58,10 @@ func (h *handler) selectJobs(r *http.Request, after string, limit int) (list job
 	}
 
 	// complete adds what the index does not know, and removes the jobs that the caller may not see.
-	complete := func(part jobs.List) jobs.List {
+	complete := func(part jobindex.List) jobindex.List {
 		part.Node = source.Node
 		part.Stale = source.Stale || !ready
-		part.Jobs = slices.DeleteFunc(part.Jobs, func(j jobs.Job) bool { return !visible(j.Key) })
+		part.Jobs = slices.DeleteFunc(part.Jobs, func(j jobindex.Job) bool { return !visible(j.Key) })
 		if ready {
 			for i := range part.Jobs {
 				h.addRunning(&part.Jobs[i], part.Now)
@@ -72,11 +72,11 @@ func (h *handler) selectJobs(r *http.Request, after string, limit int) (list job
 	if key != "" {
 		return complete(recorder.Job(key)), nil
 	}
-	return readInSteps(after, limit, func(after string) jobs.List { return complete(recorder.Jobs(prefix, after, jobsPerStep)) }), nil
+	return readInSteps(after, limit, func(after string) jobindex.List { return complete(recorder.Jobs(prefix, after, jobsPerStep)) }), nil
 }
 
 // addRunning says whether a job runs now. A job under --at-least has ended while its delayed release keeps the key.
-func (h *handler) addRunning(j *jobs.Job, now time.Time) {
+func (h *handler) addRunning(j *jobindex.Job, now time.Time) {
 	isRun := func(g fsm.Grant) bool { return !g.Released && j.RunsUnder(g.Token, g.Limit) }
 	oldest, held := h.cfg.Locks.Lookup(j.Key)
 	if held && oldest.Limit > 1 && !isRun(oldest) {
@@ -86,7 +86,7 @@ func (h *handler) addRunning(j *jobs.Job, now time.Time) {
 		}
 	}
 
-	mayBeStopping := held && j.LastRun != nil && j.LastRun.Result == jobs.Broken && j.LastRun.Token == strconv.FormatUint(oldest.Token, 10)
+	mayBeStopping := held && j.LastRun != nil && j.LastRun.Result == jobindex.Broken && j.LastRun.Token == strconv.FormatUint(oldest.Token, 10)
 	if mayBeStopping {
 		return
 	}
@@ -96,13 +96,13 @@ func (h *handler) addRunning(j *jobs.Job, now time.Time) {
 		age, exact := h.runAge(j, oldest.Token, now)
 		j.RunningMS = age.Milliseconds()
 		j.RunningExact = exact
-		j.Current = &jobs.Holder{HolderIdentity: oldest.Identity, HolderLabel: oldest.Label, HolderAddr: oldest.Addr}
+		j.Current = &jobindex.Holder{HolderIdentity: oldest.Identity, HolderLabel: oldest.Label, HolderAddr: oldest.Addr}
 	}
 }
 
 // runAge returns the age of a job's run, or a lower bound of it. A node that has caught up from a snapshot has only such a
 // bound for the grant, so it uses the start in the job's record. A start that contradicts the bound was dated by a wrong clock.
-func (h *handler) runAge(j *jobs.Job, token uint64, now time.Time) (age time.Duration, exact bool) {
+func (h *handler) runAge(j *jobindex.Job, token uint64, now time.Time) (age time.Duration, exact bool) {
 	age, exact = h.cfg.Monitor.GrantAge(token)
 	start, known := j.StartOf(token)
 	if !exact && known && now.Sub(start) >= age {

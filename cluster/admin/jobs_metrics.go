@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 // jobGauge is a metric with at most one series for each job.
@@ -19,18 +19,18 @@ type jobGauge struct {
 	// ofLastRun marks a gauge that needs a last run. A node that is not ready omits it, because that run may be outdated.
 	ofLastRun bool
 	hasResult bool // as a label
-	value     func(j *jobs.Job) (value float64, known bool)
+	value     func(j *jobindex.Job) (value float64, known bool)
 }
 
 var jobGauges = []jobGauge{{
 	name: "holdfast_job_first_run_age_seconds", help: "How long the job's first run has been going on.",
-	value: func(j *jobs.Job) (float64, bool) {
+	value: func(j *jobindex.Job) (float64, bool) {
 		age, known := j.FirstRunAge()
 		return age.Seconds(), known
 	},
 }, {
 	name: "holdfast_job_last_run_duration_seconds", help: "How long the job's last run held its key.", ofLastRun: true,
-	value: func(j *jobs.Job) (float64, bool) {
+	value: func(j *jobindex.Job) (float64, bool) {
 		if j.LastRun.DurationMS == nil {
 			return 0, false
 		}
@@ -38,16 +38,16 @@ var jobGauges = []jobGauge{{
 	},
 }, {
 	name: "holdfast_job_last_run_result", help: "1, with the result of the job's last run.", ofLastRun: true, hasResult: true,
-	value: func(*jobs.Job) (float64, bool) { return 1, true },
+	value: func(*jobindex.Job) (float64, bool) { return 1, true },
 }, {
 	name: "holdfast_job_last_run_timestamp_seconds", help: "When the job's last run ended.", ofLastRun: true,
-	value: func(j *jobs.Job) (float64, bool) { return unixSeconds(&j.LastRun.EndedAt) },
+	value: func(j *jobindex.Job) (float64, bool) { return unixSeconds(&j.LastRun.EndedAt) },
 }, {
 	name: "holdfast_job_last_success_timestamp_seconds", help: "When the job last succeeded.",
-	value: func(j *jobs.Job) (float64, bool) { return unixSeconds(j.LastSuccessAt) },
+	value: func(j *jobindex.Job) (float64, bool) { return unixSeconds(j.LastSuccessAt) },
 }, {
 	name: "holdfast_job_scheduled", help: "1 for each job that runs under --once or --at-least.",
-	value: func(j *jobs.Job) (float64, bool) { return 1, j.IsScheduled() },
+	value: func(j *jobindex.Job) (float64, bool) { return 1, j.IsScheduled() },
 }}
 
 func unixSeconds(t *time.Time) (seconds float64, known bool) {
@@ -102,7 +102,7 @@ var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
 // write writes the gauge's series, and omits what is unknown. Each names its cluster, so that a rule can tell the jobs of
 // several clusters apart however they are scraped. A plain "cluster" would collide with a common label of targets.
-func (g jobGauge) write(out *bufio.Writer, cluster string, list []jobs.Job) {
+func (g jobGauge) write(out *bufio.Writer, cluster string, list []jobindex.Job) {
 	fmt.Fprintf(out, "# HELP %s %s\n# TYPE %[1]s gauge\n", g.name, g.help)
 	start := g.name + `{holdfast_cluster="` + labelEscaper.Replace(cluster) + `",key="`
 	var line []byte

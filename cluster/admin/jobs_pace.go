@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 // A list of jobs is read and written in steps, with a sleep after each. While all cores are busy, the Go runtime polls the
@@ -19,9 +19,9 @@ const (
 
 // readInSteps returns at most limit jobs whose keys sort behind after. read returns the next part of the list, which may
 // be empty although the list continues.
-func readInSteps(after string, limit int, read func(after string) jobs.List) jobs.List {
+func readInSteps(after string, limit int, read func(after string) jobindex.List) jobindex.List {
 	list := read(after)
-	parts := [][]jobs.Job{list.Jobs}
+	parts := [][]jobindex.Job{list.Jobs}
 	found := len(list.Jobs)
 	for list.Next != "" && found <= limit {
 		time.Sleep(stepPause)
@@ -30,7 +30,7 @@ func readInSteps(after string, limit int, read func(after string) jobs.List) job
 		found += len(list.Jobs)
 	}
 
-	list.Jobs = make([]jobs.Job, 0, found) // not nil, which would be null in JSON
+	list.Jobs = make([]jobindex.Job, 0, found) // not nil, which would be null in JSON
 	for _, part := range parts {
 		list.Jobs = append(list.Jobs, part...)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
@@ -116,7 +117,7 @@ func TestJobsAreEncodedAsOtherResponses(t *testing.T) {
 
 	for _, path := range []string{"/v1/jobs", "/v1/jobs?prefix=none", "/v1/jobs?key=none"} {
 		_, got, header := s.do(http.MethodGet, path)
-		var list jobs.List
+		var list jobindex.List
 		if err := json.Unmarshal([]byte(got), &list); err != nil || list.Jobs == nil {
 			t.Fatalf("%s: %v in %.500s", path, err, got)
 		}
@@ -133,11 +134,11 @@ func TestPagesOfJobsSkipHiddenOnes(t *testing.T) {
 	keys := strings.Split("abcdefg", "")
 	for hidden := range 1 << len(keys) {
 		isHidden := func(key string) bool { return hidden>>slices.Index(keys, key)&1 == 1 }
-		read := func(after string) (part jobs.List) {
+		read := func(after string) (part jobindex.List) {
 			first := slices.Index(keys, after) + 1
 			end := min(first+3, len(keys))
 			for _, key := range slices.DeleteFunc(slices.Clone(keys[first:end]), isHidden) {
-				part.Jobs = append(part.Jobs, jobs.Job{Key: key})
+				part.Jobs = append(part.Jobs, jobindex.Job{Key: key})
 			}
 			if end < len(keys) {
 				part.Next = keys[end-1]
@@ -152,7 +153,7 @@ func TestPagesOfJobsSkipHiddenOnes(t *testing.T) {
 			if len(rest) > limit {
 				wantNext = rest[limit-1]
 			}
-			hasKeys := slices.EqualFunc(page.Jobs, rest[:min(limit, len(rest))], func(j jobs.Job, key string) bool { return j.Key == key })
+			hasKeys := slices.EqualFunc(page.Jobs, rest[:min(limit, len(rest))], func(j jobindex.Job, key string) bool { return j.Key == key })
 			if !hasKeys || page.Jobs == nil || page.Next != wantNext {
 				t.Fatalf("hidden %07b: the page behind %q is %+v", hidden, after, page)
 			}

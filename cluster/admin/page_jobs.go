@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 // jobRows is the most jobs on one page.
@@ -20,15 +20,15 @@ type jobsData struct {
 
 // jobsTable is one page of a list of jobs.
 type jobsTable struct {
-	jobs.List
+	jobindex.List
 	Total, Failing, Running int // on all pages; a job can be both failing and running
 	First, Last             int // the positions of this page's jobs in the list, from 1
 }
 
 // newJobsTable returns the page that follows offset jobs. The failing jobs come first, and then the running ones.
-func newJobsTable(list jobs.List, offset int) jobsTable {
+func newJobsTable(list jobindex.List, offset int) jobsTable {
 	t := jobsTable{List: list, Total: len(list.Jobs)}
-	var failing, running, others []*jobs.Job // pointers, because only one page of the jobs is needed
+	var failing, running, others []*jobindex.Job // pointers, because only one page of the jobs is needed
 	for i := range list.Jobs {
 		j := &list.Jobs[i]
 		if j.IsRunning() {
@@ -69,7 +69,7 @@ func (h *handler) jobsPage(w http.ResponseWriter, r *http.Request) {
 	data.JSON = withQuery("v1/jobs", params)
 
 	// Until the node has replayed its log, its records are as old as the last time that it saved them.
-	var list jobs.List
+	var list jobindex.List
 	err = checkReplayed(h.cfg.Node.Status())
 	if err == nil {
 		list, err = h.listJobs(r)

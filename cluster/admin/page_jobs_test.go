@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
@@ -115,14 +116,14 @@ func TestJobsPageReportsAnEviction(t *testing.T) {
 	run := func(i int) {
 		s.runJob(fmt.Sprint("flood/", i), "web1", jobs.Result{Kind: jobs.Succeeded, Scheduled: true})
 	}
-	for i := range jobs.MaxScheduled {
+	for i := range jobindex.MaxScheduled {
 		run(i)
 	}
 	if strings.Contains(s.get("/jobs", http.StatusOK), notice) {
 		t.Error("the page has the notice before an eviction")
 	}
 
-	run(jobs.MaxScheduled)
+	run(jobindex.MaxScheduled)
 	if above, _, _ := strings.Cut(s.get("/jobs", http.StatusOK), "<table"); !strings.Contains(above, notice) {
 		t.Errorf("above the table, the page has\n%s", above)
 	}

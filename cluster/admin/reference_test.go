@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/history"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/internal/monitor/drift"
 )
@@ -87,7 +87,7 @@ func TestJSONFieldsAreDocumented(t *testing.T) {
 	}
 	for _, body := range []any{adminapi.Overview{}, adminapi.LockList{}, adminapi.Digest{}, adminapi.Change{},
 		adminapi.Changed{}, adminapi.ErrorBody{}, drift.Report{}, activity.Scope{},
-		history.List{}, jobs.List{}, activity.WaiterList{}, activity.ClientList{}, activity.ContentionList{}, adminapi.Quorum{}, adminapi.StuckList{}} {
+		history.List{}, jobindex.List{}, activity.WaiterList{}, activity.ClientList{}, activity.ContentionList{}, adminapi.Quorum{}, adminapi.StuckList{}} {
 		walk(reflect.TypeOf(body))
 	}
 }

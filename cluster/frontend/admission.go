@@ -160,7 +160,7 @@ func (q *sequencer) admitHead(k *keyState) bool {
 		q.dequeue(w)
 		op := w.grantOp()
 		switch {
-		case q.answersByMarker(w.sess, w.owner, k.key, w.call):
+		case q.answerByMarker(w.sess, w.owner, k.key, w.call):
 		case q.atGrantQuota(w):
 			q.busyAcquire(w.sess, w.owner, k.key, limitQuotaGrants)
 		case holders.Len() >= q.cfg.MaxHoldersPerKey:

@@ -80,7 +80,7 @@
 //
 //	from       event                                      to                       function
 //	arrival    it is forbidden or unsupported             Refused                  acquire
-//	arrival    it is a run that must not start            Done, Refused            answersRun
+//	arrival    it is a run that must not start            Done, Refused            answerRunOnArrival
 //	arrival    its wait ends within a grant pause         waiting, or Busy         delayBusy
 //	arrival    it may fit                                 tentative                acquire
 //	arrival    it cannot fit                              waiting                  acquire

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/testutil/logtest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -28,7 +28,7 @@ type memLog struct {
 	entries []fsm.Entry // every entry proposed, decoded
 	hint    string
 	resigns []string
-	missed  jobs.Missed // the answer of its index of jobs
+	missed  jobindex.Missed // the answer of its index of jobs
 }
 
 func newMemLog(table *fsm.Table) *memLog { return &memLog{Log: logtest.New(table)} }
@@ -50,7 +50,7 @@ func (l *memLog) LeaderClientAddr() string {
 	return l.hint
 }
 
-func (l *memLog) MissedMarker(string, time.Duration, time.Duration) jobs.Missed {
+func (l *memLog) MissedMarker(string, time.Duration, time.Duration) jobindex.Missed {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.missed

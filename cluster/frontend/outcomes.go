@@ -205,7 +205,7 @@ func (q *sequencer) requeue(w *waiter) {
 		q.replyMoved(w.sess, w.owner)
 	case !q.mayAcquire(w.sess, w.key.key):
 		q.replyRevoked(w.sess, w.owner, w.key.key)
-	case q.answersByMarker(w.sess, w.owner, w.key.key, w.call):
+	case q.answerByMarker(w.sess, w.owner, w.key.key, w.call):
 	default:
 		q.enqueue(w, true)
 	}

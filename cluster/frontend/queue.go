@@ -235,7 +235,7 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 	}
 
 	q.stats.acquires.Add(1)
-	if r.period > 0 && q.answersRun(s, r, key) {
+	if r.period > 0 && q.answerRunOnArrival(s, r, key) {
 		return
 	}
 	if q.endsInGrantPause(r) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -64,13 +65,13 @@ func (m *marker) isOrdinaryKey() bool {
 	return m.Token != 0 && !m.done && !isProbe
 }
 
-// answersRun answers a run request with a period on its arrival, unless it must queue. It reports whether it has answered.
-func (q *sequencer) answersRun(s *session, r *request, key string) bool {
-	return q.answersByMarker(s, r.owner, key, r.call()) || !q.permitsPeriod(s, r, key) || q.answersAbsentee(s, r, key)
+// answerRunOnArrival answers a run request with a period on its arrival, unless it must queue. It reports whether it has answered.
+func (q *sequencer) answerRunOnArrival(s *session, r *request, key string) bool {
+	return q.answerByMarker(s, r.owner, key, r.call()) || q.refuseBadPeriod(s, r, key) || q.refuseIfAbsent(s, r, key)
 }
 
-// answersByMarker answers a request if the job's marker keeps it from running, and reports whether it has.
-func (q *sequencer) answersByMarker(s *session, owner uint64, key string, c call) bool {
+// answerByMarker answers a request if the job's marker keeps it from running, and reports whether it has.
+func (q *sequencer) answerByMarker(s *session, owner uint64, key string, c call) bool {
 	if c.period == 0 {
 		return false
 	}
@@ -89,8 +90,8 @@ func (q *sequencer) answersByMarker(s *session, owner uint64, key string, c call
 	return true
 }
 
-// permitsPeriod reports whether the job may have a marker for the request's period. If not, it refuses the request.
-func (q *sequencer) permitsPeriod(s *session, r *request, key string) bool {
+// refuseBadPeriod refuses a request if the job may not have a marker for its period, and reports whether it has.
+func (q *sequencer) refuseBadPeriod(s *session, r *request, key string) bool {
 	longest := min(q.cfg.MaxLease, q.cfg.Access.Quota(s.identity).Lease)
 	source := "the server's --max-lease"
 	if longest < q.cfg.MaxLease {
@@ -103,14 +104,14 @@ func (q *sequencer) permitsPeriod(s *session, r *request, key string) bool {
 	case r.period > longest:
 		q.refuse(s, r.owner, wire.CodeBadDelay, fmt.Sprintf("the period must be at most %s, %s", longest, source))
 	default:
-		return true
+		return false
 	}
-	return false
+	return true
 }
 
-// answersAbsentee refuses a run request whose marker may have come and gone before it arrived, and reports whether it has.
+// refuseIfAbsent refuses a run request whose marker may have come and gone before it arrived, and reports whether it has.
 // The index of jobs follows the wall clock and may have gaps, so it never answers Done, and a younger call ignores it.
-func (q *sequencer) answersAbsentee(s *session, r *request, key string) bool {
+func (q *sequencer) refuseIfAbsent(s *session, r *request, key string) bool {
 	callAge := q.mono - r.call().began
 	if callAge < r.period {
 		return false
@@ -119,7 +120,7 @@ func (q *sequencer) answersAbsentee(s *session, r *request, key string) bool {
 	// Under a new leader the whole cluster may have been away, and every caller would give up a job that none has run.
 	ledForAPeriod := q.mono-q.ledAt >= r.period
 	missed := q.replicated.MissedMarker(key, callAge, r.period)
-	unknown := missed == jobs.MarkerMissed || (missed == jobs.MaybeMissed && ledForAPeriod)
+	unknown := missed == jobindex.MarkerMissed || (missed == jobindex.MaybeMissed && ledForAPeriod)
 	if unknown {
 		q.refuse(s, r.owner, wire.CodeUnknownRun, "this call reached the leader a whole period after it began, and another caller may have completed the job meanwhile")
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -193,16 +194,16 @@ func TestRunsDuringAPause(t *testing.T) {
 
 func TestCallThatIsAPeriodOld(t *testing.T) {
 	for _, tc := range []struct {
-		missed       jobs.Missed
+		missed       jobindex.Missed
 		callAge, led time.Duration
 		unknown      bool
 	}{
-		{jobs.MarkerMissed, testPeriod, 0, true},
-		{jobs.MarkerMissed, testPeriod - time.Second, time.Hour, false},
-		{jobs.NoneMissed, time.Hour, time.Hour, false},
-		{jobs.MaybeMissed, testPeriod, testPeriod, true},
-		{jobs.MaybeMissed, time.Hour, testPeriod - time.Second, false},
-		{jobs.MaybeMissed, testPeriod - time.Second, time.Hour, false},
+		{jobindex.MarkerMissed, testPeriod, 0, true},
+		{jobindex.MarkerMissed, testPeriod - time.Second, time.Hour, false},
+		{jobindex.NoneMissed, time.Hour, time.Hour, false},
+		{jobindex.MaybeMissed, testPeriod, testPeriod, true},
+		{jobindex.MaybeMissed, time.Hour, testPeriod - time.Second, false},
+		{jobindex.MaybeMissed, testPeriod - time.Second, time.Hour, false},
 	} {
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
 			inBubble(t, nil, func(b *harness) {

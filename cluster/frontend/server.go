@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/lastscan"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
@@ -42,7 +42,7 @@ type Log interface {
 	// GrantAge returns how long the grant with this token has been held, or a lower bound if exact is false.
 	GrantAge(token uint64) (age time.Duration, exact bool)
 	// MissedMarker asks the index of jobs about a call of the job with this key, which began callAge ago.
-	MissedMarker(key string, callAge, period time.Duration) jobs.Missed
+	MissedMarker(key string, callAge, period time.Duration) jobindex.Missed
 }
 
 // inboxSize is the capacity of the channel from the sessions to the sequencer. When it is full, sessions

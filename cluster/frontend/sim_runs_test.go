@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -59,7 +60,7 @@ func (n *simNode) GrantAge(token uint64) (time.Duration, bool) {
 }
 
 // MissedMarker implements Log.
-func (n *simNode) MissedMarker(string, time.Duration, time.Duration) jobs.Missed {
+func (n *simNode) MissedMarker(string, time.Duration, time.Duration) jobindex.Missed {
 	return n.w.odds.missed
 }
 
@@ -163,7 +164,7 @@ func (c *simChecker) checkScheduledReply(r *wire.Reply, req *simRequest) bool {
 		}
 	case r.Op == wire.OpRefused && r.Code == wire.CodeUnknownRun:
 		c.w.seen.UnknownRuns++
-		if req.taken-req.began() < req.period-c.slack() || c.w.odds.missed == jobs.NoneMissed {
+		if req.taken-req.began() < req.period-c.slack() || c.w.odds.missed == jobindex.NoneMissed {
 			c.fail("run %d is refused as unknown without a reason", r.Owner)
 		}
 	case r.Op == wire.OpRefused && r.Code == wire.CodeBadKey:

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 var (
@@ -188,16 +188,16 @@ type simOdds struct {
 	keys           int      // number of keys in use
 	burst          int      // the most requests that a client sends at once
 	faults         []func(*simWorld)
-	faultInterval  time.Duration // mean time between faults
-	actions        int           // actions per client
-	actionInterval time.Duration // mean time between a client's actions
-	tight          bool          // small queues and batches
-	small          bool          // minimal limits on grants, waiters and pending operations
-	identities     bool          // clients have identities
-	fastClock      bool          // the nodes' monotonic clocks are slewed to run a twelfth too fast
-	scheduled      int           // percentage of acquires and releases that belong to scheduled runs
-	exactAges      bool          // the nodes know the ages of grants
-	missed         jobs.Missed   // what their index of jobs answers
+	faultInterval  time.Duration   // mean time between faults
+	actions        int             // actions per client
+	actionInterval time.Duration   // mean time between a client's actions
+	tight          bool            // small queues and batches
+	small          bool            // minimal limits on grants, waiters and pending operations
+	identities     bool            // clients have identities
+	fastClock      bool            // the nodes' monotonic clocks are slewed to run a twelfth too fast
+	scheduled      int             // percentage of acquires and releases that belong to scheduled runs
+	exactAges      bool            // the nodes know the ages of grants
+	missed         jobindex.Missed // what their index of jobs answers
 }
 
 func newSimWorld(seed uint64) *simWorld {
@@ -219,7 +219,7 @@ func newSimWorld(seed uint64) *simWorld {
 	if seed%4 == 0 {
 		w.odds.scheduled = pick(40, 90)
 		w.odds.exactAges = pick(0, 1) == 1
-		w.odds.missed = jobs.Missed(w.rnd.IntN(3))
+		w.odds.missed = jobindex.Missed(w.rnd.IntN(3))
 	}
 	w.simChecker = newSimChecker(w)
 	for i := range simNodes {

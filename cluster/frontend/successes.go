@@ -49,7 +49,7 @@ const (
 // addSuccess adds a report of success to the batch.
 func (q *sequencer) addSuccess(s *session, r *request, key string) {
 	op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: r.token, Delay: r.delay, Identity: s.identity}
-	if !q.permits(s, r.owner, &op) || !q.permitsPeriod(s, r, key) {
+	if !q.permits(s, r.owner, &op) || q.refuseBadPeriod(s, r, key) {
 		return
 	}
 

@@ -100,7 +100,7 @@ func (x *exchange) confirmSuccess(req *wire.Request) {
 	if !ok {
 		return
 	}
-	if _, done := jobs.ParseMarker(marker.Value); done && marker.Owner == req.Token {
+	if jobs.IsDone(marker.Value) && marker.Owner == req.Token {
 		_ = x.answer(req, &wire.Reply{Op: wire.OpReleased})
 		return
 	}
@@ -141,9 +141,13 @@ type completedBody struct {
 }
 
 // skip answers an acquire whose job has a recorded success. The message escapes the label, because callers print it.
-func (x *exchange) skip(done *wire.Reply) {
-	label := string(done.Text)
-	succeededAt := time.Now().Add(-millis(done.AgeMS)).UTC().Truncate(time.Second)
-	text := fmt.Sprintf("%s has completed the job: skip this run", escape.Text(cmp.Or(label, "another client")))
-	_ = x.respond(completed.status, completed.code, completedBody{errorBody{completed.code, text}, label, succeededAt})
+func (x *exchange) skip(req *wire.Request, reply *wire.Reply) {
+	done := jobs.DoneOf(reply)
+	succeededAt := time.Now().Add(-done.Age).UTC().Truncate(time.Second)
+	text := fmt.Sprintf("%s has completed the job: skip this run", escape.Text(cmp.Or(done.Label, "another client")))
+	warning := done.NextTickWarning(millis(x.waiting.soFarMS()), millis(req.PeriodMS), "once")
+	if warning != "" {
+		text += "; warning: " + warning
+	}
+	_ = x.respond(completed.status, completed.code, completedBody{errorBody{completed.code, text}, done.Label, succeededAt})
 }

@@ -238,3 +238,25 @@ func TestResultsAreThoseOfAScheduledJob(t *testing.T) {
 		}
 	}
 }
+
+// The period is 10 s, so a call from 9 s after the completed one is probably the next tick.
+func TestSkipOfTheNextTickWarns(t *testing.T) {
+	onceTest(t, func(t *testing.T, s *site) {
+		const ordinary = `skip this run"`
+		s.startRun().succeed().want(200)
+		time.Sleep(8 * time.Second)
+		s.do("acquire", jobCall).fails(completed, ordinary)
+		time.Sleep(time.Second)
+		s.do("acquire", jobCall).fails(completed, "was due 9s earlier, so if this is the next scheduled run, lower once")
+		s.do(withWaited("acquire", 9*time.Second), jobCall).fails(completed, ordinary)
+
+		// A call of the same tick waits for longer than the period.
+		time.Sleep(period)
+		next := s.startRun()
+		waiter := s.send("acquire", `{"key":"jobs/a","once":10}`)
+		s.awaitWaiters(1)
+		time.Sleep(2 * period)
+		s.do(withWaited("release", 2*period), next.body(success)).want(200)
+		waiter.response().fails(completed, ordinary)
+	})
+}

@@ -146,7 +146,7 @@ func (x *exchange) answer(req *wire.Request, reply *wire.Reply) error {
 		if req.Op == wire.OpSuccess { // the grant has ended since reportSuccess found it
 			return x.respond(http.StatusOK, resultOK, struct{}{})
 		}
-		x.skip(reply)
+		x.skip(req, reply)
 	case wire.OpPage:
 		return x.listHolders(reply)
 	case wire.OpTimeout:

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -15,7 +15,7 @@ const jobsRequest = `{"read":"/peer/jobs"}`
 
 // jobsReport is the answer to jobsRequest.
 type jobsReport struct {
-	Records []byte `json:"records"` // encoded jobs.Records; empty if the member keeps no history
+	Records []byte `json:"records"` // encoded jobindex.Records; empty if the member keeps no history
 }
 
 const (
@@ -82,15 +82,15 @@ func (s *jobSync) merge(ctx context.Context, node string) bool {
 	if err != nil || json.Unmarshal(answer, &report) != nil {
 		return false
 	}
-	records, err := jobs.DecodeRecords(report.Records)
+	records, err := jobindex.DecodeRecords(report.Records)
 	return err == nil && s.member.History().MergeJobs(records)
 }
 
 // MissedMarker implements frontend.Log.
-func (m *monitoredMember) MissedMarker(key string, callAge, period time.Duration) jobs.Missed {
+func (m *monitoredMember) MissedMarker(key string, callAge, period time.Duration) jobindex.Missed {
 	recorder := m.History()
 	if recorder == nil {
-		return jobs.MaybeMissed
+		return jobindex.MaybeMissed
 	}
 	return recorder.MissedMarker(key, callAge, period)
 }

@@ -1,4 +1,4 @@
-// Package duration parses durations as people write them, for flags and for the HTTP API.
+// Package duration parses and formats durations as people write them.
 package duration
 
 import (
@@ -72,4 +72,16 @@ func goUnit(name string) (unit string, factor time.Duration) {
 		return "h", 24
 	}
 	return "", 0
+}
+
+// Format formats a duration as a user would type it: "2m", not "2m0s".
+func Format(d time.Duration) string {
+	text := d.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
 }

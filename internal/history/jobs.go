@@ -10,10 +10,11 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
-// jobsFile holds the index of jobs, as jobs.Records.
+// jobsFile holds the index of jobs, as jobindex.Records.
 const jobsFile = "jobs" + suffix
 
 // marker is a new grant with which --once has recorded a job's success, or has probed for one.
@@ -60,18 +61,18 @@ func (r *Recorder) indexEntry() {
 }
 
 // jobEnding describes the end of a job's grant.
-func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobs.Ending {
+func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobindex.Ending {
 	// The holder's strings share their memory with the grant's value.
-	run := jobs.Run{
-		Result: cmp.Or(result.Kind.String(), jobs.Unknown), ExitCode: int(result.ExitCode), Token: strconv.FormatUint(e.Token, 10),
-		Holder:  jobs.Holder{HolderIdentity: strings.Clone(e.Identity), HolderLabel: strings.Clone(e.Label), HolderAddr: strings.Clone(e.Addr)},
+	run := jobindex.Run{
+		Result: cmp.Or(result.Kind.String(), jobindex.Unknown), ExitCode: int(result.ExitCode), Token: strconv.FormatUint(e.Token, 10),
+		Holder:  jobindex.Holder{HolderIdentity: strings.Clone(e.Identity), HolderLabel: strings.Clone(e.Label), HolderAddr: strings.Clone(e.Addr)},
 		EndedAt: timeOf(r.now),
 	}
 	switch {
 	case e.Broken:
-		run.Result = jobs.Broken
+		run.Result = jobindex.Broken
 	case e.Code == fsm.Expired:
-		run.Result = jobs.Expired
+		run.Result = jobindex.Expired
 	}
 	if e.held >= 0 {
 		run.DurationMS = new(e.held)
@@ -81,21 +82,21 @@ func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobs.Ending {
 	m, _ := r.table.Lookup(key + jobs.MarkerSuffix)
 	isMarked := jobs.IsDone(m.Value)
 	_, isNew := r.starts.startOf(m.Token) // a marker from a backup may have got a later token than the grant
-	return jobs.Ending{
+	return jobindex.Ending{
 		Key: key, Token: e.Token, Limit: e.Limit, Delayed: e.Code == fsm.Delayed && !e.Broken, Result: result, Run: run,
 		MarkedDuring: isMarked && isNew && m.Token > e.Token, MarkedBefore: isMarked && m.Token < e.Token,
 	}
 }
 
-// Job is jobs.Index.Lookup as of now.
-func (r *Recorder) Job(key string) jobs.List {
+// Job is jobindex.Index.Lookup as of now.
+func (r *Recorder) Job(key string) jobindex.List {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.jobs.Lookup(key, r.jobsNow())
 }
 
-// Jobs is jobs.Index.List as of now. Apply waits meanwhile, so limit should be small.
-func (r *Recorder) Jobs(prefix, after string, limit int) jobs.List {
+// Jobs is jobindex.Index.List as of now. Apply waits meanwhile, so limit should be small.
+func (r *Recorder) Jobs(prefix, after string, limit int) jobindex.List {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.jobs.List(prefix, after, limit, r.jobsNow())
@@ -105,7 +106,7 @@ func (r *Recorder) Jobs(prefix, after string, limit int) jobs.List {
 // it is wrong, and the leader's if the latest entry was replayed.
 func (r *Recorder) jobsNow() int64 { return max(time.Now().UnixMilli(), r.leaderTime()) }
 
-// JobsGap is jobs.Index.Gap.
+// JobsGap is jobindex.Index.Gap.
 func (r *Recorder) JobsGap() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -113,14 +114,14 @@ func (r *Recorder) JobsGap() uint64 {
 }
 
 // JobRecords returns a copy of the index of jobs, for another member's MergeJobs.
-func (r *Recorder) JobRecords() *jobs.Records {
+func (r *Recorder) JobRecords() *jobindex.Records {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.jobs.Records()
 }
 
-// MergeJobs is jobs.Index.Merge. It saves the result, because the other member may be replaced next.
-func (r *Recorder) MergeJobs(other *jobs.Records) bool {
+// MergeJobs is jobindex.Index.Merge. It saves the result, because the other member may be replaced next.
+func (r *Recorder) MergeJobs(other *jobindex.Records) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -135,7 +136,7 @@ func (r *Recorder) MergeJobs(other *jobs.Records) bool {
 // loadJobs continues from the saved index of jobs, whose file has this size.
 func (r *Recorder) loadJobs(size int64) error {
 	r.jobsSize = size
-	if size > jobs.MaxEncodedBytes {
+	if size > jobindex.MaxEncodedBytes {
 		return fmt.Errorf("%s has %d bytes, which is more than any index of jobs", jobsFile, size)
 	}
 	data, err := os.ReadFile(filepath.Join(r.cfg.Dir, jobsFile))
@@ -143,7 +144,7 @@ func (r *Recorder) loadJobs(size int64) error {
 		return err
 	}
 
-	records, err := jobs.DecodeRecords(data)
+	records, err := jobindex.DecodeRecords(data)
 	if err != nil {
 		return err
 	}
@@ -154,7 +155,7 @@ func (r *Recorder) loadJobs(size int64) error {
 }
 
 // saveJobs replaces the file of the index of jobs. The streams give way to it.
-func (w *writer) saveJobs(records *jobs.Records) error {
+func (w *writer) saveJobs(records *jobindex.Records) error {
 	records.Cluster = w.cfg.ClusterID()
 	data := records.Encode()
 	size := int64(len(data))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
@@ -41,7 +42,7 @@ func (n *node) mark(value string) uint64 {
 // describeJobs returns the last run and the last success of each job.
 func (n *node) describeJobs() string {
 	var lines []string
-	for _, j := range n.rec.Jobs("", "", jobs.MaxScheduled).Jobs {
+	for _, j := range n.rec.Jobs("", "", jobindex.MaxScheduled).Jobs {
 		line := j.Key + ":"
 		if j.LastRun != nil {
 			line += fmt.Sprintf(" %s at %v", j.LastRun.ResultText(), j.LastRun.EndedAt.Sub(n.began))
@@ -180,7 +181,7 @@ func TestJobsAfterLosingTheirFile(t *testing.T) {
 				n.setFiles(files)
 				n.start()
 				n.elect(time.Second)
-				if got := n.rec.Job("job").Check(time.Minute); got != jobs.NotCovered {
+				if got := n.rec.Job("job").Check(time.Minute); got != jobindex.NotCovered {
 					t.Errorf("verdict %d without the success", got)
 				}
 
@@ -188,7 +189,7 @@ func TestJobsAfterLosingTheirFile(t *testing.T) {
 				n.crash()
 				n.start()
 				defer n.stop()
-				if got := n.rec.Job("job").Check(time.Minute); got != jobs.Success || n.rec.JobsGap() != 0 {
+				if got := n.rec.Job("job").Check(time.Minute); got != jobindex.Success || n.rec.JobsGap() != 0 {
 					t.Errorf("verdict %d after a merge and a crash", got)
 				}
 			})
@@ -228,7 +229,7 @@ func TestOversizedJobsAreNotRead(t *testing.T) {
 		if allocated := after.TotalAlloc - before.TotalAlloc; allocated >= 1<<30 {
 			t.Errorf("the start has allocated %d bytes", allocated)
 		}
-		if got := n.rec.Job("job").Check(time.Hour); got != jobs.Success {
+		if got := n.rec.Job("job").Check(time.Hour); got != jobindex.Success {
 			t.Errorf("verdict %d after the replay of the log", got)
 		}
 	})
@@ -261,13 +262,13 @@ func TestJobsWithAWrongClock(t *testing.T) {
 		n.skew = 3 * time.Hour
 		n.run("job", succeeded)
 		time.Sleep(2 * time.Hour)
-		if got := n.rec.Job("job").Check(time.Hour); got != jobs.NoSuccess {
+		if got := n.rec.Job("job").Check(time.Hour); got != jobindex.NoSuccess {
 			t.Errorf("verdict %d under the same leader", got)
 		}
 
 		n.skew = 0
 		n.elect(0)
-		if got := n.rec.Job("job").Check(2 * time.Hour); got == jobs.Success || got == jobs.NoSuccess {
+		if got := n.rec.Job("job").Check(2 * time.Hour); got == jobindex.Success || got == jobindex.NoSuccess {
 			t.Errorf("verdict %d while the success is dated in the future", got)
 		}
 	})
@@ -280,7 +281,7 @@ func TestSlowClockErasesNoSuccess(t *testing.T) {
 			n.skew = skew
 			n.elect(time.Second)
 		}
-		if got := n.rec.Job("job").Check(time.Hour); got != jobs.Success {
+		if got := n.rec.Job("job").Check(time.Hour); got != jobindex.Success {
 			t.Errorf("verdict %d", got)
 		}
 	})

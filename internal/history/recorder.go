@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 	"github.com/holdfast-lock/holdfast/internal/monitor/advisory"
 )
@@ -95,10 +95,10 @@ type Recorder struct {
 	startsSize int64
 	dropped    uint64
 
-	jobs        *jobs.Index
-	markers     []marker       // of the entry being applied
-	jobEvents   []fsm.JobEvent // of that entry
-	unsavedJobs *jobs.Records  // the next content of the jobs file, if any
+	jobs        *jobindex.Index
+	markers     []marker          // of the entry being applied
+	jobEvents   []fsm.JobEvent    // of that entry
+	unsavedJobs *jobindex.Records // the next content of the jobs file, if any
 	jobsSize    int64
 }
 
@@ -110,7 +110,7 @@ func Open(cfg Config, table *fsm.Table) *Recorder {
 	}
 
 	r := &Recorder{
-		cfg: cfg, table: table, jobs: jobs.NewIndex(),
+		cfg: cfg, table: table, jobs: jobindex.NewIndex(),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 	if err := r.load(); err != nil {
@@ -376,7 +376,7 @@ func (r *Recorder) leaderTime() int64 {
 type Stats struct {
 	Bytes     int64  // on disk
 	Dropped   uint64 // rows that could not be written, since Open
-	Evictions jobs.Evictions
+	Evictions jobindex.Evictions
 }
 
 // Stats returns the current figures.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
@@ -30,9 +31,9 @@ func (r *Recorder) indexJobEvent(e fsm.JobEvent) {
 		if held || marked {
 			return
 		}
-		r.jobs.Ended(jobs.Ending{Key: e.Key, Limit: 1, Result: jobs.Result{Kind: jobs.NotStarted, Scheduled: true}, Run: jobs.Run{
-			Result: jobs.NotStarted.String(), Token: jobs.NoToken, EndedAt: timeOf(r.now),
-			Holder: jobs.Holder{HolderIdentity: e.Identity, HolderLabel: e.Label, HolderAddr: e.Addr},
+		r.jobs.Ended(jobindex.Ending{Key: e.Key, Limit: 1, Result: jobs.Result{Kind: jobs.NotStarted, Scheduled: true}, Run: jobindex.Run{
+			Result: jobs.NotStarted.String(), Token: jobindex.NoToken, EndedAt: timeOf(r.now),
+			Holder: jobindex.Holder{HolderIdentity: e.Identity, HolderLabel: e.Label, HolderAddr: e.Addr},
 		}})
 	}
 }
@@ -57,8 +58,8 @@ func (r *Recorder) indexEndOfMarker(e *ending) {
 	}
 }
 
-// MissedMarker is jobs.Index.MissedMarker for a call that is callAge old. It is for the leader, whose clock dates the log.
-func (r *Recorder) MissedMarker(key string, callAge, period time.Duration) jobs.Missed {
+// MissedMarker is jobindex.Index.MissedMarker for a call that is callAge old. It is for the leader, whose clock dates the log.
+func (r *Recorder) MissedMarker(key string, callAge, period time.Duration) jobindex.Missed {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
@@ -70,28 +71,28 @@ func TestRunThatCouldNotStartNamesItsCaller(t *testing.T) {
 func TestMissedMarker(t *testing.T) {
 	for name, tc := range map[string]struct {
 		do   func(*node) (marker uint64)
-		want jobs.Missed
+		want jobindex.Missed
 	}{
-		"no success":       {func(n *node) uint64 { n.startRun(); return 0 }, jobs.NoneMissed},
-		"an unknown job":   {func(*node) uint64 { return 0 }, jobs.NoneMissed},
-		"a recent success": {func(n *node) uint64 { token := n.markFor(0); time.Sleep(59 * time.Second); return token }, jobs.MarkerMissed},
-		"a late success":   {func(n *node) uint64 { return n.markFor(time.Minute) }, jobs.NoneMissed},
+		"no success":       {func(n *node) uint64 { n.startRun(); return 0 }, jobindex.NoneMissed},
+		"an unknown job":   {func(*node) uint64 { return 0 }, jobindex.NoneMissed},
+		"a recent success": {func(n *node) uint64 { token := n.markFor(0); time.Sleep(59 * time.Second); return token }, jobindex.MarkerMissed},
+		"a late success":   {func(n *node) uint64 { return n.markFor(time.Minute) }, jobindex.NoneMissed},
 		"a marker that an outage has prolonged": {func(n *node) uint64 {
 			token := n.markFor(0)
 			time.Sleep(time.Hour)
 			return token
-		}, jobs.NoneMissed},
+		}, jobindex.NoneMissed},
 		"a marker that was broken before": {func(n *node) uint64 {
 			n.apply(end(fsm.KindBreak, markerKey, n.markFor(0)))
 			time.Sleep(time.Second)
 			return 0
-		}, jobs.NoneMissed},
+		}, jobindex.NoneMissed},
 		"a marker from a backup": {func(n *node) uint64 {
 			n.apply(fsm.Op{Kind: fsm.KindStage, Key: markerKey, Token: 5, Lease: time.Minute, Value: jobs.MarkerDone})
 			n.apply(fsm.Op{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1", Staged: 1}})
 			g, _ := n.table.Lookup(markerKey)
 			return g.Token
-		}, jobs.MaybeMissed},
+		}, jobindex.MaybeMissed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withNode(t, func(n *node) {
@@ -107,7 +108,7 @@ func TestMissedMarker(t *testing.T) {
 					n.stop()
 					n.start()
 				}
-				if got := n.rec.MissedMarker("job", 24*time.Hour, time.Minute); got == jobs.NoneMissed {
+				if got := n.rec.MissedMarker("job", 24*time.Hour, time.Minute); got == jobindex.NoneMissed {
 					t.Error("the index vouches for a call that is older than the log")
 				}
 			})

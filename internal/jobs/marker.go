@@ -69,8 +69,11 @@ func ParseMarker(value string) (c Completion, done bool) {
 	return c, true
 }
 
+// MaxSkewMS is by how many milliseconds a success may be dated in the future, because the nodes' clocks differ a little.
+const MaxSkewMS = 5000
+
 // IsAfter reports whether the success is dated after now, by more than the clocks of healthy machines differ.
-func (c Completion) IsAfter(now time.Time) bool { return c.Ended.Sub(now) > maxSkew*time.Millisecond }
+func (c Completion) IsAfter(now time.Time) bool { return c.Ended.Sub(now) > MaxSkewMS*time.Millisecond }
 
 // Age returns how long before now the job succeeded. markerAge is the age of the marker's grant, or a lower bound unless
 // exact is set. The time that a marker has left says nothing, because an outage prolongs it, and a restore starts it again.

@@ -11,10 +11,9 @@ type Reporter struct {
 	Key       string // names the job; any other key of the call is a further key
 	Scheduled bool
 
-	mu      sync.Mutex
-	skipped bool     // see RecordSkip
-	tokens  []uint64 // of the grants under which the job has run
-	result  Result   // of that run
+	mu     sync.Mutex
+	tokens []uint64 // of the grants under which the job has run
+	result Result   // of that run
 }
 
 // RecordRun must be called before the grants with these tokens are released.
@@ -25,14 +24,6 @@ func (r *Reporter) RecordRun(result Result, tokens ...uint64) {
 	r.result = result
 }
 
-// RecordSkip is for a caller that has found a success by itself, under a leader without scheduled runs. It must be
-// called before the skip releases the key or cancels its acquire.
-func (r *Reporter) RecordSkip() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.skipped = true
-}
-
 // Of returns the result for the release of a grant.
 func (r *Reporter) Of(key string, token uint64) Result {
 	r.mu.Lock()
@@ -41,8 +32,6 @@ func (r *Reporter) Of(key string, token uint64) Result {
 	result := Result{Kind: NotStarted}
 	if slices.Contains(r.tokens, token) {
 		result = r.result
-	} else if r.skipped {
-		result.Kind = Skipped
 	}
 	result.Scheduled = r.Scheduled
 	result.Further = key != r.Key

@@ -13,7 +13,7 @@ const (
 	Stopped // it was told to stop, whatever its exit code
 	Overran // it was terminated at --at-most
 	Lost    // it was terminated because its lock was lost
-	Skipped // --once found an earlier success
+	Skipped // a caller that checks the marker itself found an earlier success
 	NotStarted
 )
 

@@ -30,7 +30,7 @@ type Config struct {
 	HangUp      bool          // close connections after the first frame, without a reply
 	Version1    bool          // refuse a version 2 hello, as a node that is too old
 	PongsProbes bool          // answer a probe with P, as a node that is too old
-	WithoutRuns bool          // have the revision of release 0.19, which knows no scheduled runs
+	WithoutRuns bool          // have revision 3, as a node that is too old
 	Follower    bool          // answer M
 	Leader      string        // the address in M
 	Full        bool          // close connections at once, or after Delay

@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // BenchmarkJobs measures each way to read the jobs, with a tenth of the scheduled jobs that the index holds and with all.
 func BenchmarkJobs(b *testing.B) {
-	for _, count := range []int{jobs.MaxScheduled / 10, jobs.MaxScheduled} {
+	for _, count := range []int{jobindex.MaxScheduled / 10, jobindex.MaxScheduled} {
 		b.Run(fmt.Sprint(count), func(b *testing.B) {
 			node := startWithJobs(b, count)
 			for _, line := range []string{"jobs", "jobs team7/nightly-report-7 --max-age 1h", "jobs --prefix team --max-age 1h"} {
@@ -29,7 +30,7 @@ func BenchmarkJobs(b *testing.B) {
 
 // BenchmarkAcquireBesideListsOfJobs measures the latency of acquires on a node with a full index, which is read once a second.
 func BenchmarkAcquireBesideListsOfJobs(b *testing.B) {
-	measureAcquiresBeside(b, startWithJobs(b, jobs.MaxScheduled), []watcher{
+	measureAcquiresBeside(b, startWithJobs(b, jobindex.MaxScheduled), []watcher{
 		{"alone", 10 * time.Second, nil},
 		{"page", 10 * time.Second, []string{"/jobs"}},
 		{"scrape", 10 * time.Second, []string{"/v1/jobs/metrics"}},

@@ -14,14 +14,14 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 // jobTable returns a node's own rows of jobs, one line each, without the ages of running jobs. After a snapshot, a node
 // knows only a lower bound of those.
 func (n *Node) jobTable() string {
 	n.t.Helper()
-	var list jobs.List
+	var list jobindex.List
 	n.read("/v1/jobs", &list)
 	if list.Node != n.ID {
 		n.t.Fatalf("%s has answered for %s", list.Node, n.ID)

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/internal/history"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 // results returns how the grants of a key have ended on a node, oldest first.
@@ -33,7 +33,7 @@ func (c *Cluster) results(key string, flags ...string) string {
 func (c *Cluster) expectJob(key, lastRun string, hasSuccess bool) {
 	c.t.Helper()
 	Eventually(c.t, func() error {
-		var list jobs.List
+		var list jobindex.List
 		out := c.operate("jobs", key, "-o", "json")
 		if err := json.Unmarshal([]byte(out), &list); err != nil {
 			return err

@@ -14,7 +14,7 @@ var scheduledMutants = []mutant{
 	{"a marker's age counts from now", "cluster/frontend/runs.go",
 		"began: r.readAt.mono - r.waited", "began: r.readAt.mono",
 		"./cluster/frontend", "TestSimulation"},
-	// A job runs nowhere, because a caller of 0.19 was checking its marker.
+	// A job runs nowhere, because a program was checking its marker.
 	{"a probe counts as a success", "cluster/frontend/runs.go",
 		"if !done || g.Limit > 1 {", "if !done && g.Token == 0 {",
 		"./cluster/frontend", "TestSimulation"},
@@ -32,7 +32,7 @@ var scheduledMutants = []mutant{
 		"./cluster/frontend", "TestSimulation"},
 	// A waiter repeats a job whose marker seemed outdated at first.
 	{"no check before a grant", "cluster/frontend/admission.go",
-		"case q.answersByMarker(w.sess, w.owner, k.key, w.call):", "",
+		"case q.answerByMarker(w.sess, w.owner, k.key, w.call):", "",
 		"./cluster/frontend", "TestMarkerIsCheckedAgainBeforeAGrant"},
 	// After a break of the marker, or a step of the clock, a new call refuses to run.
 	{"a young call depends on the index", "cluster/frontend/runs.go",
@@ -44,21 +44,21 @@ var scheduledMutants = []mutant{
 		"./cluster/frontend", "TestMarkerThatIsDatedInTheFuture"},
 	// After a rebuild, the job runs nowhere.
 	{"a new leader doubts every old call", "cluster/frontend/runs.go",
-		"jobs.MaybeMissed && ledForAPeriod", "jobs.MaybeMissed && (ledForAPeriod || true)",
+		"jobindex.MaybeMissed && ledForAPeriod", "jobindex.MaybeMissed && (ledForAPeriod || true)",
 		"./cluster/frontend", "TestCallThatIsAPeriodOld"},
 	// A waiter that was cut off repeats a completed job under a new leader.
 	{"the index forgets the end of a marker", "internal/history/jobs.go",
 		"r.indexEndOfMarker(e)", "",
 		"./internal/history", "TestMissedMarker"},
 	// After an outage, the job runs nowhere.
-	{"the end of an outdated marker stops a call", "internal/jobs/runs.go",
+	{"the end of an outdated marker stops a call", "internal/jobindex/runs.go",
 		" && calledAt-m.SuccessAt < period", "",
 		"./internal/history", "TestMissedMarker"},
 	// A success that is recorded late swallows the next scheduled run.
 	{"a marker hides its lateness", "cluster/frontend/successes.go",
 		", Late: late}", "}",
 		"./cmd/holdfast/internal/lockcmd", "TestLateSuccessDoesNotSwallowTheNextRun"},
-	// Callers of 0.19 skip the next scheduled run.
+	// Programs that read the marker themselves skip the next scheduled run.
 	{"a report without its token gets a whole period", "cluster/frontend/successes.go",
 		"\tif !held {\n", "\tif false {\n",
 		"./cluster/frontend", "TestSimulation"},
@@ -98,16 +98,4 @@ var scheduledMutants = []mutant{
 	{"the maximum hold ends the renewals of a success", "client/record.go",
 		"if l.maximum != nil {", "if false {",
 		"./internal/tests/systemtest", "TestOnceKeepsItsKeyUntilTheRecord"},
-	// Under a leader of 0.19, a completed job runs again when the key is granted after its marker has expired.
-	{"a waiter ignores a success under 0.19", "cmd/holdfast/internal/lockcmd/oldleader.go",
-		"l.marker.awaitSuccess(waiting, l.calledAt)", "successIn(client.Holders{})",
-		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
-	// Under a leader of 0.19, a job runs nowhere, because another caller was checking its marker.
-	{"a probe counts as a success under 0.19", "cmd/holdfast/internal/lockcmd/oldleader.go",
-		"; !done {", "; !done && false {",
-		"./cmd/holdfast/internal/lockcmd", "TestOnceWhileTheKeyIsWithheld"},
-	// After a downgrade, a success is taken for recorded, and the job runs again.
-	{"an outdated marker records a success under 0.19", "cmd/holdfast/internal/lockcmd/oldleader.go",
-		"if done.Token < token {", "if false {",
-		"./cmd/holdfast/internal/lockcmd", "TestSuccessBesideAnOutdatedMarkerAfterADowngrade"},
 }

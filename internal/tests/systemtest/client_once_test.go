@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -26,7 +26,7 @@ func succeed(context.Context) error { return nil }
 // lastResult returns the result in the row of the key "job", or "" if it has no row.
 func lastResult(c *virtual.Cluster) string {
 	time.Sleep(time.Second) // for a release in the background
-	var list jobs.List
+	var list jobindex.List
 	c.WaitLeader().GetJSON("/v1/jobs?key=job", &list)
 	if len(list.Jobs) == 0 {
 		return ""
@@ -306,5 +306,28 @@ func TestSkipIsNoErrorForTheHooks(t *testing.T) {
 		if len(acquires) != 3 || acquires[0] != nil || !errors.Is(acquires[1], client.ErrTimeout) || acquires[2] != nil {
 			t.Errorf("a run, a timeout and a skip were reported as %v", acquires)
 		}
+	})
+}
+
+// A program calls its job every few seconds, so it meets the condition of the warning for a tenth of each period.
+func TestSkipsOfTheNextTickWarnOnceAMinute(t *testing.T) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		var log clustertest.Log
+		cl := c.Client(client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		const period = 25 * time.Minute
+		wantAfter := func(d time.Duration, want int) {
+			t.Helper()
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(5 * time.Second) {
+				if _, err := cl.Once(t.Context(), "job", period, succeed); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if got := strings.Count(log.String(), "next scheduled run"); got != want {
+				t.Errorf("%d warnings, want %d:\n%s", got, want, &log)
+			}
+		}
+		wantAfter(22*time.Minute, 0)
+		wantAfter(time.Minute, 1)
+		wantAfter(3*time.Minute, 3)
 	})
 }

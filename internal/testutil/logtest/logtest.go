@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 // Log applies entries to a table in the order proposed, and keeps none. It commits at once, unless a test
@@ -84,7 +84,9 @@ func (*Log) ClusterIdentity() (name string, id [16]byte) { return "test", [16]by
 func (*Log) GrantAge(uint64) (age time.Duration, exact bool) { return 0, false }
 
 // MissedMarker keeps no index of jobs.
-func (*Log) MissedMarker(string, time.Duration, time.Duration) jobs.Missed { return jobs.MaybeMissed }
+func (*Log) MissedMarker(string, time.Duration, time.Duration) jobindex.Missed {
+	return jobindex.MaybeMissed
+}
 
 // Resign does nothing.
 func (*Log) Resign(string) {}

@@ -50,8 +50,8 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 			return nil, a.failure(kind)
 		}
 		req := a.encode()
-		if !a.asRun(&req, s) {
-			return nil, adapter.Refused
+		if a.Listed {
+			a.makeRun(&req)
 		}
 		sent := time.Now()
 		rep := a.await(ctx, s, s.ask(req))
@@ -63,7 +63,10 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 		case rep.Op == wire.OpMoved && c.has("restart-deadline"):
 			a.setDeadlines(time.Now())
 		case rep.Op == wire.OpMoved:
-		case rep.Op == wire.OpDone, rep.Code == wire.CodeUnknownRun && c.has("unknown-is-a-skip"):
+		case rep.Op == wire.OpDone:
+			a.warnOfNextTick(rep)
+			return nil, skipped
+		case rep.Code == wire.CodeUnknownRun && c.has("unknown-is-a-skip"):
 			return nil, skipped
 		case rep.Code == wire.CodeUnknownRun:
 			return nil, adapter.UnknownRun

@@ -36,6 +36,8 @@ type Client struct {
 	locks    sync.Map // command ID to []*lock, or to the channel that ends a function
 	events   adapter.Events
 
+	warnedOfTick atomic.Bool
+
 	standbys  sync.Map // address to *session
 	refilling sync.Once
 	spreadMS  atomic.Uint32

@@ -171,9 +171,12 @@ func (c *Client) hello(addr string) (_ *session, old bool) {
 		time.AfterFunc(tick, func() { s.call(wire.Request{Op: wire.OpSecret, Text: []byte(c.config.Secret)}) })
 	}
 	rep := s.call(wire.Request{Op: wire.OpHello, Version: wire.Version2})
+	if rep.Op == wire.OpWelcome && rep.Version < wire.RevisionRuns && !c.has("accept-revision-3") {
+		s.reset()
+		return nil, true
+	}
 	if rep.Op == wire.OpWelcome {
 		s.id = rep.ClusterID
-		s.revision = rep.Version
 		s.name = string(rep.Text)
 		return s, false
 	}
@@ -197,7 +200,7 @@ func (c *Client) oldNodeProblem() string {
 		return ""
 	}
 	for addr := range c.oldNodes.Range {
-		return fmt.Sprintf("the node at %s is too old; upgrade it", addr)
+		return fmt.Sprintf("the node at %s is too old; upgrade it to release 0.20", addr)
 	}
 	return ""
 }

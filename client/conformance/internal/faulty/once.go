@@ -3,6 +3,8 @@ package faulty
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"os"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
@@ -28,7 +30,7 @@ func (c *Client) runJob(ctx context.Context, cmd adapter.Command, emit func(adap
 		return adapter.Reply{}
 	}
 	if l == nil {
-		return adapter.Reply{Error: kind, Message: "upgrade the nodes if they are too old"}
+		return adapter.Reply{Error: kind}
 	}
 
 	result, kind := c.callFunction(ctx, cmd, l, emit)
@@ -95,21 +97,34 @@ func (l *lock) record(cmd adapter.Command, calledAt time.Time) string {
 	return adapter.NotRecorded
 }
 
-// asRun turns an acquire into the request for a scheduled run, if the call is one. It reports whether s may get it.
-func (a *acquisition) asRun(req *wire.Request, s *session) bool {
-	if !a.Listed {
-		return true
-	}
-	if s.revision < wire.RevisionRuns {
-		return a.PeriodMS == 0 || a.has("plain-acquire-for-once")
-	}
-
+// makeRun turns an acquire into the request for a scheduled run.
+func (a *acquisition) makeRun(req *wire.Request) {
 	req.Op = wire.OpRun
 	req.PeriodMS = uint32(a.PeriodMS)
 	if !a.has("ageless-call") {
 		req.CallMS = ageMS(a.start)
 	}
-	return true
+}
+
+// warnOfNextTick follows the rule once-next-tick. No case lasts a minute, so the client warns only once.
+func (a *acquisition) warnOfNextTick(reply wire.Reply) {
+	done := jobs.DoneOf(&reply)
+	callAge := time.Since(a.start)
+	if a.has("ignore-own-age") {
+		callAge = 0
+	}
+	if a.has("always-advise-a-shorter-period") {
+		done.Age = callAge
+	}
+
+	warning := done.NextTickWarning(callAge, millis(a.PeriodMS), "the period")
+	if warning == "" || a.has("silent-skip") {
+		return
+	}
+	hadWarned := a.warnedOfTick.Swap(true)
+	if !hadWarned || a.has("warn-at-each-skip") {
+		fmt.Fprintln(os.Stderr, a.Key, warning)
+	}
 }
 
 func ageMS(t time.Time) uint32 { return uint32(time.Since(t).Milliseconds()) }

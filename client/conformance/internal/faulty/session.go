@@ -21,7 +21,6 @@ type session struct {
 	epoch, node uint64
 	id          [16]byte
 	name        string
-	revision    uint8
 
 	retired    atomic.Bool // ended, or has answered M
 	subscribed atomic.Bool

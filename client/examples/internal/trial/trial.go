@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -71,7 +71,7 @@ func Outage(c *virtual.Cluster) {
 
 // LastResult returns the result of a scheduled job's last run as "holdfast jobs" shows it, or "" if it lists none.
 func LastResult(c *virtual.Cluster, key string) string {
-	var list jobs.List
+	var list jobindex.List
 	c.WaitLeader().GetJSON("/v1/jobs?key="+key, &list)
 	if len(list.Jobs) == 0 || list.Jobs[0].LastRun == nil || !*list.Jobs[0].Scheduled {
 		return ""

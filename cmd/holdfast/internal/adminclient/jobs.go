@@ -7,16 +7,16 @@ import (
 	"slices"
 
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 )
 
 // Jobs lists the jobs that q.Key or q.Prefix selects. Each member's list includes what the others knew, so it asks only
 // the leader, unless that cannot answer. The error matches ErrNotServed if the members that respond keep no records.
-func (c *Client) Jobs(ctx context.Context, q Query) (jobs.List, error) {
+func (c *Client) Jobs(ctx context.Context, q Query) (jobindex.List, error) {
 	path := "/v1/jobs?" + q.encode(0)
 	list, err := c.pageOfJobs(ctx, path)
 	for err == nil && list.Next != "" {
-		var page jobs.List
+		var page jobindex.List
 		page, err = c.pageOfJobs(ctx, path+"&after="+url.QueryEscape(list.Next))
 		list.Jobs = append(list.Jobs, page.Jobs...)
 		list.Stale = list.Stale || page.Stale
@@ -31,8 +31,8 @@ func (c *Client) ForgetJob(ctx context.Context, key string) (adminapi.Changed, e
 	return c.change(ctx, "/v1/jobs/forget", adminapi.Change{Key: key})
 }
 
-func (c *Client) pageOfJobs(ctx context.Context, path string) (jobs.List, error) {
-	list, err := get[jobs.List](ctx, c.read, path)
+func (c *Client) pageOfJobs(ctx context.Context, path string) (jobindex.List, error) {
+	list, err := get[jobindex.List](ctx, c.read, path)
 	if !errors.Is(err, ErrUnavailable) {
 		return list, err
 	}

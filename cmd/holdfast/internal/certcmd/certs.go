@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/redact"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
@@ -72,7 +72,7 @@ development and small private networks; do not copy it to the nodes.`,
 		noteReplaced(env, before, made)
 		life := cmd.Flag("life").Value.String()
 		if _, notBare := strconv.Atoi(life); err == nil && notBare == nil && cfg.Life < 24*time.Hour { // openssl counts in days
-			env.Warnf("warning: --life %s means seconds, so the certificates expire in %s; for days, use --life %[1]sd and a new directory", life, settings.FormatDuration(cfg.Life))
+			env.Warnf("warning: --life %s means seconds, so the certificates expire in %s; for days, use --life %[1]sd and a new directory", life, duration.Format(cfg.Life))
 		}
 		for _, name := range made {
 			fmt.Fprintln(env.Out, escape.Text(filepath.Join(args[0], name+".pem")))
@@ -99,7 +99,7 @@ func noteReplaced(env *cli.Env, before []fs.DirEntry, made []string) {
 // Issue issues the certificates and returns the names of those it wrote.
 func Issue(dir string, cfg Request) (made []string, err error) {
 	if cfg.Life < time.Minute || cfg.Life > MaxLife {
-		return nil, exit.Usagef("--life %s: use 1m to %s, such as 90d", cfg.Life, settings.FormatDuration(MaxLife))
+		return nil, exit.Usagef("--life %s: use 1m to %s, such as 90d", cfg.Life, duration.Format(MaxLife))
 	}
 	if len(cfg.Peers)+len(cfg.Clients) == 0 {
 		return nil, exit.Usagef("no certificates requested: set --peers or --clients")

@@ -166,7 +166,7 @@ func (r keyRun) wholeDuration(strayNumber bool) string {
 	name := "--" + r.flag.Name
 	for n := len(r.words); n > 0; n-- {
 		if d, err := duration.Parse(r.value + " " + strings.Join(r.words[:n], " ")); err == nil {
-			return name + " " + settings.FormatDuration(d)
+			return name + " " + duration.Format(d)
 		}
 	}
 	const example = " with one word, such as 90s or 1h30m"

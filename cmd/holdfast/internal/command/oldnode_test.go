@@ -43,7 +43,7 @@ func serveVersion1(t *testing.T, requests *atomic.Int64) string {
 }
 
 func TestCommandsRefuseANodeThatIsTooOld(t *testing.T) {
-	const want = "connect: not supported by this cluster: the node is too old for this client; upgrade it to release 0.19 or later\n"
+	const want = "connect: not supported by this cluster: the node is too old for this client; upgrade it to release 0.20 or later\n"
 	for _, line := range []string{
 		"lock k --wait 0s -- /bin/sh", "acquire k --lease 15s --wait 1m", "keep k 1", "release k 1", "query k",
 		"query k --cluster-name prod", "bench --clients 1 --warmup 0s",

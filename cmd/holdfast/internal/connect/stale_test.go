@@ -30,7 +30,7 @@ func serveHandshakes(t *testing.T, cluster func() string, leader string) string 
 		for requests.Read(&req) == nil {
 			reply := wire.Reply{Op: wire.OpPong}
 			if req.Op == wire.OpHello {
-				reply = wire.Reply{Op: wire.OpWelcome, ClusterID: [16]byte{name[0]}, Version: wire.Revision, Text: name}
+				reply = wire.Reply{Op: wire.OpWelcome, ClusterID: [16]byte{name[0]}, Version: wire.RevisionRuns, Text: name}
 			} else if leader != "" {
 				reply = wire.Reply{Op: wire.OpMoved, Text: []byte(leader)}
 			} else if req.Owner == wire.ProbeOwner {

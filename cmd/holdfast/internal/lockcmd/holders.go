@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
@@ -86,7 +86,7 @@ func describeHolder(h client.Holder) string {
 		details += `, value "` + h.Value + `"`
 	}
 	if h.Released {
-		details += ", released, ends in " + settings.FormatDuration(max(h.Remaining.Round(time.Second), time.Second))
+		details += ", released, ends in " + duration.Format(max(h.Remaining.Round(time.Second), time.Second))
 	}
 	return cmp.Or(h.Label, "another client") + " (" + details + ")"
 }

@@ -204,7 +204,7 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 			return r.finishStopped(lock, result)
 		}
 		lost, err := unlessStopped(ctx, signals, func(ctx context.Context) (bool, error) {
-			return once.recordSuccess(ctx, r, lock, result)
+			return once.recordSuccess(ctx, lock, result)
 		}, func(bool) {})
 		return connect.InCluster(cluster, r.finishOnce(lock, result, lost, err))
 	}

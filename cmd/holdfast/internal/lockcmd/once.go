@@ -10,11 +10,10 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
-	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -55,21 +54,10 @@ type onceLocker struct {
 
 // Acquire returns an error with exit code 0 if the job is to be skipped.
 func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
-	for {
-		lock, err := l.acquireRun(ctx)
-		if errors.Is(err, clienthook.ErrOtherRevision) {
-			lock, err = l.byMarker().acquire(ctx)
-		}
-		if !errors.Is(err, clienthook.ErrOtherRevision) {
-			return lock, err
-		}
-	}
-}
-
-// acquireRun asks the leader for a run.
-func (l *onceLocker) acquireRun(ctx context.Context) (heldLock, error) {
-	locks, err := l.acquireKey(ctx, l.cfg.run())
-	done, isDone := errors.AsType[*clienthook.Done](err)
+	// If the job succeeds during an outage, the key must keep the waiters out until that is recorded, so it is renewed until
+	// its release.
+	locks, err := l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease(), withRun(l.cfg.run()), l.cfg.withResults())
+	done, isDone := errors.AsType[*jobs.Done](err)
 	refusal, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
 	case err == nil:
@@ -77,53 +65,31 @@ func (l *onceLocker) acquireRun(ctx context.Context) (heldLock, error) {
 	case isDone:
 		return nil, l.skip(done)
 	case isRefusal && refusal.Code == wire.CodeUnknownRun:
-		return nil, l.unknownRun(refusal.Reason)
+		return nil, l.notStarted(exit.Indeterminate, refusal.Reason+"; check whether the job is complete, and run it again if not")
 	case isRefusal && (refusal.Code == wire.CodeBadKey || refusal.Code == wire.CodeBadDelay): // no success could be recorded
 		return nil, l.notStarted(exit.Refused, refusal.Reason)
 	}
 	return nil, err
 }
 
-// acquireKey waits for the job's key. If the job succeeds during an outage, the key must keep the waiters out until that
-// is recorded, so it is renewed until its release.
-func (l *onceLocker) acquireKey(ctx context.Context, run clienthook.Run) (*client.Locks, error) {
-	return l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease(), withRun(run), l.cfg.withResults())
-}
-
-func (l *onceLocker) markerKey() string { return l.cfg.keys[0] + jobs.MarkerSuffix }
-
-// callAge returns the time since the call began, which is the schedule's tick on a waiter too.
-func (l *onceLocker) callAge() time.Duration { return l.cfg.now() - l.cfg.calledAt }
-
 func (l *onceLocker) notStarted(code int, why string) error {
-	return exit.Errorf(code, "--once %s: the command was not started: %s", settings.FormatDuration(l.cfg.once), why)
-}
-
-func (l *onceLocker) unknownRun(why string) error {
-	return l.notStarted(exit.Indeterminate, why+"; check whether the job is complete, and run it again if not")
+	return exit.Errorf(code, "--once %s: the command was not started: %s", duration.Format(l.cfg.once), why)
 }
 
 // skip returns the result of a caller that a success covers. Its text is empty for an ordinary skip under cron.
-func (l *onceLocker) skip(done *clienthook.Done) error {
-	startIsKnown := done.CallAge > 0
+func (l *onceLocker) skip(done *jobs.Done) error {
 	when := ""
-	if startIsKnown {
+	if done.CallAge > 0 {
 		when = " (started " + time.Now().Add(-done.CallAge).Round(time.Second).UTC().Format(time.RFC3339) + ")"
 	}
-	covered := min(done.Remaining, l.cfg.once-done.Age)
-	notice := fmt.Sprintf("%q: skipped, because %q has completed it%s; to run it again within %s: holdfast break -- %s",
-		l.cfg.name(), cmp.Or(done.Label, "another client"), when,
-		settings.FormatDuration(max(covered.Round(time.Second), time.Second)), escape.ShellWord(l.markerKey()))
+	// A rerun under --once would record a success, which would skip a tick that comes within the period.
+	notice := fmt.Sprintf("%q: skipped, because %q has completed it%s; to run it again, replace --once with --wait 1h",
+		l.cfg.name(), cmp.Or(done.Label, "another client"), when)
 
-	// A caller that starts about a period after the recorded run is probably the schedule's next tick.
-	gap := (done.CallAge - l.callAge()).Truncate(time.Second)
+	warning := done.NextTickWarning(l.cfg.now()-l.cfg.calledAt, l.cfg.once, "--once")
 	switch {
-	case startIsKnown && gap >= l.cfg.once*9/10:
-		advice := "so if this is the next scheduled run, lower --once below the interval minus the job's duration"
-		if done.Age < l.callAge() { // however short the period, it would cover this caller
-			advice = "and succeeded only while this one waited"
-		}
-		notice = fmt.Sprintf("warning: %s; that run was due %s earlier, %s", notice, settings.FormatDuration(gap), advice)
+	case warning != "":
+		notice = fmt.Sprintf("warning: %s; %s", notice, warning)
 	case !noticesAreHarmless(l.env):
 		notice = ""
 	}
@@ -137,16 +103,16 @@ func noticesAreHarmless(env *cli.Env) bool {
 }
 
 // recordSuccess records this caller's run, and releases its key. lost is set if the key had been taken away before.
-func (l *onceLocker) recordSuccess(ctx context.Context, r releaser, lock heldLock, run supervise.Result) (lost bool, err error) {
-	success := clienthook.Success{Run: l.cfg.run(), At: l.cfg.now(), Limit: clientconf.RecordTime(l.cfg.wait)}
+func (l *onceLocker) recordSuccess(ctx context.Context, lock heldLock, run supervise.Result) (lost bool, err error) {
+	success := jobs.Success{Run: l.cfg.run(), At: l.cfg.now(), Limit: clientconf.RecordTime(l.cfg.wait)}
 	if run.Remains { // the key protects a surviving process for one more lease
 		success.Delay = l.cfg.lease
 	}
 
 	notice := time.AfterFunc(releaseTimeout, func() {
 		l.env.Warnf("%q: the command succeeded; trying for up to %s to record that",
-			l.cfg.name(), settings.FormatDuration(success.Limit))
+			l.cfg.name(), duration.Format(success.Limit))
 	})
 	defer notice.Stop()
-	return l.recordUnderAnyLeader(ctx, r, lock.(*clientLock), success)
+	return clienthook.RecordSuccess(ctx, lock.(*clientLock).All()[0], success)
 }

@@ -3,17 +3,14 @@ package lockcmd
 import (
 	"context"
 	"fmt"
-	"io"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/node"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
-	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -21,27 +18,24 @@ import (
 
 func withoutHistory(cfg *node.Config) { cfg.Cluster.HistoryBytes = 0 }
 
-// Each fault strikes at each stage of three callers' requests. An upgrade or a downgrade changes the revision in an outage.
+// Each fault strikes at each stage of three callers' requests.
 func TestOnceThroughFaults(t *testing.T) {
 	step := time.Millisecond
 	if testing.Short() {
 		step *= 3
 	}
-	for name, fault := range map[string]func(*virtual.Cluster, *release){
-		"leader's crash": func(c *virtual.Cluster, _ *release) { c.Leader().Kill() },
-		"outage":         func(c *virtual.Cluster, _ *release) { outage(c) },
-		"other release": func(c *virtual.Cluster, r *release) {
-			r.isOld.Store(!r.isOld.Load())
-			stopFor(c, time.Second)
-		},
+	for name, fault := range map[string]func(*virtual.Cluster){
+		"leader's crash": func(c *virtual.Cluster) { c.Leader().Kill() },
+		"short outage":   func(c *virtual.Cluster) { stopFor(c, time.Second) },
+		"outage":         outage,
 	} {
 		for at := time.Duration(0); at < 30*time.Millisecond; at += step {
 			t.Run(fmt.Sprint(name, " at ", at), func(t *testing.T) {
 				t.Parallel()
-				underBothLeaders(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster, r *release) {
-					want := callAll(t, r.callers(c)...)
+				virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+					want := callAll(t, threeCallers(c)...)
 					time.Sleep(at)
-					fault(c, r)
+					fault(c)
 					want(1, skipped)
 				})
 			})
@@ -51,8 +45,8 @@ func TestOnceThroughFaults(t *testing.T) {
 
 // The record may be slow after an outage, for example at a full cluster. No waiter may start meanwhile.
 func TestOnceKeepsItsKeyAfterAnOutage(t *testing.T) {
-	underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
-		l := r.caller(c, "web1")
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		l := callerOn(c, "web1")
 		lock := l.mustAcquire(t)
 		outage(c)
 		time.Sleep(3 * l.cfg.lease)
@@ -80,7 +74,7 @@ func TestOnceRunsWhenItIsDueAfterAnOutage(t *testing.T) {
 				virtual.Run(t, virtual.Config{Nodes: 1, Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
 					callAll(t, virtualOnce(c))(1, skipped)
 					stopFor(c, tc.down)
-					callers := new(release).callers(c)
+					callers := threeCallers(c)
 					for _, l := range callers {
 						l.cfg.calledAt -= tc.down - tc.calledAfter
 					}
@@ -99,7 +93,7 @@ func TestLateSuccessDoesNotSwallowTheNextRun(t *testing.T) {
 			virtual.Run(t, virtual.Config{Nodes: 1, Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
 				first := virtualOnce(c)
 				lock := first.mustAcquire(t)
-				wantWaiters := callAll(t, new(release).callers(c)...)
+				wantWaiters := callAll(t, threeCallers(c)...)
 				time.Sleep(time.Second)
 
 				recorded := make(chan struct{})
@@ -111,7 +105,7 @@ func TestLateSuccessDoesNotSwallowTheNextRun(t *testing.T) {
 				stopFor(c, 10*time.Minute)
 				<-recorded
 				wantWaiters(0, skipped)
-				callAll(t, new(release).callers(c)...)(1, skipped)
+				callAll(t, threeCallers(c)...)(1, skipped)
 			})
 		})
 	}
@@ -124,7 +118,7 @@ func TestSuccessAfterTheLockHasExpired(t *testing.T) {
 		runs int32
 	}{30 * time.Second: {exit.OK, 0}, 2 * time.Minute: {exit.Indeterminate, 1}} {
 		virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
-			l := new(release).caller(c, "web1")
+			l := callerOn(c, "web1")
 			lock := l.mustAcquire(t)
 			c.Net.Isolate("web1")
 			time.AfterFunc(away, c.Net.Heal)
@@ -143,25 +137,25 @@ func TestSuccessAfterTheLockHasExpired(t *testing.T) {
 func TestOnceWaiterThatWasAbsent(t *testing.T) {
 	const unknown, long = exit.Indeterminate, 3 * time.Minute
 	for name, tc := range map[string]struct {
-		succeeds       bool          // the first run
-		away, outage   time.Duration // the waiter alone, and before that the whole cluster
-		earlier        time.Duration // the waiter alone, while the first run goes on
-		newLeader      bool          // it takes over just before the waiter returns
-		noHistory      bool
-		want, under019 int
+		succeeds     bool          // the first run
+		away, outage time.Duration // the waiter alone, and before that the whole cluster
+		earlier      time.Duration // the waiter alone, while the first run goes on
+		newLeader    bool          // it takes over just before the waiter returns
+		noHistory    bool
+		want         int
 	}{
-		"cut off beyond the period":         {succeeds: true, away: long, want: unknown, under019: unknown},
-		"and back under a new leader":       {succeeds: true, away: long, newLeader: true, want: unknown, under019: ran},
-		"cut off within the period":         {succeeds: true, away: 40 * time.Second, want: skipped, under019: skipped},
-		"cut off briefly, after a failure":  {away: 40 * time.Second, want: ran, under019: ran},
-		"cut off for long, after a failure": {away: long, want: ran, under019: unknown},
-		"the cluster was away":              {outage: long, want: ran, under019: ran},
-		"a long wait with a healthy leader": {want: ran, under019: ran},
-		"back before the run fails":         {earlier: long, want: ran, under019: ran},
-		"back, and cut off again":           {earlier: long, succeeds: true, away: long, want: unknown, under019: unknown},
-		"no history, cut off":               {noHistory: true, succeeds: true, away: long, want: unknown, under019: unknown},
-		"no history, cut off briefly":       {noHistory: true, succeeds: true, away: 40 * time.Second, want: skipped, under019: skipped},
-		"no history, the cluster was away":  {noHistory: true, outage: long, want: ran, under019: ran},
+		"cut off beyond the period":         {succeeds: true, away: long, want: unknown},
+		"and back under a new leader":       {succeeds: true, away: long, newLeader: true, want: unknown},
+		"cut off within the period":         {succeeds: true, away: 40 * time.Second, want: skipped},
+		"cut off briefly, after a failure":  {away: 40 * time.Second, want: ran},
+		"cut off for long, after a failure": {away: long, want: ran},
+		"the cluster was away":              {outage: long, want: ran},
+		"a long wait with a healthy leader": {want: ran},
+		"back before the run fails":         {earlier: long, want: ran},
+		"back, and cut off again":           {earlier: long, succeeds: true, away: long, want: unknown},
+		"no history, cut off":               {noHistory: true, succeeds: true, away: long, want: unknown},
+		"no history, cut off briefly":       {noHistory: true, succeeds: true, away: 40 * time.Second, want: skipped},
+		"no history, the cluster was away":  {noHistory: true, outage: long, want: ran},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -172,10 +166,10 @@ func TestOnceWaiterThatWasAbsent(t *testing.T) {
 			if tc.noHistory {
 				cfg.Tune = withoutHistory
 			}
-			underBothLeaders(t, cfg, func(t *testing.T, c *virtual.Cluster, r *release) {
-				first := r.caller(c, "web1")
+			virtual.Run(t, cfg, func(t *testing.T, c *virtual.Cluster) {
+				first := callerOn(c, "web1")
 				lock := first.mustAcquire(t)
-				waiter := r.caller(c, "waiter")
+				waiter := callerOn(c, "waiter")
 				got := make(chan int)
 				go func() { got <- waiter.call(t) }()
 				time.Sleep(long)
@@ -204,12 +198,8 @@ func TestOnceWaiterThatWasAbsent(t *testing.T) {
 				}
 				c.Net.Heal()
 
-				want := tc.want
-				if r.isOld.Load() {
-					want = tc.under019
-				}
-				if code := <-got; code != want {
-					t.Errorf("got %d, want %d", code, want)
+				if code := <-got; code != tc.want {
+					t.Errorf("got %d, want %d", code, tc.want)
 				}
 				if state, err := first.Query(t.Context(), "job"); err != nil || state.Token != 0 {
 					t.Errorf("the key is still held: %+v, %v", state, err)
@@ -224,7 +214,7 @@ func TestFrozenWaiterBlocksNothing(t *testing.T) {
 	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		first := virtualOnce(c)
 		lock := first.mustAcquire(t)
-		want := callAll(t, new(release).caller(c, "waiter"))
+		want := callAll(t, callerOn(c, "waiter"))
 		time.Sleep(time.Second)
 
 		c.Net.Isolate("waiter")
@@ -261,10 +251,11 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
+			virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 				other := c.Client()
 				take := func(key, value string, lease time.Duration) {
-					if _, err := (marker{client: other, key: key}).take(t.Context(), value, lease); err != nil {
+					_, err := other.TryAcquire(t.Context(), key, client.WithValue(value), client.WithLease(lease), client.WithoutRenewal())
+					if err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -277,7 +268,7 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 					pauseGrants(t, c, withheld)
 				}
 
-				callers := r.callers(c)
+				callers := threeCallers(c)
 				for _, l := range callers {
 					l.setWait(tc.wait)
 				}
@@ -299,8 +290,7 @@ func TestOnceWhileTheKeyIsWithheld(t *testing.T) {
 	}
 }
 
-// A recovery gives each marker its whole time again, as a restore does, and may pause grants. Under a leader of 0.19, a
-// run that is due must wait for that marker to expire.
+// A recovery gives each marker its whole time again, as a restore does, and may pause grants.
 func TestOnceWithAMarkerFromOldData(t *testing.T) {
 	const pause, due, noWait = 10 * time.Minute, 3 * time.Minute, time.Nanosecond
 	for name, tc := range map[string]struct {
@@ -319,30 +309,20 @@ func TestOnceWithAMarkerFromOldData(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
-				first := r.caller(c, "web1")
+			virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+				first := callerOn(c, "web1")
 				lock := first.mustAcquire(t)
 				time.Sleep(tc.took)
 				first.mustSucceed(t, lock)
 				recoverAfter(c, tc.down, tc.pause)
 
-				var stderr clustertest.Log
-				callers := r.callers(c)
+				callers := threeCallers(c)
 				for _, l := range callers {
-					l.env = cli.New(nil, nil, io.Discard, &stderr)
 					if tc.wait > 0 {
 						l.setWait(tc.wait)
 					}
 				}
-				waitsForMarker := r.isOld.Load() && tc.down == due && tc.pause != pause
-				if waitsForMarker && tc.wait > 0 {
-					callAll(t, callers...)(0, exit.Timeout)
-				} else {
-					callAll(t, callers...)(tc.runs, skipped)
-				}
-				if stderr.Has("waiting, because the marker") != waitsForMarker {
-					t.Errorf("stderr is %q", &stderr)
-				}
+				callAll(t, callers...)(tc.runs, skipped)
 			})
 		})
 	}
@@ -357,73 +337,6 @@ func recoverAfter(c *virtual.Cluster, down, pause time.Duration) {
 	c.WaitReady()
 }
 
-// The key was granted beside an outdated marker, which a leader of 0.19 cannot replace.
-func TestSuccessBesideAnOutdatedMarkerAfterADowngrade(t *testing.T) {
-	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
-		r := new(release)
-		callAll(t, r.caller(c, "web1"))(1, skipped)
-		recoverAfter(c, 3*time.Minute, 0)
-		l := r.caller(c, "web1")
-		lock := l.mustAcquire(t)
-
-		r.isOld.Store(true)
-		stopFor(c, time.Second)
-		l.mustSucceed(t, lock)
-		callAll(t, r.callers(c)...)(0, skipped)
-	})
-}
-
-// A leader of 0.19 takes over while a success is reported. If that report has released the key, the lock was not lost.
-func TestReportThatCrossesADowngrade(t *testing.T) {
-	for name, tc := range map[string]struct {
-		outage time.Duration
-		broken bool
-		code   int
-	}{
-		"within one attempt": {outage: time.Second},
-		"between attempts":   {outage: 7 * time.Second},
-		"after a break":      {outage: time.Second, broken: true, code: exit.Lost},
-	} {
-		t.Run(name, func(t *testing.T) {
-			virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
-				r := new(release)
-				l := r.caller(c, "web1")
-				l.cfg.lease = time.Minute
-				lock := l.mustAcquire(t)
-				lock.Remaining() // as the supervisor does, which notes the lease deadline
-				downgrade := func() {
-					r.isOld.Store(true)
-					c.Nodes[0].Kill()
-					c.Net.Reset(c.Nodes[0].Host, "web1")
-					c.Net.Heal()
-					time.Sleep(tc.outage)
-					c.Nodes[0].Start()
-				}
-
-				var background sync.WaitGroup
-				if tc.broken {
-					if err := c.Client().ReleaseToken(t.Context(), "job", lock.Grants()["job"].token); err != nil {
-						t.Fatal(err)
-					}
-					downgrade()
-				} else {
-					c.Net.Cut(c.Nodes[0].Host, "web1") // the report is committed, and its reply is lost
-					background.Go(func() {
-						time.Sleep(virtual.Prompt)
-						downgrade()
-					})
-				}
-
-				if got := l.finish(t, lock, supervise.Result{}); got.Code != tc.code {
-					t.Errorf("got %#v", got)
-				}
-				background.Wait()
-				callAll(t, r.callers(c)...)(0, skipped)
-			})
-		})
-	}
-}
-
 func TestSignalEndsTheRecordingAtOnce(t *testing.T) {
 	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		l := virtualOnce(c)
@@ -434,7 +347,7 @@ func TestSignalEndsTheRecordingAtOnce(t *testing.T) {
 		untilSignal, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		start := time.Now()
-		_, err := l.recordSuccess(untilSignal, r, lock, supervise.Result{})
+		_, err := l.recordSuccess(untilSignal, lock, supervise.Result{})
 		if took := time.Since(start); err == nil || took != time.Second {
 			t.Errorf("got %v after %v", err, took)
 		}

@@ -1,11 +1,8 @@
 package lockcmd
 
 import (
-	"context"
 	"io"
-	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,7 +13,6 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // onceWait is the default of --wait with --once.
@@ -55,7 +51,7 @@ func (l *onceLocker) mustAcquire(t *testing.T) heldLock {
 func (l *onceLocker) finish(t *testing.T, lock heldLock, run supervise.Result) *exit.Error {
 	r := releaser{env: l.env, cfg: l.cfg, warn: t.Logf}
 	l.cfg.recordRun(lock, resultOf(run))
-	lost, err := l.recordSuccess(t.Context(), r, lock, run)
+	lost, err := l.recordSuccess(t.Context(), lock, run)
 	return new(exit.Of(r.finishOnce(lock, run, lost, err)))
 }
 
@@ -105,50 +101,13 @@ func callAll(t *testing.T, callers ...*onceLocker) (want func(runs int32, code i
 	}
 }
 
-// A release decides which revision of the protocol the nodes seem to have to the callers that it makes.
-type release struct{ isOld atomic.Bool }
-
-// underBothLeaders runs a test under a leader with scheduled runs, and under one of release 0.19.
-func underBothLeaders(t *testing.T, cfg virtual.Config, test func(*testing.T, *virtual.Cluster, *release)) {
-	for name, isOld := range map[string]bool{"current": false, "0.19": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := new(release)
-			r.isOld.Store(isOld)
-			virtual.Run(t, cfg, func(t *testing.T, c *virtual.Cluster) { test(t, c, r) })
-		})
-	}
+// callerOn is virtualOnce on the given host.
+func callerOn(c *virtual.Cluster, host string) *onceLocker {
+	return virtualOnce(c, client.WithDialer(c.Net.Host(host).Dial))
 }
 
-// caller is virtualOnce on the given host. A change of the release applies to its next connections.
-func (r *release) caller(c *virtual.Cluster, host string) *onceLocker {
-	return virtualOnce(c, client.WithDialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := c.Net.Host(host).Dial(ctx, network, addr)
-		if err != nil || !r.isOld.Load() {
-			return conn, err
-		}
-		return &oldWelcomeConn{Conn: conn}, nil
-	}))
-}
-
-func (r *release) callers(c *virtual.Cluster) []*onceLocker {
-	return []*onceLocker{r.caller(c, "web1"), r.caller(c, "web2"), r.caller(c, "web3")}
-}
-
-// oldWelcomeConn lowers the revision in the welcome, which is the first frame of a session.
-type oldWelcomeConn struct {
-	net.Conn
-	read int
-}
-
-func (c *oldWelcomeConn) Read(p []byte) (int, error) {
-	const revisionAt = 1 + 8 + 16
-	n, err := c.Conn.Read(p)
-	if i := revisionAt - c.read; i >= 0 && i < n {
-		p[i] = wire.Revision
-	}
-	c.read += n
-	return n, err
+func threeCallers(c *virtual.Cluster) []*onceLocker {
+	return []*onceLocker{callerOn(c, "web1"), callerOn(c, "web2"), callerOn(c, "web3")}
 }
 
 // outage stops all nodes for longer than the default lease.

@@ -13,21 +13,21 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
-	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
 func TestOncePeriodCountsFromTheSuccess(t *testing.T) {
-	underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
-		first := r.caller(c, "web1")
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		first := callerOn(c, "web1")
 		lock := first.mustAcquire(t)
 		time.Sleep(10 * time.Minute)
 		first.mustSucceed(t, lock)
 
 		time.Sleep(first.cfg.once - time.Second)
-		callAll(t, r.callers(c)...)(0, skipped)
+		callAll(t, threeCallers(c)...)(0, skipped)
 		time.Sleep(2 * time.Second)
-		callAll(t, r.callers(c)...)(1, skipped)
+		callAll(t, threeCallers(c)...)(1, skipped)
 	})
 }
 
@@ -47,8 +47,8 @@ func TestOnceTakesTwoCommitsAndASkipNone(t *testing.T) {
 
 // The lock is broken between its last renewal and the report.
 func TestOnceReportsALockThatWasLost(t *testing.T) {
-	underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
-		l := r.caller(c, "web1")
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		l := callerOn(c, "web1")
 		lock := l.mustAcquire(t)
 		lock.Remaining() // as the supervisor does
 		if err := c.Client().ReleaseToken(t.Context(), "job", lock.Grants()["job"].token); err != nil {
@@ -57,14 +57,14 @@ func TestOnceReportsALockThatWasLost(t *testing.T) {
 		if got := l.finish(t, lock, supervise.Result{}); got.Code != exit.Lost {
 			t.Errorf("got %#v", got)
 		}
-		callAll(t, r.callers(c)...)(0, skipped)
+		callAll(t, threeCallers(c)...)(0, skipped)
 	})
 }
 
 func TestRecordedSuccessOfAJobThatOverran(t *testing.T) {
 	for _, remains := range []bool{false, true} {
-		underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
-			l := r.caller(c, "web1")
+		virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+			l := callerOn(c, "web1")
 			lock := l.mustAcquire(t)
 			got := l.finish(t, lock, supervise.Result{Lost: true, Overran: true, Completed: true, Remains: remains})
 			if got.Code != exit.Lost || !strings.Contains(got.Text, "success is recorded") {
@@ -75,7 +75,7 @@ func TestRecordedSuccessOfAJobThatOverran(t *testing.T) {
 			if held := c.Leader().Dial().Query("job").Token != 0; held != remains {
 				t.Errorf("a process remains: %v, but the key is held: %v", remains, held)
 			}
-			callAll(t, r.callers(c)...)(0, skipped)
+			callAll(t, threeCallers(c)...)(0, skipped)
 			_ = lock.ReleaseAfter(t.Context(), 0) // the command exits instead
 		})
 	}
@@ -91,7 +91,7 @@ func TestBreakOfTheMarkerForcesARerun(t *testing.T) {
 
 		// Even a caller that is cut off for a period has not missed that marker.
 		time.Sleep(time.Second)
-		l := new(release).caller(c, "web1")
+		l := callerOn(c, "web1")
 		c.Net.Isolate("web1")
 		want := callAll(t, l)
 		time.Sleep(3 * time.Minute)
@@ -110,7 +110,7 @@ func TestOnceReportsASkipExceptUnderCron(t *testing.T) {
 		lockCommand(env, cfg)
 		cfg.keys = []string{"job"}
 		l := &onceLocker{&clientLocker{cfg: cfg}, env}
-		if notice := exit.Of(l.skip(new(clienthook.Done))).Text; (notice != "") != want {
+		if notice := exit.Of(l.skip(new(jobs.Done))).Text; (notice != "") != want {
 			t.Errorf("%s: notice %q", variable, notice)
 		}
 	}
@@ -119,15 +119,15 @@ func TestOnceReportsASkipExceptUnderCron(t *testing.T) {
 // A run takes an hour. The next one is due a little before or after its success, and is skipped with a warning.
 func TestOnceAdvisesAShorterPeriodOnlyIfThatHelps(t *testing.T) {
 	for _, due := range []time.Duration{-30 * time.Second, -time.Second, time.Second, 30 * time.Second} {
-		underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
-			first := r.caller(c, "web1")
+		virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+			first := callerOn(c, "web1")
 			first.cfg.calledAt -= time.Hour - time.Minute
 			lock := first.mustAcquire(t)
 
 			skip := make(chan error)
 			go func() {
 				time.Sleep(time.Minute + due)
-				_, err := r.caller(c, "web2").Acquire(t.Context())
+				_, err := callerOn(c, "web2").Acquire(t.Context())
 				skip <- err
 			}()
 			time.Sleep(time.Minute)

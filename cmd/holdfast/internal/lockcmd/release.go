@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
@@ -38,7 +38,7 @@ func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Dura
 	lost := r.lostError(result)
 	if result.Overran {
 		lost.Text = fmt.Sprintf("%s: the command was terminated at its maximum hold (--at-most %s)",
-			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
+			r.cfg.name(), duration.Format(r.cfg.atMost))
 	}
 
 	if result.Remains { // no release follows, so that the lease protects the surviving processes while it lasts
@@ -97,7 +97,7 @@ func (r releaser) finishOnce(lock heldLock, result supervise.Result, lost bool, 
 	switch {
 	case result.Completed:
 		return exit.Errorf(exit.Lost, "%s: the command's success is recorded, but its other processes were terminated at the maximum hold (--at-most %s)",
-			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
+			r.cfg.name(), duration.Format(r.cfg.atMost))
 	case lost:
 		return r.lostError(result)
 	}

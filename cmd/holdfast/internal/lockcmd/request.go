@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 	"github.com/holdfast-lock/holdfast/internal/plural"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -100,7 +100,7 @@ func checkDelay(flag string, delay time.Duration) error {
 
 func checkDuration(flag string, d, lowest, highest time.Duration) error {
 	if d < lowest || d > highest {
-		format := settings.FormatDuration
+		format := duration.Format
 		return exit.Usagef("--%s %s: use %s to %s", flag, format(d), format(lowest), format(highest))
 	}
 	return nil

@@ -25,13 +25,12 @@ func reported(c *virtual.Cluster, query string) (results []string) {
 	return results
 }
 
-// Under a leader of 0.19, a waiter can learn of the success before its grant, with it, or in its own check. If it gets the
-// key, it reports a skip. Any other leader grants it nothing.
-func TestWaitersReportSkips(t *testing.T) {
-	underBothLeaders(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster, r *release) {
-		first := r.caller(c, "web1")
+// A waiter gets no grant after the success, so it leaves no row.
+func TestSkipsLeaveNoRows(t *testing.T) {
+	virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+		first := callerOn(c, "web1")
 		lock := first.mustAcquire(t)
-		want := callAll(t, r.callers(c)...)
+		want := callAll(t, threeCallers(c)...)
 		time.Sleep(time.Second)
 
 		// A slow link keeps the waiters from seeing the marker before the key is released.
@@ -42,9 +41,7 @@ func TestWaitersReportSkips(t *testing.T) {
 		c.Net.Heal()
 		want(0, skipped)
 
-		got := reported(c, "key=job")
-		skips := got[1:]
-		if got[0] != "succeeded" || (len(skips) > 0) != r.isOld.Load() || slices.ContainsFunc(skips, func(result string) bool { return result != "skipped" }) {
+		if got := reported(c, "key=job"); !slices.Equal(got, []string{"succeeded"}) {
 			t.Errorf("the results are %q", got)
 		}
 		if got := reported(c, "key=job"+jobs.MarkerSuffix); slices.Max(got) != "" {
@@ -54,10 +51,10 @@ func TestWaitersReportSkips(t *testing.T) {
 }
 
 func TestRefusedMarkerIsNoSkip(t *testing.T) {
-	underBothLeaders(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster, r *release) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		c.Leader().Dial().Lock("job"+jobs.MarkerSuffix, 200) // as an ordinary key
-		callAll(t, r.caller(c, "web1"))(0, exit.Refused)
-		if got := reported(c, "key=job"); slices.ContainsFunc(got, func(result string) bool { return result != "not-started" }) {
+		callAll(t, callerOn(c, "web1"))(0, exit.Refused)
+		if got := reported(c, "key=job"); len(got) > 0 {
 			t.Errorf("the results are %q", got)
 		}
 	})

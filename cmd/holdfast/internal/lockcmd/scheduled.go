@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/clienthook"
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // notStartedTimeout is by how long the report of a run that could not start may delay the exit.
@@ -15,11 +16,11 @@ const notStartedTimeout = 2 * time.Second
 func (c *lockConfig) isScheduled() bool { return (c.once > 0 || c.atLeast > 0) && !c.shared }
 
 // run describes this call to the leader.
-func (c *lockConfig) run() clienthook.Run {
-	return clienthook.Run{Key: c.keys[0], Period: c.once, CalledAt: c.calledAt}
+func (c *lockConfig) run() jobs.Run {
+	return jobs.Run{Key: c.keys[0], Period: c.once, CalledAt: c.calledAt}
 }
 
-func withRun(run clienthook.Run) client.AcquireOption {
+func withRun(run jobs.Run) client.AcquireOption {
 	return clienthook.WithRun(run).(client.AcquireOption)
 }
 

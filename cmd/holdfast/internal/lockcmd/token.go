@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
@@ -235,7 +235,7 @@ long, whatever remained of the lease. "holdfast break --now" ends the delay.`,
 			}{args[0], args[1], true, after.Milliseconds(), cl.Cluster().Name}
 			text := "released " + escape.Text(args[0])
 			if after > 0 {
-				text += "; the key stays taken for " + settings.FormatDuration(after)
+				text += "; the key stays taken for " + duration.Format(after)
 			}
 			return printChange(out, result.Cluster, result, text)
 		})
@@ -253,7 +253,7 @@ func explainNotHeld(ctx context.Context, cl *client.Client, key string, token ui
 		if h.Token == token && h.Released {
 			left := h.Remaining.Truncate(time.Second) + time.Second
 			return fmt.Errorf("%w: the lock was broken, or released with a delay, and is free in %s, at %s",
-				err, settings.FormatDuration(left), time.Now().Add(left).UTC().Format(time.RFC3339))
+				err, duration.Format(left), time.Now().Add(left).UTC().Format(time.RFC3339))
 		}
 	}
 	return err

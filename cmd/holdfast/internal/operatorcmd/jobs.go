@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
@@ -60,7 +60,7 @@ It needs the break permission for KEY. A later run lists the job again.`,
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		err := loadSettings(cmd, args)
 		if err != nil && cmd.Flags().Changed("max-age") {
-			return printCheck(out, q, maxAge, jobs.List{}, err)
+			return printCheck(out, q, maxAge, jobindex.List{}, err)
 		}
 		return err
 	}
@@ -84,7 +84,7 @@ It needs the break permission for KEY. A later run lists the job again.`,
 		}
 
 		ctx := cmd.Context()
-		fetch := func() (list jobs.List, err error) {
+		fetch := func() (list jobindex.List, err error) {
 			err = o.Retry(ctx, func() (err error) {
 				list, err = o.Jobs(ctx, q)
 				return err
@@ -102,12 +102,12 @@ It needs the break permission for KEY. A later run lists the job again.`,
 		}
 
 		warnIf(env, queryRestriction(ctx, o, q.Key+q.Prefix))
-		return printReport(out, list, func(list jobs.List) (lines, notes []string) { return jobLines(list), jobNotes(list, q) })
+		return printReport(out, list, func(list jobindex.List) (lines, notes []string) { return jobLines(list), jobNotes(list, q) })
 	}
 	return cmd
 }
 
-func jobLines(list jobs.List) []string {
+func jobLines(list jobindex.List) []string {
 	t := table.New("KEY", "NOW", "LAST-RUN", "RESULT", "DURATION", "HOLDER", "LAST-SUCCESS")
 	for _, j := range list.Jobs {
 		var ended, result, duration, holder, success string
@@ -130,11 +130,11 @@ func jobLines(list jobs.List) []string {
 	return t.Lines(0)
 }
 
-func holderName(h jobs.Holder) string {
+func holderName(h jobindex.Holder) string {
 	return clientName(h.HolderLabel, h.HolderIdentity, h.HolderAddr)
 }
 
-func activityOf(j jobs.Job) string {
+func activityOf(j jobindex.Job) string {
 	switch {
 	case j.Running == nil:
 		return "unknown"
@@ -147,7 +147,7 @@ func activityOf(j jobs.Job) string {
 }
 
 // jobNotes says what a table of jobs does not show.
-func jobNotes(list jobs.List, q adminclient.Query) (notes []string) {
+func jobNotes(list jobindex.List, q adminclient.Query) (notes []string) {
 	lacksSuccess := len(list.Jobs) == 0
 	for _, j := range list.Jobs {
 		lacksSuccess = lacksSuccess || j.LastSuccessAt == nil

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
+	"github.com/holdfast-lock/holdfast/internal/duration"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
@@ -19,10 +20,10 @@ const exitNoSuccess = 1
 
 // jobCheck is the result of "jobs KEY --max-age".
 type jobCheck struct {
-	Key    string    `json:"key"`
-	Status string    `json:"status"` // see checkStatus
-	Detail string    `json:"detail"`
-	Job    *jobs.Job `json:"job"` // nil if none is recorded
+	Key    string        `json:"key"`
+	Status string        `json:"status"` // see checkStatus
+	Detail string        `json:"detail"`
+	Job    *jobindex.Job `json:"job"` // nil if none is recorded
 }
 
 // checkStatus names the exit code of a check.
@@ -37,7 +38,7 @@ func checkStatus(code int) string {
 }
 
 // fetchCurrent repeats fetch for a short time while no leader answers, so that an election raises no alert.
-func fetchCurrent(ctx context.Context, fetch func() (jobs.List, error)) (jobs.List, error) {
+func fetchCurrent(ctx context.Context, fetch func() (jobindex.List, error)) (jobindex.List, error) {
 	const electionTime, pause = 3 * time.Second, 250 * time.Millisecond
 	list, err := fetch()
 
@@ -51,7 +52,7 @@ func fetchCurrent(ctx context.Context, fetch func() (jobs.List, error)) (jobs.Li
 
 // printCheck prints one line about the jobs that q selects, and returns the check's exit code. fetchErr says why there is
 // no list. Even that goes to stdout, which is all that a monitoring system shows.
-func printCheck(out *cli.Output, q adminclient.Query, maxAge time.Duration, list jobs.List, fetchErr error) error {
+func printCheck(out *cli.Output, q adminclient.Query, maxAge time.Duration, list jobindex.List, fetchErr error) error {
 	// Under a leader whose clock is behind, an old success would seem recent.
 	if now := time.Now(); now.After(list.Now) {
 		list.Now = now
@@ -90,30 +91,30 @@ func printCheck(out *cli.Output, q adminclient.Query, maxAge time.Duration, list
 }
 
 // judgeJob returns the exit code for the list of one key, and the reason.
-func judgeJob(list jobs.List, maxAge time.Duration) (code int, detail string) {
-	var job jobs.Job
+func judgeJob(list jobindex.List, maxAge time.Duration) (code int, detail string) {
+	var job jobindex.Job
 	if len(list.Jobs) > 0 {
 		job = list.Jobs[0]
 	}
 
 	verdict := list.Check(maxAge)
 	state := describeJob(job, list.Now)
-	within := settings.FormatDuration(maxAge)
+	within := duration.Format(maxAge)
 	switch verdict {
-	case jobs.Success:
+	case jobindex.Success:
 		return exit.OK, state
-	case jobs.NoSuccess:
+	case jobindex.NoSuccess:
 		return exitNoSuccess, fmt.Sprintf("no success within %s; %s", within, state)
 	}
 	return exit.Indeterminate, fmt.Sprintf("no success is known within %s, but %s; %s", within, describeDoubt(verdict, list), state)
 }
 
 // describeDoubt says why a list cannot rule out a success.
-func describeDoubt(verdict jobs.Verdict, list jobs.List) string {
+func describeDoubt(verdict jobindex.Verdict, list jobindex.List) string {
 	switch {
-	case verdict == jobs.NotCurrent:
+	case verdict == jobindex.NotCurrent:
 		return list.Node + " is not the leader, and may lack the latest runs"
-	case verdict == jobs.Unrecorded:
+	case verdict == jobindex.Unrecorded:
 		return "a result may be missing up to " + localTime(*list.UnrecordedAt) + ", as after a plain lock of a client library, or an eviction"
 	case list.CompleteSince == nil:
 		return list.Node + " has no complete records"
@@ -122,7 +123,7 @@ func describeDoubt(verdict jobs.Verdict, list jobs.List) string {
 }
 
 // describeJob says what is recorded of a job, which is nothing for the zero Job.
-func describeJob(j jobs.Job, now time.Time) string {
+func describeJob(j jobindex.Job, now time.Time) string {
 	text := "no success is recorded"
 	if j.LastSuccessAt != nil {
 		text = "last success " + activity.FormatAgo(now, *j.LastSuccessAt)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
-	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/internal/duration"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/plural"
 )
 
@@ -27,7 +27,7 @@ type prefixCheck struct {
 
 // judge sorts the list's scheduled jobs into c, and returns the exit code and the reason. A job that is known to be overdue
 // is worse than one that may be. A new job is neither a success nor overdue until its first run ends or has taken maxAge.
-func (c *prefixCheck) judge(list jobs.List, maxAge time.Duration) (code int, detail string) {
+func (c *prefixCheck) judge(list jobindex.List, maxAge time.Duration) (code int, detail string) {
 	var starting []string
 	for _, j := range list.Jobs {
 		if j.Scheduled == nil {
@@ -43,15 +43,15 @@ func (c *prefixCheck) judge(list jobs.List, maxAge time.Duration) (code int, det
 
 		c.Jobs++
 		switch list.Only(j).Check(maxAge) {
-		case jobs.Success:
-		case jobs.NoSuccess:
+		case jobindex.Success:
+		case jobindex.NoSuccess:
 			c.Overdue = append(c.Overdue, j.Key)
 		default:
 			c.Unknown = append(c.Unknown, j.Key)
 		}
 	}
 
-	within := settings.FormatDuration(maxAge)
+	within := duration.Format(maxAge)
 	succeeded := c.Jobs - len(c.Overdue) - len(c.Unknown)
 	var parts []string
 	if len(c.Overdue) > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 	"github.com/holdfast-lock/holdfast/wire"
@@ -190,9 +191,9 @@ func TestCheckOutlastsASilentLeader(t *testing.T) {
 		for _, timeout := range []time.Duration{0, time.Second, 4 * time.Second} {
 			electedAt := time.Now().Add(timeout + 2*time.Second)
 			waitForOldLeader := sync.OnceFunc(func() { time.Sleep(timeout) })
-			list, err := fetchCurrent(t.Context(), func() (jobs.List, error) {
+			list, err := fetchCurrent(t.Context(), func() (jobindex.List, error) {
 				waitForOldLeader()
-				return jobs.List{Stale: time.Now().Before(electedAt)}, nil
+				return jobindex.List{Stale: time.Now().Before(electedAt)}, nil
 			})
 			if err != nil || list.Stale {
 				t.Errorf("after a first request of %v: stale %t, error %v", timeout, list.Stale, err)
@@ -223,7 +224,7 @@ func TestFirstRunKeepsItsAgeOnAReplacedNode(t *testing.T) {
 // Under a leader whose clock is days behind, an old success is recent by that clock.
 func TestCheckUsesTheLaterClock(t *testing.T) {
 	then := time.Now().Add(-72 * time.Hour)
-	list := jobs.List{Now: then, CompleteSince: new(then.Add(-time.Hour)), Jobs: []jobs.Job{{Key: "job", Scheduled: new(true), LastSuccessAt: &then}}}
+	list := jobindex.List{Now: then, CompleteSince: new(then.Add(-time.Hour)), Jobs: []jobindex.Job{{Key: "job", Scheduled: new(true), LastSuccessAt: &then}}}
 	for _, q := range []adminclient.Query{{Key: "job"}, {Prefix: "j"}} {
 		if _, code := printedCheck(q, list, nil); code != exitNoSuccess {
 			t.Errorf("%+v: exit code %d", q, code)
@@ -237,7 +238,7 @@ func TestCheckPrintsALineAtEveryExitCode(t *testing.T) {
 		adminclient.Errorf(adminclient.ErrRefused, "no permission"):        exit.Refused,
 	} {
 		for _, q := range []adminclient.Query{{Key: "job"}, {Prefix: "j"}} {
-			if line, code := printedCheck(q, jobs.List{}, fetchErr); code != want || !strings.HasPrefix(line, "unknown: ") || !strings.Contains(line, fetchErr.Error()) {
+			if line, code := printedCheck(q, jobindex.List{}, fetchErr); code != want || !strings.HasPrefix(line, "unknown: ") || !strings.Contains(line, fetchErr.Error()) {
 				t.Errorf("%+v: exit code %d, %q", q, code, line)
 			}
 		}
@@ -246,14 +247,14 @@ func TestCheckPrintsALineAtEveryExitCode(t *testing.T) {
 
 func TestMissingJobsAreNoSuccess(t *testing.T) {
 	now := time.Now()
-	healthy := jobs.Job{Key: "job", Scheduled: new(true), LastSuccessAt: &now}
+	healthy := jobindex.Job{Key: "job", Scheduled: new(true), LastSuccessAt: &now}
 	for name, tc := range map[string]struct {
-		list jobs.List
+		list jobindex.List
 		want int
 	}{
-		"a recent loss":    {jobs.List{UnrecordedAt: &now, Jobs: []jobs.Job{healthy}}, exit.Indeterminate},
-		"a loss long ago":  {jobs.List{UnrecordedAt: new(now.Add(-2 * time.Hour)), Jobs: []jobs.Job{healthy}}, exit.OK},
-		"a leader of 0.19": {jobs.List{Jobs: []jobs.Job{{Key: "job", LastSuccessAt: &now}}}, exit.Indeterminate},
+		"a recent loss":    {jobindex.List{UnrecordedAt: &now, Jobs: []jobindex.Job{healthy}}, exit.Indeterminate},
+		"a loss long ago":  {jobindex.List{UnrecordedAt: new(now.Add(-2 * time.Hour)), Jobs: []jobindex.Job{healthy}}, exit.OK},
+		"a leader of 0.19": {jobindex.List{Jobs: []jobindex.Job{{Key: "job", LastSuccessAt: &now}}}, exit.Indeterminate},
 	} {
 		if line, code := printedCheck(adminclient.Query{}, tc.list, nil); code != tc.want {
 			t.Errorf("%s: exit code %d, %q", name, code, line)
@@ -262,7 +263,7 @@ func TestMissingJobsAreNoSuccess(t *testing.T) {
 }
 
 // printedCheck returns the stdout and the exit code of a check with --max-age 1h.
-func printedCheck(q adminclient.Query, list jobs.List, fetchErr error) (line string, code int) {
+func printedCheck(q adminclient.Query, list jobindex.List, fetchErr error) (line string, code int) {
 	var stdout strings.Builder
 	out := cli.OutputFlag(cli.New(nil, nil, &stdout, io.Discard), new(cobra.Command))
 	err := printCheck(out, q, time.Hour, list, fetchErr)
@@ -273,7 +274,7 @@ func printedCheck(q adminclient.Query, list jobs.List, fetchErr error) (line str
 func TestEvictedJobsAreReported(t *testing.T) {
 	operate(t, func(all operator, c *virtual.Cluster) {
 		conn, _ := c.WaitReady().Dial2()
-		const total, batch = jobs.MaxScheduled + 1000, 1000
+		const total, batch = jobindex.MaxScheduled + 1000, 1000
 		for first := 0; first < total; first += batch {
 			var reports []wire.Request
 			for i := range batch {

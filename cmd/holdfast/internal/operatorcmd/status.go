@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/warnings"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/internal/monitor/problem"
 )
@@ -128,7 +129,7 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 			continue
 		}
 		var grants any = st.Grants
-		longest := settings.FormatDuration(st.LongestLease())
+		longest := duration.Format(st.LongestLease())
 		if st.Replaying {
 			grants = "unknown"
 			longest = "unknown"

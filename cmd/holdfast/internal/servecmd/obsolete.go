@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 )
 
 // rejectObsoletePause refuses a no-grants-until in the future. Up to 0.19 that setting paused grants, so a node that
@@ -22,7 +22,7 @@ func (c *serveConfig) rejectObsoletePause() error {
 		`unless "holdfast status" shows a longer pause, and then remove the setting. `+
 		`If the nodes are stopped, keep the setting, and wait until that time or first start them with release 0.19. `+
 		`Only if a majority has lost its data, remove the setting, recover, and then pause at once unless the recovery's own pause is longer`,
-		c.noGrantsUntil.Format(time.RFC3339), settings.FormatDuration(pause))
+		c.noGrantsUntil.Format(time.RFC3339), duration.Format(pause))
 }
 
 // obsoleteWarnings asks for the removal of a past no-grants-until, which would stop a node that starts with its clock behind.

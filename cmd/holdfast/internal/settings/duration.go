@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/duration"
@@ -19,7 +18,7 @@ func (t *Table) WholeSeconds(p *time.Duration, name, usage string) {
 
 func (t *Table) duration(p *time.Duration, name, usage string, step time.Duration) {
 	t.add(&Setting{
-		Name: name, Kind: "duration", Usage: usage, Default: FormatDuration(*p),
+		Name: name, Kind: "duration", Usage: usage, Default: duration.Format(*p),
 		hint: "use seconds, or a number with a unit, such as 500ms, 10s or 2m",
 		parse: func(text string) error {
 			d, err := duration.Parse(text)
@@ -30,16 +29,4 @@ func (t *Table) duration(p *time.Duration, name, usage string, step time.Duratio
 			return nil
 		},
 	})
-}
-
-// FormatDuration formats a duration as a user would type it: "2m", not "2m0s".
-func FormatDuration(d time.Duration) string {
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
 }

@@ -1,4 +1,4 @@
-package jobs
+package jobindex
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 const hour = 3_600_000
@@ -15,7 +17,7 @@ const hour = 3_600_000
 type event struct {
 	at            int64
 	key, identity string
-	result        Result
+	result        jobs.Result
 }
 
 func (e event) apply(x *Index, index uint64) {
@@ -44,48 +46,35 @@ func listAll(x *Index, prefix string, now int64) List {
 	return x.List(prefix, "", MaxScheduled+MaxUnscheduled, now)
 }
 
-func TestPack(t *testing.T) {
-	for kind := Succeeded; kind <= NotStarted; kind++ {
-		r := Result{Kind: kind, ExitCode: 255, Completed: kind%2 == 0, Scheduled: kind%3 == 0, Further: kind > 3}
-		if got := Unpack(r.Pack()); got != r || kind.String() == "" {
-			t.Errorf("%+v became %+v", r, got)
-		}
-	}
-	if got := Unpack(0x010a02); got != (Result{Kind: Failed, ExitCode: 10, Scheduled: true}) {
-		t.Errorf("the result in request_report.hex reads as %+v", got)
-	}
-	if got := Unpack(0x030008); got != (Result{}) {
-		t.Errorf("an unknown kind reads as %+v", got)
-	}
-}
-
 func TestCheck(t *testing.T) {
 	const now = 100 * hour
 	start := event{at: hour, key: "other"}
-	run := func(at int64, kind Kind) event { return event{at: at, key: "job", result: Result{Kind: kind}} }
+	run := func(at int64, kind jobs.Kind) event {
+		return event{at: at, key: "job", result: jobs.Result{Kind: kind}}
+	}
 	for name, tc := range map[string]struct {
 		log  []event
 		want Verdict
 	}{
-		"a success":                        {[]event{run(now-hour, Succeeded)}, Success},
-		"a success, and then a failure":    {[]event{run(now-hour, Succeeded), run(now, Failed)}, Success},
-		"an old success":                   {[]event{run(now-2*hour-1, Succeeded)}, NoSuccess},
+		"a success":                        {[]event{run(now-hour, jobs.Succeeded)}, Success},
+		"a success, and then a failure":    {[]event{run(now-hour, jobs.Succeeded), run(now, jobs.Failed)}, Success},
+		"an old success":                   {[]event{run(now-2*hour-1, jobs.Succeeded)}, NoSuccess},
 		"no run":                           {[]event{start}, NoSuccess},
-		"every other result":               {[]event{start, run(now, Failed), run(now, Stopped), run(now, Overran), run(now, Lost), run(now, Skipped), run(now, NotStarted)}, NoSuccess},
-		"only leftovers overran":           {[]event{start, {at: now, key: "job", result: Result{Kind: Overran, Completed: true}}}, NoSuccess},
-		"the flag on another result":       {[]event{start, {at: now, key: "job", result: Result{Kind: Failed, Completed: true}}}, NoSuccess},
+		"every other result":               {[]event{start, run(now, jobs.Failed), run(now, jobs.Stopped), run(now, jobs.Overran), run(now, jobs.Lost), run(now, jobs.Skipped), run(now, jobs.NotStarted)}, NoSuccess},
+		"only leftovers overran":           {[]event{start, {at: now, key: "job", result: jobs.Result{Kind: jobs.Overran, Completed: true}}}, NoSuccess},
+		"the flag on another result":       {[]event{start, {at: now, key: "job", result: jobs.Result{Kind: jobs.Failed, Completed: true}}}, NoSuccess},
 		"an empty log":                     {nil, NotCovered},
-		"a young log":                      {[]event{run(now-hour, Failed)}, NotCovered},
-		"no result":                        {[]event{start, run(now-hour, Unreported)}, Unrecorded},
-		"no result before the first one":   {[]event{start, run(now-hour, Unreported), run(now, Failed)}, Unrecorded},
-		"no result after the first one":    {[]event{start, run(2*hour, Failed), run(now-hour, Unreported), run(now, Failed)}, Unrecorded},
-		"no result long ago":               {[]event{start, run(2*hour, Unreported), run(now, Failed)}, NoSuccess},
+		"a young log":                      {[]event{run(now-hour, jobs.Failed)}, NotCovered},
+		"no result":                        {[]event{start, run(now-hour, jobs.Unreported)}, Unrecorded},
+		"no result before the first one":   {[]event{start, run(now-hour, jobs.Unreported), run(now, jobs.Failed)}, Unrecorded},
+		"no result after the first one":    {[]event{start, run(2*hour, jobs.Failed), run(now-hour, jobs.Unreported), run(now, jobs.Failed)}, Unrecorded},
+		"no result long ago":               {[]event{start, run(2*hour, jobs.Unreported), run(now, jobs.Failed)}, NoSuccess},
 		"no result for another key":        {[]event{start, {at: now, key: "other"}}, NoSuccess},
-		"a success within the clocks' gap": {[]event{start, run(now+maxSkew, Succeeded), {at: now, key: "other"}}, Success},
-		"a success in the future":          {[]event{start, run(now+hour, Succeeded)}, Unrecorded},
-		"a clock that was behind":          {[]event{start, run(now-hour, Succeeded), {at: now - 90*hour, key: "other"}}, Success},
-		"a clock that was ahead":           {[]event{run(now-hour, Succeeded), {at: now + 50*hour, key: "other"}, {at: now, key: "other"}}, Success},
-		"an old success after a slip":      {[]event{start, run(now+50*hour, Succeeded), run(2*hour, Succeeded)}, NoSuccess},
+		"a success within the clocks' gap": {[]event{start, run(now+jobs.MaxSkewMS, jobs.Succeeded), {at: now, key: "other"}}, Success},
+		"a success in the future":          {[]event{start, run(now+hour, jobs.Succeeded)}, Unrecorded},
+		"a clock that was behind":          {[]event{start, run(now-hour, jobs.Succeeded), {at: now - 90*hour, key: "other"}}, Success},
+		"a clock that was ahead":           {[]event{run(now-hour, jobs.Succeeded), {at: now + 50*hour, key: "other"}, {at: now, key: "other"}}, Success},
+		"an old success after a slip":      {[]event{start, run(now+50*hour, jobs.Succeeded), run(2*hour, jobs.Succeeded)}, NoSuccess},
 	} {
 		if got := check(apply(NewIndex(), tc.log...), "job", now, 2*time.Hour); got != tc.want {
 			t.Errorf("%s: verdict %d, want %d", name, got, tc.want)
@@ -94,7 +83,7 @@ func TestCheck(t *testing.T) {
 }
 
 func TestStaleListProvesOnlyASuccess(t *testing.T) {
-	x := apply(NewIndex(), event{at: hour, key: "job", result: Result{Kind: Succeeded}})
+	x := apply(NewIndex(), event{at: hour, key: "job", result: jobs.Result{Kind: jobs.Succeeded}})
 	list := x.Lookup("job", 10*hour)
 	list.Stale = true
 	if list.Check(10*time.Hour) != Success || list.Check(time.Hour) != NotCurrent {
@@ -105,7 +94,7 @@ func TestStaleListProvesOnlyASuccess(t *testing.T) {
 func TestFloodEvictsOnlyItsLike(t *testing.T) {
 	for _, scheduled := range []bool{false, true} {
 		succeeded := func(key, identity string, scheduled bool) event {
-			return event{hour, key, identity, Result{Kind: Succeeded, Scheduled: scheduled}}
+			return event{hour, key, identity, jobs.Result{Kind: jobs.Succeeded, Scheduled: scheduled}}
 		}
 		kept := []event{
 			succeeded("another identity's", "b", scheduled),
@@ -120,7 +109,7 @@ func TestFloodEvictsOnlyItsLike(t *testing.T) {
 
 		x := apply(NewIndex(), kept...)
 		for i := range 100_000 {
-			apply(x, event{5 * hour, fmt.Sprint("deploy/", i), "a", Result{Kind: Failed, Scheduled: scheduled}})
+			apply(x, event{5 * hour, fmt.Sprint("deploy/", i), "a", jobs.Result{Kind: jobs.Failed, Scheduled: scheduled}})
 		}
 
 		for _, e := range kept {
@@ -199,17 +188,17 @@ func TestMembersAgree(t *testing.T) {
 
 // Release 0.19 did not record whether a key had only readers, or was only a further key.
 func TestRecordsWithoutRanks(t *testing.T) {
-	plainFailure := Result{Kind: Failed}
-	furtherSuccess := Result{Kind: Succeeded, Further: true}
+	plainFailure := jobs.Result{Kind: jobs.Failed}
+	furtherSuccess := jobs.Result{Kind: jobs.Succeeded, Further: true}
 	for name, tc := range map[string]struct {
-		old   Result
-		later []Result
+		old   jobs.Result
+		later []jobs.Result
 		want  Verdict
 	}{
-		"an auxiliary key keeps its check": {plainFailure, []Result{{Kind: Failed, Further: true}, furtherSuccess}, Success},
-		"a plain run sets the rank":        {plainFailure, []Result{plainFailure, furtherSuccess}, NoSuccess},
-		"a plain job keeps its success":    {Result{Kind: Succeeded}, []Result{plainFailure}, Success},
-		"a scheduled job has its rank":     {Result{Kind: Failed, Scheduled: true}, []Result{furtherSuccess}, NoSuccess},
+		"an auxiliary key keeps its check": {plainFailure, []jobs.Result{{Kind: jobs.Failed, Further: true}, furtherSuccess}, Success},
+		"a plain run sets the rank":        {plainFailure, []jobs.Result{plainFailure, furtherSuccess}, NoSuccess},
+		"a plain job keeps its success":    {jobs.Result{Kind: jobs.Succeeded}, []jobs.Result{plainFailure}, Success},
+		"a scheduled job has its rank":     {jobs.Result{Kind: jobs.Failed, Scheduled: true}, []jobs.Result{furtherSuccess}, NoSuccess},
 	} {
 		old := apply(NewIndex(), event{at: hour, key: "job", result: tc.old}).Records()
 		old.MarkersSince = nil
@@ -230,7 +219,7 @@ func TestRecordsWithoutRanks(t *testing.T) {
 }
 
 func TestDamagedRecordsAreRefused(t *testing.T) {
-	x := apply(NewIndex(), event{at: hour, key: "job", result: Result{Kind: Succeeded}})
+	x := apply(NewIndex(), event{at: hour, key: "job", result: jobs.Result{Kind: jobs.Succeeded}})
 	data := x.Records().Encode()
 	for i := range data {
 		flipped := slices.Clone(data)
@@ -244,25 +233,25 @@ func TestDamagedRecordsAreRefused(t *testing.T) {
 	}
 }
 
-func randomResult(random *rand.Rand, hasRanks bool) Result {
-	kind := Kind(random.IntN(8))
-	if kind == Unreported || !hasRanks {
-		return Result{Kind: kind}
+func randomResult(random *rand.Rand, hasRanks bool) jobs.Result {
+	kind := jobs.Kind(random.IntN(8))
+	if kind == jobs.Unreported || !hasRanks {
+		return jobs.Result{Kind: kind}
 	}
-	return Result{Kind: kind, Scheduled: random.IntN(20) == 0, Further: random.IntN(3) == 0}
+	return jobs.Result{Kind: kind, Scheduled: random.IntN(20) == 0, Further: random.IntN(3) == 0}
 }
 
 func TestEvictionIsReported(t *testing.T) {
 	x := NewIndex()
 	for i := range MaxUnscheduled + 1 {
-		apply(x, event{at: hour, key: fmt.Sprint("once/", i), result: Result{Kind: Failed}})
+		apply(x, event{at: hour, key: fmt.Sprint("once/", i), result: jobs.Result{Kind: jobs.Failed}})
 	}
 	if got := x.Evictions(hour); got.Count != 0 || got.At != nil {
 		t.Errorf("after the eviction of a key that was used once: %+v", got)
 	}
 
 	for i := range MaxScheduled + 20 {
-		apply(x, event{at: 2 * hour, key: fmt.Sprint("customers/", i), result: Result{Kind: Failed, Scheduled: true}})
+		apply(x, event{at: 2 * hour, key: fmt.Sprint("customers/", i), result: jobs.Result{Kind: jobs.Failed, Scheduled: true}})
 	}
 	if got := x.Evictions(2 * hour); got.Count != 20 || got.LastKey != "customers/19" {
 		t.Errorf("got %+v", got)
@@ -285,7 +274,7 @@ func TestEvictionIsReported(t *testing.T) {
 
 // One member has missed the note, and one of release 0.19 ignores it.
 func TestForgottenJobStaysForgotten(t *testing.T) {
-	log := []event{{at: hour, key: "job", result: Result{Kind: Succeeded}}, {at: 2 * hour, key: "other"}}
+	log := []event{{at: hour, key: "job", result: jobs.Result{Kind: jobs.Succeeded}}, {at: 2 * hour, key: "other"}}
 	behind := apply(NewIndex(), log[0])
 	ignoring := apply(NewIndex(), log...)
 	x := apply(NewIndex(), log...)
@@ -303,7 +292,7 @@ func TestForgottenJobStaysForgotten(t *testing.T) {
 		t.Errorf("the member that was behind keeps %+v", got)
 	}
 
-	later := event{at: 3 * hour, key: "job", result: Result{Kind: Failed}}
+	later := event{at: 3 * hour, key: "job", result: jobs.Result{Kind: jobs.Failed}}
 	apply(x, later).Merge(apply(ignoring, later).Records())
 	if got := x.Lookup("job", 3*hour).Jobs; len(got) != 1 || got[0].LastRun == nil || got[0].LastSuccessAt != nil {
 		t.Errorf("after a later run: %+v", got)

@@ -1,10 +1,11 @@
-package jobs
+package jobindex
 
 import (
 	"cmp"
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -31,7 +32,7 @@ type Run struct {
 }
 
 // ResultText describes the result for display.
-func (r Run) ResultText() string { return Describe(r.Result, r.ExitCode) }
+func (r Run) ResultText() string { return jobs.Describe(r.Result, r.ExitCode) }
 
 // Job is a row of a List.
 type Job struct {
@@ -80,7 +81,7 @@ func (j Job) StartOf(token uint64) (at time.Time, known bool) {
 
 // Failing reports whether the job's last run is known not to have succeeded.
 func (j Job) Failing() bool {
-	return j.LastRun != nil && j.LastRun.Result != Succeeded.String() && j.LastRun.Result != Unknown
+	return j.LastRun != nil && j.LastRun.Result != jobs.Succeeded.String() && j.LastRun.Result != Unknown
 }
 
 // IsRunning reports whether the job is known to run now.

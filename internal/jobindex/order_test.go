@@ -1,4 +1,4 @@
-package jobs
+package jobindex
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-lock/holdfast/internal/jobs"
 )
 
 // While jobs come and go, and after a restart, the parts of a list have each job with the prefix once and in order.
@@ -15,7 +17,7 @@ func TestListsAreInOrder(t *testing.T) {
 	x := NewIndex()
 	for round := range 12 {
 		for range 4 * maxBlock {
-			apply(x, event{hour, fmt.Sprint(random.IntN(8 * maxBlock)), "a", Result{Kind: Failed}})
+			apply(x, event{hour, fmt.Sprint(random.IntN(8 * maxBlock)), "a", jobs.Result{Kind: jobs.Failed}})
 		}
 		if round%3 == 0 {
 			x = x.Records().Index()

@@ -1,12 +1,11 @@
-package jobs
+package jobindex
 
 import (
 	"container/list"
 	"hash/crc32"
-)
 
-// maxSkew is by how many milliseconds a success may be dated in the future, because the nodes' clocks differ a little.
-const maxSkew = 5000
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+)
 
 // Index holds the last run and the last success of each job. It is not safe for concurrent use.
 type Index struct {
@@ -97,7 +96,7 @@ func (x *Index) Advance(index uint64, now int64) bool {
 // asOf returns the record without its success while that is dated in the future. That date may still be the right one, so it
 // is not replaced with a failure.
 func (r record) asOf(now int64) record {
-	if r.SuccessAt > now+maxSkew {
+	if r.SuccessAt > now+jobs.MaxSkewMS {
 		r.UnrecordedAt = max(r.UnrecordedAt, r.SuccessAt)
 		r.SuccessAt = 0
 	}
@@ -132,8 +131,8 @@ func (x *Index) Marked(key, identity string, now int64) {
 
 // Notices must be called for each grant that ends, and reports whether [Index.Ended] must follow. It is cheap for the
 // keys that are not jobs. isRelease is false for an expiry or a break.
-func (x *Index) Notices(key []byte, result Result, isRelease bool, now int64) bool {
-	if result.Kind != Unreported || x.jobs[string(key)] != nil {
+func (x *Index) Notices(key []byte, result jobs.Result, isRelease bool, now int64) bool {
+	if result.Kind != jobs.Unreported || x.jobs[string(key)] != nil {
 		return true
 	}
 	if isRelease {
@@ -154,7 +153,7 @@ type Ending struct {
 	Token   uint64 // 0 for a run that could not start
 	Limit   uint32
 	Delayed bool // its holder has released it with a delay
-	Result  Result
+	Result  jobs.Result
 	Run     Run // its Result is Unknown, Expired or Broken if none was reported
 
 	// If the job's marker records a success, one of these says whether it did so during this grant or before it.
@@ -180,18 +179,18 @@ func (x *Index) Ended(e Ending) {
 
 	// The marker speaks for the callers that report nothing, as programs do.
 	switch {
-	case e.Result.Kind == Succeeded:
+	case e.Result.Kind == jobs.Succeeded:
 		j.succeed(now)
-	case e.Result.Kind == Overran && e.MarkedDuring: // the marker prevents a repeat, but the job's work may be incomplete
+	case e.Result.Kind == jobs.Overran && e.MarkedDuring: // the marker prevents a repeat, but the job's work may be incomplete
 		j.SuccessAt = j.EarlierSuccessAt
 	case e.Run.Result == Unknown && e.MarkedDuring:
-		e.Run.Result = Succeeded.String()
+		e.Run.Result = jobs.Succeeded.String()
 	case e.Run.Result == Unknown: // even behind a success, because a caller may ignore the marker
 		j.UnrecordedAt = max(j.UnrecordedAt, now)
 	}
 
-	mayBeSkip := e.Run.Result == Unknown || e.Result.Kind == NotStarted
-	if e.Result.Kind == Skipped || (mayBeSkip && e.MarkedBefore) {
+	mayBeSkip := e.Run.Result == Unknown || e.Result.Kind == jobs.NotStarted
+	if e.Result.Kind == jobs.Skipped || (mayBeSkip && e.MarkedBefore) {
 		return
 	}
 	j.Repeated = j.Repeated || j.Run != nil

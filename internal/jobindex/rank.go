@@ -1,6 +1,9 @@
-package jobs
+package jobindex
 
-import "github.com/holdfast-lock/holdfast/wire"
+import (
+	"github.com/holdfast-lock/holdfast/internal/jobs"
+	"github.com/holdfast-lock/holdfast/wire"
+)
 
 // A rank says how closely a grant belongs to the job that its key names. A grant of a lower rank never changes a record of
 // a higher one, so a look at a job's key under a plain or a shared lock does not count as that job's success.
@@ -34,7 +37,7 @@ func isScheduledRun(runToken uint64, last *Run, token uint64, limit uint32) bool
 // rankFor returns the rank of an ending of r's key. An ending without a result raises no rank by itself, because nothing shows
 // what its holder has done.
 func (r *record) rankFor(e *Ending) rank {
-	isReported := e.Result.Kind != Unreported
+	isReported := e.Result.Kind != jobs.Unreported
 	isRun := r.Scheduled && isScheduledRun(r.RunToken, r.Run, e.Token, e.Limit)
 	if r.RunToken == 0 { // without a start, a holder shows by its release whether it was a run
 		isCutShort := e.Run.Result == Expired || e.Run.Result == Broken

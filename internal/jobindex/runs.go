@@ -1,4 +1,6 @@
-package jobs
+package jobindex
+
+import "github.com/holdfast-lock/holdfast/internal/jobs"
 
 // Started records that a scheduled run has been granted its key.
 func (x *Index) Started(key, identity string, token uint64) {
@@ -55,7 +57,7 @@ func (x *Index) MissedMarker(key string, calledAt, period, now int64) Missed {
 	coveredCall := m.EndedAt >= calledAt && calledAt-m.SuccessAt < period
 	hasGap := x.Since == 0 || x.Since > calledAt || max(unrecordedAt, x.markersSince) >= calledAt
 	switch {
-	case m.EndedAt > now+maxSkew: // a wrong clock has dated it
+	case m.EndedAt > now+jobs.MaxSkewMS: // a wrong clock has dated it
 		return MaybeMissed
 	case coveredCall:
 		return MarkerMissed
