@@ -233,10 +233,8 @@ func (t *Table) Bind(fs *pflag.FlagSet) {
 type flagValue struct{ s *Setting }
 
 func (v *flagValue) Set(text string) error {
-	if v.s.many && v.s.flagText != nil {
-		// Some programs merge repeated flags and others use the last one. Guessing wrong would select
-		// the wrong nodes, so reject the repetition.
-		return &Error{Setting: v.s.Name, Source: "--" + v.s.Name, Reason: "specified more than once", Fix: "use one comma-separated list"}
+	if err := v.s.checkRepeatedFlag(); err != nil {
+		return err
 	}
 	if err := v.s.parse(text); err != nil {
 		return &Error{Setting: v.s.Name, Source: "--" + v.s.Name, Reason: err.Error(), Fix: v.s.hint}
