@@ -72,7 +72,16 @@ func (h *handler) selectJobs(r *http.Request, after string, limit int) (list job
 	if key != "" {
 		return complete(recorder.Job(key)), nil
 	}
-	return readInSteps(after, limit, func(after string) jobindex.List { return complete(recorder.Jobs(prefix, after, jobsPerStep)) }), nil
+
+	list = readInSteps(after, limit, func(after string) jobindex.List { return complete(recorder.Jobs(prefix, after, jobsPerStep)) })
+	if !visible(prefix) {
+		// These times depend on the prefix of the evicted keys, which a caller could guess byte by byte. Leaving them out
+		// would pass the check of a prefix that includes some of the caller's own jobs.
+		whole := recorder.Jobs("", "", 1)
+		list.EvictedAt = whole.EvictedAt
+		list.UnrecordedAt = whole.UnrecordedAt
+	}
+	return list, nil
 }
 
 // addRunning says whether a job runs now. A job under --at-least has ended while its delayed release keeps the key.

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/history"
 	"github.com/holdfast-lock/holdfast/internal/jobindex"
@@ -189,5 +190,35 @@ func TestJobMayRunOnAfterAGracefulBreak(t *testing.T) {
 	s.applyRecorded(fsm.BreakNote("ops", 1), fsm.Op{Kind: fsm.KindRelease, Key: "job", Token: s.table.LastToken(), Delay: time.Minute})
 	if body := s.get("/v1/jobs", http.StatusOK); !strings.Contains(body, `"running": null`) {
 		t.Error(body)
+	}
+}
+
+// The answers must not differ between the prefixes that a caller may not query, or it could guess the evicted keys byte by byte.
+func TestEvictionsRevealNoPrefixOfAnotherTenant(t *testing.T) {
+	s := newSite(t)
+	s.record()
+	x := jobindex.NewIndex()
+	x.Advance(1, time.Now().UnixMilli())
+	for i := range jobindex.MaxScheduled + 2 {
+		x.Ended(jobindex.Ending{Key: fmt.Sprint("b/secret/", i), Result: jobs.Result{Kind: jobs.Succeeded, Scheduled: true}})
+	}
+	s.node.history.MergeJobs(x.Records())
+	proof := func(name string) string { return "secrets: ['" + secure.ProofOf([]byte(name)).String() + "']" }
+	s.setRules("clients: {a: {" + proof("a") + ", query: [a/]}, b: {" + proof("b") + ", query: [b/]}}")
+
+	for who, doubted := range map[string]map[string]bool{
+		"a": {"a/": false, "a/x": false, "": true, "a": true, "b/secret": true, "b/other": true, "c": true},
+		"b": {"b/": true, "b/secret": true, "b/other": false, "c": true},
+	} {
+		for prefix, want := range doubted {
+			var list jobindex.List
+			_, body := s.getAs(who, "/v1/jobs?prefix="+prefix)
+			if err := json.Unmarshal([]byte(body), &list); err != nil {
+				t.Fatal(err)
+			}
+			if (list.EvictedAt != nil) != want || (list.UnrecordedAt != nil) != want {
+				t.Errorf("%s asks for %q: evicted at %v, unrecorded at %v", who, prefix, list.EvictedAt, list.UnrecordedAt)
+			}
+		}
 	}
 }
