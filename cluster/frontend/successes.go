@@ -140,7 +140,8 @@ func (w *markerWriter) decide(r *record) successVerdict {
 func (q *sequencer) markerOp(r *record, lifetime time.Duration) fsm.Op {
 	now := q.cfg.wallClock()
 	late := q.mono - r.success.at
-	completion := jobs.Completion{Started: now.Add(r.success.began - q.mono), Ended: now.Add(-late), Late: late}
+	overran := jobs.Unpack(r.result).Kind == jobs.Overran // the key may be gone, and then no release carries that result
+	completion := jobs.Completion{Started: now.Add(r.success.began - q.mono), Ended: now.Add(-late), Overran: overran, Late: late}
 	return fsm.Op{
 		Kind: fsm.KindGrant, Key: r.key.key + jobs.MarkerSuffix, Owner: r.owner, Limit: 1, Value: completion.MarkerValue(),
 		Lease: max(lifetime, millis(wire.MinLeaseMS)), Label: *r.sess.label.Load(), Addr: r.sess.addr, Identity: r.sess.identity,

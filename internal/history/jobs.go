@@ -27,7 +27,8 @@ type marker struct {
 func (r *Recorder) granted(g fsm.Grant) {
 	jobKey, isMarker := jobs.OfMarker(g.Key)
 	isProbe := g.Value == jobs.MarkerProbe
-	if isMarker && (isProbe || jobs.IsDone(g.Value)) {
+	isSuccess := jobs.IsDone(g.Value) && !jobs.IsOverrun(g.Value)
+	if isMarker && (isProbe || isSuccess) {
 		r.markers = append(r.markers, marker{strings.Clone(jobKey), strings.Clone(g.Identity), isProbe})
 	}
 }
@@ -81,10 +82,11 @@ func (r *Recorder) jobEnding(e *ending, result jobs.Result) jobindex.Ending {
 	key := string(e.key)
 	m, _ := r.table.Lookup(key + jobs.MarkerSuffix)
 	isMarked := jobs.IsDone(m.Value)
+	isSuccess := isMarked && !jobs.IsOverrun(m.Value)
 	_, isNew := r.starts.startOf(m.Token) // a marker from a backup may have got a later token than the grant
 	return jobindex.Ending{
 		Key: key, Token: e.Token, Limit: e.Limit, Delayed: e.Code == fsm.Delayed && !e.Broken, Result: result, Run: run,
-		MarkedDuring: isMarked && isNew && m.Token > e.Token, MarkedBefore: isMarked && m.Token < e.Token,
+		MarkedDuring: isSuccess && isNew && m.Token > e.Token, MarkedBefore: isMarked && m.Token < e.Token,
 	}
 }
 

@@ -60,7 +60,12 @@ func TestRanksOfRuns(t *testing.T) {
 			crash(n, token)
 		},
 		"missing": func(n *node) { n.reportNotStarted() },
-		"overran": func(n *node) {
+		"library-beside-overran": func(n *node) { // the report of an earlier run arrives late
+			token := n.startRun()
+			n.mark(jobs.Completion{Overran: true}.MarkerValue())
+			n.apply(end(fsm.KindRelease, "job", token))
+		},
+		"overran": func(n *node) { // as a leader of 0.20 records it
 			token := n.startRun()
 			n.markFor(0)
 			finish(n, token, jobs.Result{Kind: jobs.Overran, Completed: true, Scheduled: true})
@@ -103,6 +108,7 @@ func TestRanksOfRuns(t *testing.T) {
 		"semaphore-fail plain-ok":            failure,
 		"semaphore-fail semaphore-ok":        "job: succeeded at 2s success at 2s",
 		"overran":                            "job: overran at 1s",
+		"library-beside-overran":             "job: unknown at 0s",
 		"ok overran":                         "job: overran at 2s success at 1s",
 	} {
 		t.Run(script, func(t *testing.T) {

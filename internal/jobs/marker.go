@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"math"
 	"strings"
 	"time"
 
@@ -22,10 +23,15 @@ const (
 
 // The fields that may follow MarkerDone. Programs take the last word for the end of the run, so that field comes last.
 const (
+	overranField = ", overran"
 	lateField    = ", late "
 	startedField = ", started "
 	endedField   = ", ended "
 )
+
+// maxLate is the highest age that a report of success can have. Any client can write a marker, and a lateness outside 0 to
+// maxLate could make its success seem younger than the marker itself.
+const maxLate = math.MaxUint32 * time.Millisecond
 
 // OfMarker returns the key of the job whose marker key is, and false if key is no marker.
 func OfMarker(key string) (job string, isMarker bool) {
@@ -38,11 +44,16 @@ type Completion struct {
 	Started time.Time     // when the call began that completed the job
 	Ended   time.Time     // when the job succeeded
 	Late    time.Duration // from then until the marker's grant
+	// Overran is set if the job's other processes were terminated at its maximum hold. Its callers skip it all the same.
+	Overran bool
 }
 
 // MarkerValue returns the value of a marker that records c. It omits the lateness of a punctual record.
 func (c Completion) MarkerValue() string {
 	value := MarkerDone
+	if c.Overran {
+		value += overranField
+	}
 	if c.Late >= time.Second {
 		value += lateField + c.Late.Truncate(time.Millisecond).String()
 	}
@@ -51,6 +62,10 @@ func (c Completion) MarkerValue() string {
 
 // IsDone reports whether a marker's value records a success.
 func IsDone(value string) bool { return strings.HasPrefix(value, MarkerDone) }
+
+// IsOverrun reports whether a marker's value is that of a run that overran. Such a run is complete for its callers, but is
+// not the job's last success.
+func IsOverrun(value string) bool { return strings.HasPrefix(value, MarkerDone+overranField) }
 
 // ParseMarker returns the success in a marker's value, and false if the value records none.
 func ParseMarker(value string) (c Completion, done bool) {
@@ -65,7 +80,9 @@ func ParseMarker(value string) (c Completion, done bool) {
 	}
 	c.Started, _ = time.Parse(time.RFC3339, field(startedField))
 	c.Ended, _ = time.Parse(time.RFC3339, field(endedField))
-	c.Late, _ = time.ParseDuration(field(lateField))
+	late, _ := time.ParseDuration(field(lateField))
+	c.Late = min(max(late, 0), maxLate)
+	c.Overran = IsOverrun(value)
 	return c, true
 }
 

@@ -11,9 +11,12 @@ func TestMarkerValues(t *testing.T) {
 	ended := started.Add(90250 * time.Millisecond)
 	for value, want := range map[string]Completion{
 		"once: done": {},
-		"once: done, started 2026-01-31T03:00:00Z":                                            {Started: started},
-		"once: done, started 2026-01-31T03:00:00Z, ended 2026-01-31T03:01:30.25Z":             {Started: started, Ended: ended},
-		"once: done, late 55m0s, started 2026-01-31T03:00:00Z, ended 2026-01-31T03:01:30.25Z": {started, ended, 55 * time.Minute},
+		"once: done, started 2026-01-31T03:00:00Z":                                                  {Started: started},
+		"once: done, started 2026-01-31T03:00:00Z, ended 2026-01-31T03:01:30.25Z":                   {Started: started, Ended: ended},
+		"once: done, late 55m0s, started 2026-01-31T03:00:00Z, ended 2026-01-31T03:01:30.25Z":       {started, ended, 55 * time.Minute, false},
+		"once: done, overran, started 2026-01-31T03:00:00Z, ended 2026-01-31T03:01:30.25Z":          {started, ended, 0, true},
+		"once: done, overran, late 2s, started 2026-01-31T03:00:00Z, ended 2026-01-31T03:01:30.25Z": {started, ended, 2 * time.Second, true},
+		"once: done, and nothing overran":                                                           {},
 	} {
 		got, done := ParseMarker(value)
 		if !done || got != want || (!want.Ended.IsZero() && want.MarkerValue() != value) {
@@ -46,4 +49,29 @@ func TestAgeOfASuccess(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}
+}
+
+// Any client can write a marker's value.
+func FuzzMarker(f *testing.F) {
+	f.Add(MarkerProbe)
+	f.Add("once: done, overran, late 55m0s, started 2026-01-31T03:00:00Z, ended 2026-01-31T03:01:30.25+01:00")
+	f.Add("once: done, late 2562047h47m16s, ended 0001-01-01T00:00:01Z")
+	f.Add("once: done, late -1h, started 9999-12-31T23:59:59Z")
+	now := time.Date(2026, 2, 1, 0, 0, 0, 0, time.UTC)
+	f.Fuzz(func(t *testing.T, value string) {
+		c, done := ParseMarker(value)
+		if done != IsDone(value) || (!done && c != Completion{}) {
+			t.Fatalf("reads as %+v, %v", c, done)
+		}
+
+		// A success that seemed younger than its marker would skip the runs that are due.
+		for _, exact := range []bool{false, true} {
+			if age := c.Age(time.Hour, exact, now); age < time.Hour {
+				t.Errorf("%+v is %v old, with a marker of an hour", c, age)
+			}
+		}
+		if again, _ := ParseMarker(c.MarkerValue()); again.Overran != c.Overran {
+			t.Errorf("%+v is written as %q", c, c.MarkerValue())
+		}
+	})
 }

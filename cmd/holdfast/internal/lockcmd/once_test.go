@@ -2,6 +2,7 @@ package lockcmd
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"strings"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/supervise"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -172,5 +174,40 @@ func TestOnceClaimsNoSuccessAfterALateSignal(t *testing.T) {
 	err := exit.Of(r.finishOnce(newFakeGrant(), supervise.Result{}, false, exit.BySignal(syscall.SIGTERM)))
 	if err.Code != exit.Indeterminate || strings.Contains(err.Text, "succeeded") {
 		t.Errorf("%#v", err)
+	}
+}
+
+// The job's other processes reach --at-most after its command has exited with 0, or the job succeeds. Before that, its
+// lock may be broken, so that no release carries its result.
+func TestCheckPassesOnlyForARunThatDidNotOverrun(t *testing.T) {
+	overran := supervise.Result{Lost: true, Overran: true, Completed: true}
+	for name, breakPath := range map[string]string{"held": "", "broken": "/v1/locks/break", "gracefully broken": "/v1/locks/break-graceful"} {
+		for run, want := range map[supervise.Result]jobindex.Verdict{overran: jobindex.NoSuccess, {}: jobindex.Success} {
+			t.Run(fmt.Sprint(name, " overran=", run.Overran), func(t *testing.T) {
+				virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+					callAll(t, virtualOnce(c))(1, skipped)
+					time.Sleep(10 * time.Minute)
+					l := virtualOnce(c)
+					lock := l.mustAcquire(t)
+					if breakPath != "" {
+						token := fmt.Sprint(lock.Grants()["job"].token)
+						if err := c.Leader().Change(breakPath, adminapi.Change{Key: "job", Token: token}); err != nil {
+							t.Fatal(err)
+						}
+					}
+					l.finish(t, lock, run)
+					callAll(t, threeCallers(c)...)(0, skipped)
+
+					var list jobindex.List
+					c.Leader().GetJSON("/v1/jobs?key=job", &list)
+					if got := list.Check(time.Minute); got != want {
+						t.Errorf("the verdict is %d, want %d: %+v", got, want, list.Jobs)
+					}
+					if list.Check(time.Hour) != jobindex.Success {
+						t.Error("the earlier success is lost")
+					}
+				})
+			})
+		}
 	}
 }
