@@ -47,7 +47,7 @@ var jobGauges = []jobGauge{{
 	value: func(j *jobindex.Job) (float64, bool) { return unixSeconds(j.LastSuccessAt) },
 }, {
 	name: "holdfast_job_scheduled", help: "1 for each job that runs under --once or --at-least.",
-	value: func(j *jobindex.Job) (float64, bool) { return 1, j.IsScheduled() },
+	value: func(j *jobindex.Job) (float64, bool) { return 1, j.Scheduled },
 }}
 
 func unixSeconds(t *time.Time) (seconds float64, known bool) {

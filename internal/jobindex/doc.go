@@ -28,5 +28,5 @@
 // # Format
 //
 // [Records] are stored and exchanged as JSON in gzip, which supplies the checksum. Times that are numbers are Unix
-// milliseconds. The fixture in internal/history/testdata pins the names of the fields.
+// milliseconds. The fixtures in testdata and in internal/history/testdata pin the names of the fields.
 package jobindex

@@ -21,7 +21,7 @@ type Index struct {
 
 	scheduled, unscheduled pool
 	evictions              evictions
-	forgotten              tombstones
+	forgotten              *tombstones
 }
 
 // coverage is the part of the log that an index has seen without a gap.
@@ -50,7 +50,7 @@ type record struct {
 	Run       *Run   `json:"run,omitempty"` // immutable, so that copies of the record can share it
 	RunIndex  uint64 `json:"run_index,omitempty"`
 	SuccessAt int64  `json:"success_at,omitempty"`
-	// EarlierSuccessAt is SuccessAt before the latest marker, whose run may yet turn out to have overrun.
+	// EarlierSuccessAt is SuccessAt before the latest marker. In a log of release 0.20, only the run's release says that it overran.
 	EarlierSuccessAt int64 `json:"earlier_success_at,omitempty"`
 	// UnrecordedAt is the latest time at which the job may have had a success of which the index has no record.
 	UnrecordedAt int64 `json:"unrecorded_at,omitempty"`
@@ -74,7 +74,7 @@ func cellOf(key []byte) uint32 { return crc32.Checksum(key, crcTable) % cellCoun
 func NewIndex() *Index {
 	return &Index{
 		jobs: make(map[string]*job), scheduled: newPool(MaxScheduled), unscheduled: newPool(MaxUnscheduled),
-		forgotten: make(tombstones),
+		forgotten: newTombstones(),
 	}
 }
 

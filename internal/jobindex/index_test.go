@@ -272,7 +272,7 @@ func TestEvictionIsReported(t *testing.T) {
 	}
 }
 
-// One member has missed the note, and one of release 0.19 ignores it.
+// One member has missed the note, and one has lost its tombstone.
 func TestForgottenJobStaysForgotten(t *testing.T) {
 	log := []event{{at: hour, key: "job", result: jobs.Result{Kind: jobs.Succeeded}}, {at: 2 * hour, key: "other"}}
 	behind := apply(NewIndex(), log[0])
@@ -299,13 +299,30 @@ func TestForgottenJobStaysForgotten(t *testing.T) {
 	}
 }
 
+// Whether they come from the log, a file or another member, the newest tombstones within both bounds stay.
 func TestTombstonesAreBounded(t *testing.T) {
-	x := NewIndex()
-	for i := range maxTombstones + 10 {
-		x.Advance(uint64(i+1), hour)
-		x.Forget(fmt.Sprint(i), hour)
-	}
-	if _, hasOldest := x.forgotten["9"]; len(x.forgotten) != maxTombstones || hasOldest {
-		t.Errorf("%d tombstones, with the oldest: %v", len(x.forgotten), hasOldest)
+	for keyBytes, kept := range map[int]int{8: maxTombstones, 512: maxTombstoneKeyBytes / 512} {
+		keyOf := func(i int) string { return fmt.Sprintf("%0*d", keyBytes, i) }
+		x := NewIndex()
+		forget := func(i int) {
+			x.Advance(x.Through+1, hour)
+			x.Forget(keyOf(i), hour)
+		}
+		for i := range kept {
+			forget(i)
+		}
+		behind := x.Records()
+		x = behind.Index()
+		forget(0) // again, so that it is among the newest
+		forget(kept)
+
+		merged := behind.Index()
+		merged.Merge(x.Records())
+		for _, got := range []map[string]tombstone{x.Records().Forgotten, merged.Records().Forgotten} {
+			has := func(i int) bool { return got[keyOf(i)].Index != 0 }
+			if len(got) != kept || !has(0) || has(1) || !has(2) || !has(kept) {
+				t.Errorf("keys of %d bytes: %d tombstones; the first three are kept: %v, %v, %v", keyBytes, len(got), has(0), has(1), has(2))
+			}
+		}
 	}
 }

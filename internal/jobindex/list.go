@@ -44,7 +44,7 @@ type Job struct {
 	RunningExact bool    `json:"running_exact,omitempty"`
 	Current      *Holder `json:"current,omitempty"` // of that grant
 
-	Scheduled *bool `json:"scheduled"` // nil from a node of release 0.19
+	Scheduled bool `json:"scheduled"` // it runs under --once or --at-least
 
 	LastRun       *Run       `json:"last_run"`
 	LastSuccessAt *time.Time `json:"last_success_at"`
@@ -62,9 +62,6 @@ type Holder struct {
 	HolderLabel    string `json:"holder_label"`
 	HolderAddr     string `json:"holder_addr"`
 }
-
-// IsScheduled reports whether the job is known to run under --once or --at-least.
-func (j Job) IsScheduled() bool { return j.Scheduled != nil && *j.Scheduled }
 
 // RunsUnder reports whether a grant of the job's key is a run of the job. Only a row from an [Index] knows that.
 func (j Job) RunsUnder(token uint64, limit uint32) bool {
@@ -154,7 +151,7 @@ func (x *Index) emptyList(prefix string, now int64) List {
 
 func (r record) row() Job {
 	return Job{
-		Key: r.Key, Scheduled: new(r.Scheduled), LastRun: r.Run, LastSuccessAt: timeOf(r.SuccessAt), UnrecordedAt: timeOf(r.UnrecordedAt),
+		Key: r.Key, Scheduled: r.Scheduled, LastRun: r.Run, LastSuccessAt: timeOf(r.SuccessAt), UnrecordedAt: timeOf(r.UnrecordedAt),
 		rank: r.rank(), runToken: r.RunToken, runStartedAt: r.RunStartedAt,
 	}
 }

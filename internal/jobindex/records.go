@@ -21,21 +21,19 @@ const (
 // Records are a copy of an index, for a file or for another member.
 type Records struct {
 	coverage
-	Cluster      [16]byte         `json:"cluster"` // only in a file: the ID of the cluster whose log they cover
-	Jobs         []record         `json:"jobs"`
-	Unrecorded   [cellCount]int64 `json:"unrecorded"`
-	MarkersSince *int64           `json:"markers_since"` // nil in the records of release 0.19
-	Evictions    evictions        `json:"evictions,omitzero"`
-	Forgotten    tombstones       `json:"forgotten,omitempty"`
+	Cluster      [16]byte             `json:"cluster"` // only in a file: the ID of the cluster whose log they cover
+	Jobs         []record             `json:"jobs"`
+	Unrecorded   [cellCount]int64     `json:"unrecorded"`
+	MarkersSince *int64               `json:"markers_since"` // nil in the records of release 0.19
+	Evictions    evictions            `json:"evictions,omitzero"`
+	Forgotten    map[string]tombstone `json:"forgotten,omitempty"`
 }
 
 // Records returns a copy of the index.
 func (x *Index) Records() *Records {
 	r := &Records{coverage: x.coverage, Jobs: make([]record, 0, len(x.jobs)), Unrecorded: x.unrecorded, MarkersSince: new(x.markersSince)}
 	r.Evictions = evictions{At: x.evictions.At, Prefix: x.evictions.Prefix}
-	if len(x.forgotten) > 0 {
-		r.Forgotten = maps.Clone(x.forgotten)
-	}
+	r.Forgotten = x.forgotten.records()
 	for _, j := range x.jobs {
 		r.Jobs = append(r.Jobs, j.record)
 	}
@@ -99,7 +97,7 @@ func (x *Index) Merge(other *Records) bool {
 		x.Latest = other.Latest
 	}
 	x.evictions.merge(other.Evictions)
-	x.forgotten.merge(other.Forgotten)
+	x.forgotten = x.forgotten.mergedWith(other.Forgotten)
 	x.markersSince = max(x.markersSince, *cmp.Or(other.MarkersSince, &other.Latest))
 
 	merged := x.mergeJobs(other)

@@ -52,9 +52,17 @@ var historyMutants = []mutant{
 	{"a run that overran is the last success", "internal/jobindex/index.go",
 		"j.SuccessAt = j.EarlierSuccessAt", "",
 		"./internal/history", "TestRanksOfRuns"},
+	// The same, if the job's lock was broken before.
+	{"a marker hides that its run overran", "cluster/frontend/successes.go",
+		"Overran: overran,", "Overran: overran && false,",
+		"./cmd/holdfast/internal/lockcmd", "TestCheckPassesOnlyForARunThatDidNotOverrun"},
+	// A tenant guesses the keys of another.
+	{"evictions depend on a hidden prefix", "cluster/admin/jobs.go",
+		"if !visible(prefix) {", "if false {",
+		"./cluster/admin", "TestEvictionsRevealNoPrefixOfAnotherTenant"},
 	// A retired job returns, and fails the check of its prefix for ever.
 	{"a forgotten job leaves no tombstone", "internal/jobindex/forget.go",
-		"x.forgotten.merge(tombstones{key: {x.Through, now}})", "",
+		"x.forgotten.add(key, tombstone{x.Through, now})", "",
 		"./internal/jobindex", "TestForgottenJobStaysForgotten"},
 	// Once every node has been replaced, all jobs are unknown.
 	{"members do not exchange their jobs", "cluster/node/drift.go",

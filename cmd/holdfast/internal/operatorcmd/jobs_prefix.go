@@ -30,10 +30,7 @@ type prefixCheck struct {
 func (c *prefixCheck) judge(list jobindex.List, maxAge time.Duration) (code int, detail string) {
 	var starting []string
 	for _, j := range list.Jobs {
-		if j.Scheduled == nil {
-			return exit.Indeterminate, list.Node + " does not say which jobs are scheduled: upgrade it, or check each job by its key"
-		}
-		if !j.IsScheduled() {
+		if !j.Scheduled {
 			continue
 		}
 		if age, isFirst := j.FirstRunAge(); isFirst && age <= maxAge && !list.Stale {

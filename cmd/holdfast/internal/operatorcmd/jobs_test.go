@@ -224,7 +224,7 @@ func TestFirstRunKeepsItsAgeOnAReplacedNode(t *testing.T) {
 // Under a leader whose clock is days behind, an old success is recent by that clock.
 func TestCheckUsesTheLaterClock(t *testing.T) {
 	then := time.Now().Add(-72 * time.Hour)
-	list := jobindex.List{Now: then, CompleteSince: new(then.Add(-time.Hour)), Jobs: []jobindex.Job{{Key: "job", Scheduled: new(true), LastSuccessAt: &then}}}
+	list := jobindex.List{Now: then, CompleteSince: new(then.Add(-time.Hour)), Jobs: []jobindex.Job{{Key: "job", Scheduled: true, LastSuccessAt: &then}}}
 	for _, q := range []adminclient.Query{{Key: "job"}, {Prefix: "j"}} {
 		if _, code := printedCheck(q, list, nil); code != exitNoSuccess {
 			t.Errorf("%+v: exit code %d", q, code)
@@ -247,14 +247,13 @@ func TestCheckPrintsALineAtEveryExitCode(t *testing.T) {
 
 func TestMissingJobsAreNoSuccess(t *testing.T) {
 	now := time.Now()
-	healthy := jobindex.Job{Key: "job", Scheduled: new(true), LastSuccessAt: &now}
+	healthy := jobindex.Job{Key: "job", Scheduled: true, LastSuccessAt: &now}
 	for name, tc := range map[string]struct {
 		list jobindex.List
 		want int
 	}{
-		"a recent loss":    {jobindex.List{UnrecordedAt: &now, Jobs: []jobindex.Job{healthy}}, exit.Indeterminate},
-		"a loss long ago":  {jobindex.List{UnrecordedAt: new(now.Add(-2 * time.Hour)), Jobs: []jobindex.Job{healthy}}, exit.OK},
-		"a leader of 0.19": {jobindex.List{Jobs: []jobindex.Job{{Key: "job", LastSuccessAt: &now}}}, exit.Indeterminate},
+		"a recent loss":   {jobindex.List{UnrecordedAt: &now, Jobs: []jobindex.Job{healthy}}, exit.Indeterminate},
+		"a loss long ago": {jobindex.List{UnrecordedAt: new(now.Add(-2 * time.Hour)), Jobs: []jobindex.Job{healthy}}, exit.OK},
 	} {
 		if line, code := printedCheck(adminclient.Query{}, tc.list, nil); code != tc.want {
 			t.Errorf("%s: exit code %d, %q", name, code, line)
