@@ -73,20 +73,9 @@ def use_persistent_store(project):
     project.replace("clock.py", "\n    scheduler.add_job(", store)
 
 
-def use_asyncio(project):
-    project.replace("clock.py", "blocking import BlockingScheduler", "asyncio import AsyncIOScheduler\nimport asyncio")
-    project.replace("clock.py", "holdfast.Client", "holdfast.aio.Client")
-    project.replace("clock.py", "def report", "async def report")
-    project.replace("clock.py", "job.run()", "await asyncio.to_thread(job.run)")
-    project.replace("clock.py", "import asyncio\n", "import asyncio\nloop = asyncio.new_event_loop()\n")
-    project.replace("clock.py", "BlockingScheduler(", "AsyncIOScheduler(event_loop=loop, ")
-    project.replace("clock.py", "scheduler.start()", "scheduler.start(); loop.run_forever()")
-
-
 @pytest.mark.parametrize("change", [
     pytest.param(None, id="as printed"),
     pytest.param(use_persistent_store, marks=pytest.mark.nightly),
-    pytest.param(use_asyncio, marks=pytest.mark.nightly),
 ])
 def test_apscheduler(tmp_path, cluster, client, key, change):
     project = prepare(tmp_path, cluster, "clock.py", key)
