@@ -45,8 +45,14 @@ func TestRoutesAreDescribed(t *testing.T) {
 		for _, p := range op.Parameters {
 			fields = append(fields, p.Name)
 		}
-		if slices.Sort(fields); !ok || !slices.Equal(fields, slices.Sorted(slices.Values(rt.fields))) {
-			t.Errorf("%s %s takes %v, but is described with %v", rt.method, rt.path, rt.fields, fields)
+		want := slices.Clone(rt.fields)
+		if slices.Contains(want, "once") { // the caller must then pass the age of a repeated request
+			want = append(want, waitedParameter)
+		}
+		slices.Sort(want)
+		slices.Sort(fields)
+		if !ok || !slices.Equal(fields, want) {
+			t.Errorf("%s %s takes %v, but is described with %v", rt.method, rt.path, want, fields)
 		}
 		if op.Responses[busy.status] == nil {
 			t.Errorf("%s %s is described without %v, which any request can get at the session limit", rt.method, rt.path, busy)

@@ -18,7 +18,7 @@ final class Main {
         DefaultApi api = new DefaultApi(new ApiClient().setBasePath(args[0]).setReadTimeout(40_000));
         String key = args[1];
 
-        Grant grant = api.acquire(new AcquireRequest().key(key));
+        Grant grant = api.acquire(new AcquireRequest().key(key), null);
         System.out.println("acquired " + grant.getLeaseMs());
         RenewRequestToken token = new RenewRequestToken(grant.getToken());
 
@@ -29,18 +29,18 @@ final class Main {
             .wait(new Duration(BigDecimal.ZERO))
             .lease(new Duration(new BigDecimal("90.5")));
         try {
-            api.acquire(acquire);
+            api.acquire(acquire, null);
         } catch (ApiException e) {
             System.out.println("refused " + e.getCode());
         }
 
-        api.release(new ReleaseRequest().key(key).token(token));
+        api.release(new ReleaseRequest().key(key).token(token), null);
 
-        grant = api.acquire(acquire);
+        grant = api.acquire(acquire, 1500);
         System.out.println("acquired " + grant.getLeaseMs());
 
         token = new RenewRequestToken(grant.getToken());
-        api.release(new ReleaseRequest().key(key).token(token).delay(new Duration("1m")));
+        api.release(new ReleaseRequest().key(key).token(token).delay(new Duration("1m")), 1500);
         System.out.println("released " + api.holders(key, null, null, null).getHolders().get(0).getReleased());
     }
 }
