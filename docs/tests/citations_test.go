@@ -30,6 +30,7 @@ func TestLinksResolve(t *testing.T) {
 // foreignNames are identifiers of other projects that the manual cites.
 var foreignNames = []string{
 	"QuerySet",                                           // Django
+	"time.Ticker",                                        // Go
 	"KeepAliveLockProvider",                              // ShedLock
 	"executeLocked", "heartBeatMillis", "OnRevokedEvent", // Spring Integration
 }

@@ -54,7 +54,8 @@ func runWithLocker(ctx context.Context, cl *client.Client, log *slog.Logger, rep
 	if err != nil {
 		return err
 	}
-	opts = append(opts, gocron.WithDistributedLocker(locker), gocron.WithMonitorStatus(locker.Monitor()))
+	opts = append(opts, gocron.WithLocation(time.UTC),
+		gocron.WithDistributedLocker(locker), gocron.WithMonitorStatus(locker.Monitor()))
 	scheduler, err := gocron.NewScheduler(opts...)
 	if err != nil {
 		return err
@@ -73,7 +74,7 @@ func runWithElector(ctx context.Context, cl *client.Client, log *slog.Logger, re
 	if err != nil {
 		return err
 	}
-	scheduler, err := gocron.NewScheduler(append(opts, gocron.WithDistributedElector(elector))...)
+	scheduler, err := gocron.NewScheduler(append(opts, gocron.WithLocation(time.UTC), gocron.WithDistributedElector(elector))...)
 	if err != nil {
 		return err
 	}

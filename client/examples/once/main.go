@@ -35,13 +35,14 @@ func main() {
 }
 
 func run(ctx context.Context, cl *client.Client, report func(context.Context) error) error {
-	scheduler, err := gocron.NewScheduler()
+	scheduler, err := gocron.NewScheduler(gocron.WithLocation(time.UTC), gocron.WithStopTimeout(15*time.Minute))
 	if err != nil {
 		return err
 	}
 
 	_, err = scheduler.NewJob(gocron.CronJob("0 * * * *", false), gocron.NewTask(func(ctx context.Context) {
-		ran, err := cl.Once(ctx, "billing/report", 10*time.Minute, report,
+		// A shutdown must not cancel even a call that only waits: the run is lost if its holder then dies.
+		ran, err := cl.Once(context.WithoutCancel(ctx), "billing/report", 10*time.Minute, report,
 			client.WithAtMost(15*time.Minute), client.WithLease(time.Minute))
 		if err != nil { // gocron would discard it
 			slog.Error("the report has failed", "ran", ran, "err", err)
@@ -49,7 +50,7 @@ func run(ctx context.Context, cl *client.Client, report func(context.Context) er
 	}))
 	if err == nil {
 		scheduler.Start()
-		<-ctx.Done()
+		<-ctx.Done() // at SIGTERM
 	}
 	return errors.Join(err, scheduler.Shutdown())
 }
