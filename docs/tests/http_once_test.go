@@ -22,13 +22,14 @@ func TestOnceOverHTTP(t *testing.T) {
 	node := c.WaitReady()
 	cl := openClient(t, node)
 	section := sectionOf(read(t, "docs/reference/http-api.md"), "Complete a job once")
-	code := codeBlocks(section, "sh")[0].code
+	code := strings.SplitN(codeBlocks(section, "sh")[0].code, "\n", 3)[2] // as the page says for a cluster without TLS
 
 	// A function replaces timeout, which would move the job out of the process group that the test cleans up.
-	const web1 = "set +e; uname() { echo web1; }; timeout() { shift 3; \"$@\"; }; sleep() { :; }\n"
+	// It also gives the job the script's input, whose end lets the job exit.
+	const web1 = "set +e; exec 3<&0; uname() { echo web1; }; timeout() { shift 3; \"$@\" <&3; }; sleep() { :; }\n"
 	// recipeFor returns a script that prints the recipe's errors, and then its exit code.
 	recipeFor := func(key, addr string, replacements ...string) string {
-		names := strings.NewReplacer(append(replacements, "billing/export", key, "127.0.0.1:7423", addr)...)
+		names := strings.NewReplacer(append(replacements, "billing/export", key, "https://10.0.0.1:7423", "http://"+addr)...)
 		return web1 + "(" + names.Replace(code) + ") 2>&1; echo exit $?"
 	}
 	expect := func(s script, pattern string) {
@@ -95,10 +96,10 @@ func TestOnceOverHTTP(t *testing.T) {
 					t.Errorf("got the query %q, want %q", req.URL.RawQuery, want)
 				}
 				w.WriteHeader(status)
-				fmt.Fprintf(w, `{"code":%q}`, code)
+				fmt.Fprintf(w, "{\"code\":%q}\n", code)
 			}))
 			r := recipe{T: t, node: node, cl: cl}
-			expect(r.start(fastClock+recipeFor("k", server.Listener.Addr().String())), `(curl: [^\n]*\n)+\{[^\n]*\}\nexit 1`)
+			expect(r.start(fastClock+recipeFor("k", server.Listener.Addr().String())), `(curl: [^\n]*\n\{[^\n]*\}\n)+exit 1`)
 			server.Close()
 		}
 	})

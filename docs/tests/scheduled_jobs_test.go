@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
 const scheduledJobsPage = "docs/scheduled-jobs.md"
@@ -147,13 +148,29 @@ func TestScheduledJobs(t *testing.T) {
 
 // startSecured starts a node that requires the credentials from "holdfast setup", and returns their directory.
 func startSecured(t *testing.T) string {
-	dir := filepath.Join(t.TempDir(), "prod")
-	own := dir + "/nodes/n1/"
-	c := clustertest.New(t, 1, "--access-file", own+"access.yaml",
-		"--client-tls-cert", own+"cert.pem", "--client-tls-key", own+"key.pem", "--client-tls-ca", own+"ca.pem",
-		"--peer-tls-cert", own+"cert.pem", "--peer-tls-key", own+"key.pem", "--peer-tls-ca", own+"ca.pem")
+	_, dir := startSecuredCluster(t, 1)
+	return dir
+}
+
+// startSecuredCluster is startSecured for any number of nodes, which also serve the HTTP API.
+func startSecuredCluster(t *testing.T, size int) (c *clustertest.Cluster, dir string) {
+	dir = filepath.Join(t.TempDir(), "prod")
+	c = clustertest.New(t, size)
+	c.HTTP = true
+	var peers []string
+	for _, n := range c.Nodes {
+		first := testport.Reserve(t, 4) // "holdfast setup" wants room for the HTTP port too
+		n.Client, n.Peer, n.Admin = testport.Addr(first), testport.Addr(first+1), testport.Addr(first+2)
+		own := dir + "/nodes/" + n.ID + "/"
+		n.Flags = []string{"--access-file", own + "access.yaml"}
+		for _, port := range []string{"--client", "--peer"} {
+			n.Flags = append(n.Flags, port+"-tls-cert", own+"cert.pem", port+"-tls-key", own+"key.pem", port+"-tls-ca", own+"ca.pem")
+		}
+		peers = append(peers, n.ID+"="+n.Peer)
+	}
+
 	setup := exec.Command(clustertest.Binary(t), "setup", dir,
-		"--cluster-name", c.Name, "--peers", "n1="+c.Nodes[0].Peer, "--clients", "billing", "--admins", "ops")
+		"--cluster-name", c.Name, "--peers", strings.Join(peers, ","), "--clients", "billing", "--admins", "ops")
 	if out, err := setup.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -162,7 +179,7 @@ func startSecured(t *testing.T) string {
 		const ping = `. "$1/clients/billing/holdfast.env" && "$0" ping`
 		return exec.Command("sh", "-c", ping, clustertest.Binary(t), dir).Run()
 	})
-	return dir
+	return c, dir
 }
 
 // TestReloadUnderLock runs the page's ExecReload on a primary and its waiter, and checks what SIGHUP does to each.
