@@ -50,7 +50,7 @@ func TestChartScrapes(t *testing.T) {
 			rule := jobRules(t, "locks.prod")[0]
 			config, err := yaml.Marshal(map[string]any{
 				"global":         map[string]string{"scrape_interval": "1s", "evaluation_interval": "200ms"},
-				"rule_files":     []string{tempFile(t, []byte(strings.Replace(rule, "for: 5m", "for: 0s", 1)))},
+				"rule_files":     []string{tempFile(t, []byte(strings.Replace(rule, "for: 1m", "for: 0s", 1)))},
 				"scrape_configs": c.scrapeConfigs(3),
 			})
 			if err != nil {

@@ -18,14 +18,18 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
-// ruleOfRelease19 is the rule in the manual of release 0.19, which names no cluster.
-const ruleOfRelease19 = `
-  - name: release-0.19
-    rules:
-      - alert: EarlierOverdue
-        expr: absent(time() - holdfast_job_last_success_timestamp_seconds{job="scheduled-jobs", key="billing/report"} > -60 < 26 * 3600)
-        labels: {key: billing/report, severity: warning}
-`
+// hourlyAge is the age in the manual's rules.
+const hourlyAge = "110 * 60"
+
+// dailyRules returns the manual's rules with the age of a daily job, for tests in steps of an hour.
+func dailyRules(t *testing.T, cluster string) []string {
+	t.Helper()
+	rules := jobRules(t, cluster)
+	for i := range rules {
+		rules[i] = strings.ReplaceAll(rules[i], hourlyAge, "26 * 3600")
+	}
+	return rules
+}
 
 // TestJobAlert gives the manual's scrape configuration and rules to a real Prometheus, with the credentials from
 // "holdfast setup". It leaves out the rules' "for", so that even a short false alarm shows.
@@ -70,11 +74,11 @@ func TestJobAlert(t *testing.T) {
 
 	blocks := documented(t, "watch-jobs.md", heading, "```yaml\n([^`]*)")
 	manualRules := jobRules(t, c.Name)
-	rule := strings.Replace(manualRules[1], "for: 5m", "for: 0s", 1)
-	impatient := strings.NewReplacer("groups:\n", "", "name: single-jobs", "name: impatient", "JobOverdue", "Impatient", "26 * 3600", "5").Replace(rule)
-	forPrefix := strings.NewReplacer("groups:\n", "", "for: 5m", "for: 0s", "JobOverdue", "PrefixOverdue").Replace(manualRules[0])
+	rule := strings.Replace(manualRules[1], "for: 1m", "for: 0s", 1)
+	impatient := strings.NewReplacer("groups:\n", "", "name: single-jobs", "name: impatient", "JobOverdue", "Impatient", hourlyAge, "5").Replace(rule)
+	forPrefix := strings.NewReplacer("groups:\n", "", "for: 1m", "for: 0s", "JobOverdue", "PrefixOverdue").Replace(manualRules[0])
 	rules := filepath.Join(t.TempDir(), "rules.yaml")
-	if err := os.WriteFile(rules, []byte(rule+impatient+forPrefix+ruleOfRelease19), 0o600); err != nil {
+	if err := os.WriteFile(rules, []byte(rule+impatient+forPrefix), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	scrape := strings.NewReplacer("/etc/holdfast", dir, "10.0.0.1:7422, 10.0.0.2:7422, 10.0.0.3:7422", strings.Join(admins, ", ")).Replace(blocks[0])
@@ -90,13 +94,11 @@ func TestJobAlert(t *testing.T) {
 	await(fmt.Sprintf(firing, "PrefixOverdue"), "1")
 	await(`count(holdfast_job_last_run_result{result="failed"})`, "3")
 	await(fmt.Sprintf(firing, "JobOverdue"), "1")
-	await(fmt.Sprintf(firing, "EarlierOverdue"), "1")
 
 	must("billing", `holdfast lock billing/report --once 10m -- true && ! holdfast lock 'billing/"by\hand"}' -- false`)
 	await(`count(holdfast_job_last_run_result{key="billing/\"by\\hand\"}"})`, "3")
 	await(`count(ALERTS{alertname="PrefixOverdue"}) or vector(0)`, "0")
 	await(fmt.Sprintf(firing, "JobOverdue"), "0")
-	await(fmt.Sprintf(firing, "EarlierOverdue"), "0")
 	quietSince := time.Now()
 	await(fmt.Sprintf(firing, "Impatient"), "1")
 
@@ -128,7 +130,7 @@ func TestJobAlert(t *testing.T) {
 // is 108,000 s.
 func TestJobAlertForAPrefix(t *testing.T) {
 	t.Parallel()
-	rule := jobRules(t, "prod")[0]
+	rule := dailyRules(t, "prod")[0]
 	const tests = `
 rule_files: [%s]
 evaluation_interval: 1h
@@ -218,7 +220,7 @@ func TestJobAlertsOfSeveralClusters(t *testing.T) {
 		// Each cluster's rules run alone. Those for a single job of two namesakes would write the same series of ALERTS.
 		var files []string
 		var alerts []map[string]labels
-		for _, rule := range jobRules(t, c.cluster) {
+		for _, rule := range dailyRules(t, c.cluster) {
 			files = append(files, tempFile(t, []byte(strings.ReplaceAll(rule, "scheduled-jobs", c.job))))
 		}
 		if c.prefixAlert != nil {
@@ -241,4 +243,69 @@ func TestJobAlertsOfSeveralClusters(t *testing.T) {
 		}
 		promtool(t, "test", "rules", tempFile(t, tests))
 	}
+}
+
+// TestJobAlertNoticesOneLostRun gives promtool both rules with each advised age, and Prometheus's default of a scrape and an
+// evaluation in each minute. The first and the last of three runs succeed at once.
+func TestJobAlertNoticesOneLostRun(t *testing.T) {
+	t.Parallel()
+	for _, job := range []struct {
+		row              string
+		interval, atMost time.Duration
+	}{
+		{"daily", 24 * time.Hour, time.Hour},
+		{"hourly", time.Hour, 15 * time.Minute},
+		{"every 5 minutes", 5 * time.Minute, time.Minute},
+	} {
+		age, err := time.ParseDuration(documented(t, "watch-jobs.md", "## Get an alert if a job stops succeeding", `\| `+job.row+".*`(\\w+)` \\|")[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, rule := range jobRules(t, "prod") {
+			if job.row != "hourly" {
+				rule = strings.ReplaceAll(rule, hourlyAge, fmt.Sprint(age.Seconds()))
+			}
+			lost := []time.Duration{0, 2 * job.interval}
+			thirdAttempt := []time.Duration{0, job.interval + 3*job.atMost, 2 * job.interval}
+			checkJobAlert(t, job.row+", a lost run", rule, lost, true)
+			checkJobAlert(t, job.row+", a success at the third attempt", rule, thirdAttempt, false)
+		}
+	}
+}
+
+// checkJobAlert checks whether a rule fires before the last of a job's successes.
+func checkJobAlert(t *testing.T, name, rule string, successes []time.Duration, fires bool) {
+	t.Helper()
+	// A success shows only at the scrape after it.
+	var values []string
+	for i, next := range successes[1:] {
+		values = append(values, slices.Repeat([]string{fmt.Sprint(successes[i].Seconds())}, int((next-successes[i]).Minutes()))...)
+	}
+	end := len(values)
+
+	want := 0
+	if fires {
+		want = 1
+	}
+	const labels = `{job="scheduled-jobs", holdfast_cluster="prod", key="billing/report"}`
+	tests, err := yaml.Marshal(map[string]any{
+		"rule_files": []string{tempFile(t, []byte(rule))},
+		"tests": []map[string]any{{
+			"name": name, "interval": "1m",
+			"input_series": []map[string]string{
+				{"series": "holdfast_job_scheduled" + labels, "values": fmt.Sprint("1x", end)},
+				{"series": "holdfast_job_last_success_timestamp_seconds" + labels, "values": "0 " + strings.Join(values, " ")},
+			},
+			"promql_expr_test": []map[string]any{{
+				"eval_time":   fmt.Sprint(end, "m"),
+				"expr":        fmt.Sprintf(`count(count_over_time(ALERTS{alertstate="firing"}[%dm])) or vector(0)`, end),
+				"exp_samples": []map[string]any{{"labels": "{}", "value": want}},
+			}},
+		}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	promtool(t, "test", "rules", tempFile(t, tests))
 }

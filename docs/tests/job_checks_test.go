@@ -124,7 +124,9 @@ func TestJobSamples(t *testing.T) {
 		expectSample("billing", block.code)
 	}
 
-	expectSample("ops", jobRecipe(t, scheduledJobsPage, "Run a completed job again", "console"))
+	rerun := strings.Replace(jobRecipe(t, scheduledJobsPage, "Run a completed job again", "sh"), "./report.sh", "echo ran", 1)
+	h.expect(0, "^ran\n$", asClient("billing", rerun))
+	expectSample("ops", jobRecipe(t, jobsReference, "The marker", "console"))
 	h.expect(0, "^ran\n$", asClient("billing", job))
 
 	python, err := exec.LookPath("python3")
@@ -145,7 +147,7 @@ func TestJobSamples(t *testing.T) {
 func TestCheckOfAPrefix(t *testing.T) {
 	const heading = "Check many jobs at once"
 	// The node's records must cover the age, so the test shortens it.
-	shorten := strings.NewReplacer("26h", "5s")
+	shorten := strings.NewReplacer("1h", "5s")
 	succeedAndCheck := asClient("billing", "holdfast lock billing/report --at-least 1s --wait 1m -- true &&\n"+shorten.Replace(jobRecipe(t, watchJobsPage, heading, "sh")))
 	sample := shorten.Replace(jobRecipe(t, watchJobsPage, heading, "text"))
 
@@ -161,7 +163,7 @@ func TestCheckOfAPrefix(t *testing.T) {
 
 // TestCheckOnWeekdays runs the crontab's command, whose output is cron's mail.
 func TestCheckOnWeekdays(t *testing.T) {
-	command, isOnWeekdays := strings.CutPrefix(jobRecipe(t, watchJobsPage, "A job that runs only on weekdays", "crontab"), "0 6 * * 1-5 app ")
+	command, isOnWeekdays := strings.CutPrefix(jobRecipe(t, watchJobsPage, "A job that runs only on weekdays", "crontab"), "30 6 * * 1-5 app ")
 	if !isOnWeekdays || strings.Contains(command, "%") { // cron turns % into a newline
 		t.Fatalf("the crontab's line is %q", command)
 	}
@@ -186,21 +188,21 @@ func TestNagiosPlugin(t *testing.T) {
 	plugin := jobRecipe(t, watchJobsPage, "With Nagios", "sh")
 
 	h := newJobHost(t)
-	h.expect(critical, "^overdue: .*no job", plugin, "billing/", "26h")
+	h.expect(critical, "^overdue: .*no job", plugin, "billing/", "110m")
 
 	h.runJob("billing/report", 3)
-	h.expect(unknown, `^unknown: .*"billing/report"`, plugin, "billing/", "26h") // the node is younger than that
+	h.expect(unknown, `^unknown: .*"billing/report"`, plugin, "billing/", "110m") // the node is younger than that
 
 	h.runJob("billing/report", 0)
-	h.expect(ok, "^ok: ", plugin, "billing/", "26h")
+	h.expect(ok, "^ok: ", plugin, "billing/", "110m")
 	h.expect(critical, `^overdue: .*"billing/report"`, plugin, "billing/", "1s")
 	h.expect(unknown, "max-age", plugin, "billing/")
 
 	// The credentials name the test's node, which serves only its own cluster.
-	h.expect(unknown, "^unknown: ", strings.Replace(plugin, "holdfast jobs", "holdfast jobs --cluster-name other", 1), "billing/", "26h")
+	h.expect(unknown, "^unknown: ", strings.Replace(plugin, "holdfast jobs", "holdfast jobs --cluster-name other", 1), "billing/", "110m")
 
 	h.credentials = t.TempDir()
-	h.expect(unknown, "holdfast.env", plugin, "billing/", "26h")
+	h.expect(unknown, "holdfast.env", plugin, "billing/", "110m")
 }
 
 // TestWarningCountsAsSuccess checks that the warning's code completes the job, and that another code stays a failure.

@@ -207,6 +207,29 @@ var recipes = map[string]func(r recipe){
 			}
 		}
 	},
+	"Run a completed job again": func(r recipe) {
+		const key = "billing/rerun"
+		rerun := strings.Replace(r.blocks[0], "billing/report", key, 1)
+		scheduled := strings.Replace(jobRecipe(r.T, scheduledJobsPage, "Scheduled jobs", "sh"), "billing/report", key, 1)
+
+		// A scheduled run waits for the rerun, and is not skipped after it.
+		byHand := r.start(rerun)
+		byHand.prints("./report.sh")
+		tick := r.start(scheduled)
+		r.await(key, 1, 1)
+		byHand.finish()
+		tick.prints("./report.sh")
+
+		// A rerun waits for a scheduled run too, and that success still covers a late machine afterwards.
+		byHand = r.start(rerun)
+		r.await(key, 1, 1)
+		tick.finish()
+		byHand.prints("./report.sh")
+		byHand.finish()
+		if out := r.start(scheduled).finish(); out != "" {
+			r.Errorf("a late machine printed %q", out)
+		}
+	},
 	"Never repeat a run": func(r recipe) {
 		waiters := map[string]script{} // all wait at the same time
 		for ending, job := range map[string]string{"success": "exit 0", "failure": "exit 3", "crash": "kill -KILL $(ps -o ppid= -p $PPID)"} {

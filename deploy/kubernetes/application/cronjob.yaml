@@ -5,6 +5,7 @@ metadata:
   name: invoices
 spec:
   schedule: "0 * * * *"
+  timeZone: Etc/UTC
   # With the retries and their waits, a pod can ask for the key 490 s late. Keep that time below --at-least, or a late
   # pod can repeat the run. The values below suit a job that runs every 20 minutes or less often. For another interval,
   # see "Minimum hold" in docs/clients.md.

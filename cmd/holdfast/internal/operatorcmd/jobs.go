@@ -38,11 +38,15 @@ Exit with:
       no result, or there is no leader
   69  no node answered
 
+Run that check after the job's last attempt should have ended, with an age of at
+most one interval: for an hourly job, at minute 55 with 1h. A longer age hides a
+lost run. A continuous check needs the interval plus all attempts instead.
+
 --forget removes a retired job, which would otherwise fail that check for ever.
 It needs the break permission for KEY. A later run lists the job again.`,
 		Example: `  holdfast jobs --prefix billing/
-  holdfast jobs --prefix billing/ --max-age 26h
-  holdfast jobs billing/report --max-age 2h
+  holdfast jobs --prefix billing/hourly/ --max-age 1h
+  holdfast jobs billing/report --max-age 1h
   holdfast jobs billing/old-report --forget`,
 		Args: cobra.MatchAll(cli.RangeArgs(0, "KEY"), func(_ *cobra.Command, args []string) error { return selectKeys(&q, args) }),
 	}
@@ -80,7 +84,7 @@ It needs the break permission for KEY. A later run lists the job again.`,
 		case !checks && env.Getenv(maxAgeVariable) != "": // a failing job would exit with 0
 			return cli.RefuseVariables([]string{maxAgeVariable}, []string{"--max-age"})
 		case checks && maxAge <= 0:
-			return exit.Usagef("--max-age is 0: use the job's interval plus its longest run, such as 26h")
+			return exit.Usagef("--max-age is 0: use the job's interval, such as 1h, and check after its last attempt")
 		}
 
 		ctx := cmd.Context()
