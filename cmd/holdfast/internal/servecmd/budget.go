@@ -2,12 +2,9 @@ package servecmd
 
 import (
 	"cmp"
-	"context"
-	"os"
 	"regexp"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/memlimit"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
 )
 
@@ -17,13 +14,11 @@ import (
 const MemoryBudgetVariable = "HOLDFAST_MEMORY_BUDGET"
 
 // localMemoryBudget returns the budget with which this machine's node would start, or 0 if it would have none.
-// Unless the systemd unit starts the node, this process stands for it, as in a container.
-func (c *serveConfig) localMemoryBudget(ctx context.Context, env *cli.Env) int {
+// Unless the systemd unit with these properties starts the node, this process stands for it, as in a container.
+func (c *serveConfig) localMemoryBudget(env *cli.Env, properties string, available int) int {
 	configured := c.frontend.MemoryBudget
-	available, _ := memlimit.Of(os.DirFS("/"))
 
 	// The variable overrides the unit too, so that the operator can always correct the prediction.
-	properties := c.unitProperties(ctx)
 	if c.isStartedBy(parseUnit(properties)) && env.Getenv(MemoryBudgetVariable) == "" {
 		return ServiceMemoryBudget(properties, configured, available)
 	}

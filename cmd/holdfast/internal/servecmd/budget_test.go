@@ -1,6 +1,35 @@
 package servecmd
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+)
+
+func TestLocalMemoryBudget(t *testing.T) {
+	const unit = "ExecStart={ argv[]=holdfast serve --config /node.yaml ; }\nMemoryMax=10000\n"
+	const withBudget = unit + "Environment=HOLDFAST_MEMORY_BUDGET=7000\n"
+	for name, c := range map[string]struct {
+		file, properties, variable string
+		configured, want           int
+	}{
+		"a container's limit":         {"", "", "", 0, 26400},
+		"a container's GOMEMLIMIT":    {"", "", "GOMEMLIMIT=1000B", 0, 300},
+		"GOMEMLIMIT is off":           {"", "", "GOMEMLIMIT=off", 0, 26400},
+		"the unit's limit":            {"/node.yaml", unit, "", 0, 2640},
+		"the unit has no GOMEMLIMIT":  {"/node.yaml", unit, "GOMEMLIMIT=1000B", 0, 2640},
+		"the unit of another node":    {"/other.yaml", withBudget, "", 0, 26400},
+		"the unit overrides the file": {"/node.yaml", withBudget, "", 5000, 7000},
+		"the operator's variable":     {"/node.yaml", withBudget, "HOLDFAST_MEMORY_BUDGET=9000", 9000, 9000},
+	} {
+		cfg := serveConfig{file: c.file}
+		cfg.frontend.MemoryBudget = c.configured
+		env := &cli.Env{Environ: []string{c.variable}}
+		if got := cfg.localMemoryBudget(env, c.properties, 100000); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
 
 func TestServiceMemoryBudget(t *testing.T) {
 	const (

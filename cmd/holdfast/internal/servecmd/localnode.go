@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/memlimit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/settings"
 )
 
@@ -42,7 +43,8 @@ func LocalSettings(ctx context.Context, env *cli.Env) (cluster.Config, frontend.
 	switch {
 	case err == nil:
 		c.file = sources.File
-		c.frontend.MemoryBudget = c.localMemoryBudget(ctx, env)
+		available, _ := memlimit.Of(os.DirFS("/"))
+		c.frontend.MemoryBudget = c.localMemoryBudget(env, c.unitProperties(ctx), available)
 	case sources.File == "" && c.node.NodeID == "":
 		err = exit.Configf("found no node's settings on this machine: install them as %s, name their file in HOLDFAST_CONFIG, "+
 			"or set the node's variables, such as HOLDFAST_NODE_ID", ServiceConfig)
