@@ -62,6 +62,13 @@ func TestOnceOverHTTP(t *testing.T) {
 		expect(r.start(recipeFor("shared", node.HTTP)), `.*"code":"completed".*exit 0`)
 	})
 
+	t.Run("the skip of the next scheduled run warns", func(t *testing.T) {
+		// The first machine reports its success 570 s late, so its call began nearly a period before the second one.
+		r := recipe{T: t, node: node, cl: cl}
+		expect(r.start(recipeFor("next", node.HTTP, "${waited}000", "$([ $1 = release ] && echo 570)000")), `\./export.sh\nexit 0`)
+		expect(r.start(recipeFor("next", node.HTTP)), `.*"error":"[^"]*was due[^"]*next scheduled run.*exit 0`)
+	})
+
 	t.Run("lost lock", func(t *testing.T) {
 		r := recipe{T: t, node: node, cl: cl}
 		s := r.start(recipeFor("broken", node.HTTP))
