@@ -73,7 +73,7 @@ func Outage(c *virtual.Cluster) {
 func LastResult(c *virtual.Cluster, key string) string {
 	var list jobindex.List
 	c.WaitLeader().GetJSON("/v1/jobs?key="+key, &list)
-	if len(list.Jobs) == 0 || list.Jobs[0].LastRun == nil || !*list.Jobs[0].Scheduled {
+	if len(list.Jobs) == 0 || list.Jobs[0].LastRun == nil || !list.Jobs[0].Scheduled {
 		return ""
 	}
 	return list.Jobs[0].LastRun.ResultText()
