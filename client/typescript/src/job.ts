@@ -28,7 +28,12 @@ export class JobRunner {
     return this.runtime.trackJob(this.#runAndRelease(lock, job, signal));
   }
 
-  /** Like run, but it resolves only once the job's success is recorded. A job that was cancelled has not succeeded. */
+  /**
+   * Like run, but it resolves only once the job's success is recorded. A job that was cancelled has not succeeded.
+   *
+   * A signal that cancels only a waiting call would be no way to shut down either. A deploy signals all machines, so if
+   * the holder then died, no waiter would be left to take over. The manual's recipe therefore cancels nothing.
+   */
   runOnce<T>(lock: HeldLock, settings: OnceSettings, job: Job<HeldLock, T>, signal?: AbortSignal): Promise<T> {
     return this.runtime.trackJob(this.#runAndRecord(lock, settings, job, signal));
   }

@@ -182,7 +182,6 @@ describe("the manual's node-cron worker", () => {
   /** Starts three that tick each second. Each tick has a key of its own, so a worker that stalls cannot blur two ticks. */
   function startWorkers(t, name, sendInvoices) {
     project.write("invoices.mjs", `
-      import { once } from "node:events";
       import { writeFileSync } from "node:fs";
       export const sendInvoices = ${sendInvoices};`);
     project.write("worker.mjs", recipe("// worker.mjs")
@@ -223,25 +222,6 @@ describe("the manual's node-cron worker", () => {
       assert.deepEqual([scheduled, lastRun.result], [true, "succeeded"]);
     }
     assert.match(output(), /the first run of each tick fails/);
-  });
-
-  it("stops its run on SIGTERM, and another takes over", async (t) => {
-    const { workers, events, ticks } = startWorkers(t, "stopped", `(signal, tick) => {
-      console.log(tick + " started");
-      return once(signal, "abort");
-    }`);
-    const client = cluster.client(t);
-    const tick = await eventually(async () => {
-      const states = await Promise.all(ticks().map(async (each) => [each, await client.holders(`stopped/${each}`)]));
-      return states.find(([, state]) => state.waiters === 2)?.[0];
-    });
-    const first = workers.find((worker) => worker.output().includes(`${tick} started`));
-    first.child.kill();
-    assert.equal(await first.exited, 0);
-    await eventually(() => events(tick).length === 2);
-    assert.deepEqual(events(tick), ["started", "started"]);
-    assert.equal((await listedJob(`stopped/${tick}`)).last_run.result, "stopped");
-    await stop(workers);
   });
 });
 
