@@ -24,6 +24,12 @@ record Manual(Path page) {
         return blocks.getFirst();
     }
 
+    /** Returns the bean taskScheduler of the scheduled job's recipe. */
+    static String schedulerBean() throws IOException {
+        return Pattern.compile("(?s)@Bean\\s+TaskScheduler .*?}").matcher(CLIENT.block("class ReportJob")).results()
+                .findFirst().orElseThrow().group();
+    }
+
     /** Returns a recipe as someone would have it who has skipped a step. */
     static String without(String step, String recipe) {
         return replace(step, "", recipe);

@@ -41,6 +41,10 @@ class SpringTest {
     private static final LockOptions RIVAL = LockOptions.waiting(Duration.ofSeconds(20));
     private static final String BOOT_SCHEDULER = "spring.task.scheduling.pool.size=4\n";
     private static final String VIRTUAL_THREADS = "spring.threads.virtual.enabled=true\nspring.main.keep-alive=true\n";
+    private static final String AWAIT_TERMINATION = """
+            spring.task.scheduling.shutdown.await-termination=true
+            spring.task.scheduling.shutdown.await-termination-period=60s
+            """;
 
     @TempDir
     private Path dir;
@@ -100,14 +104,21 @@ class SpringTest {
     @Test
     void bootsOwnSchedulerNeedsNoStepIfItAwaitsTermination() throws Exception {
         scheduler = "";
-        properties = BOOT_SCHEDULER + Manual.ADAPTERS.block("await-termination");
+        properties = BOOT_SCHEDULER + AWAIT_TERMINATION;
         assertEquals(NONE, sigterm());
     }
 
     @Test
     void virtualThreadsFinishTheirJobs() throws Exception {
+        scheduler = Manual.schedulerBean();
+        properties = VIRTUAL_THREADS + Manual.CLIENT.block("pool.size");
+        assertEquals(NONE, sigterm());
+    }
+
+    @Test
+    void virtualThreadsFinishTheirJobsIfTheyAwaitTermination() throws Exception {
         useVirtualThreads();
-        properties += Manual.ADAPTERS.block("await-termination");
+        properties += AWAIT_TERMINATION;
         assertEquals(NONE, sigterm());
     }
 
