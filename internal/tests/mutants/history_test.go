@@ -38,7 +38,7 @@ var historyMutants = []mutant{
 		"if size > jobindex.MaxEncodedBytes {", "if false {",
 		"./internal/history", "TestOversizedJobsAreNotRead"},
 	{"a success in the future counts", "internal/jobindex/index.go",
-		"if r.SuccessAt > now+maxSkew {", "if false {",
+		"if r.SuccessAt > now+jobs.MaxSkewMS {", "if false {",
 		"./internal/history", "TestJobsWithAWrongClock"},
 	// A job that has only failed passes its check after a plain lock on its key.
 	{"a lower rank changes a record", "internal/jobindex/index.go",
