@@ -14,8 +14,8 @@ With --once, one machine runs the job while the others wait. After a failure or
 a crash, the next one runs it. After exit code 0 they skip it and exit with 0,
 as does any caller for the given period. Keep that above the difference between
 the machines' start times, and well below the schedule's interval minus the
-job's duration: for an hourly job, use 10m, not 1h. Every caller of the key must
-use --once, or the job runs twice. Use one key per job: a different job with the
+job's duration: for an hourly job, use 10m, not 1h. Every scheduled call must use
+--once, or the job runs twice. Use one key per job: a different job with the
 same key would be skipped too. Limit the run time with --at-most, or a job that
 hangs keeps the others waiting.
 

@@ -12,12 +12,12 @@ func Topics() []*cobra.Command {
 
 const detailsTopic = `These details add to "holdfast lock --help".
 
---once records the success in the key KEY.holdfast-once; break that to force a
-rerun. If it cannot be recorded, or holdfast was told to stop before the command
-exited with 0, the exit code is 76. It is also 76, and nothing runs, if this
-machine was away for a whole period in which the job may have succeeded. With
---once, --wait defaults to 1h, or enough for three earlier attempts of --at-most
-if that is longer, up to 24h.
+--once records the success in the key KEY.holdfast-once. If it cannot be
+recorded, or holdfast was told to stop before the command exited with 0, the
+exit code is 76. It is also 76, and nothing runs, if this machine was away for a
+whole period in which the job may have succeeded. With --once, --wait defaults
+to 1h, or enough for three earlier attempts of --at-most if that is longer, up
+to 24h. To run a completed job again, replace --once with a long --wait.
 --once takes one exclusive key, and cannot be combined with --at-least or
 --conflict-exit-code 0. Nor may its command be a "holdfast lock" with that code.
 Under --once, an inner lock that is told to stop exits with 76 instead of 0.
