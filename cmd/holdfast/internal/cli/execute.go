@@ -45,6 +45,7 @@ func Execute(ctx context.Context, env *Env, root *cobra.Command, args []string) 
 	env.Args = ProtectKey(root, args)
 	root.SetArgs(env.Args)
 	env.command, _, _ = root.Find(env.Args) // ExecuteContext reports an unknown command
+	allowRepeatsInCompletion(env)
 	result := exit.Of(executeRoot(ctx, env, root))
 	if result.Code == exit.Failed && !started {
 		result.Code = exit.Usage // the error came from the command-line parser
@@ -61,6 +62,20 @@ func Execute(ctx context.Context, env *Env, root *cobra.Command, args []string) 
 		}
 	}
 	return result
+}
+
+// allowRepeatsInCompletion lets a shell complete any command line. For that, cobra parses the flags twice, so each of
+// them seems to be repeated.
+func allowRepeatsInCompletion(env *Env) {
+	isCompletion := len(env.Args) > 0 && strings.HasPrefix(env.Args[0], cobra.ShellCompRequestCmd)
+	if !isCompletion {
+		return
+	}
+	for _, tables := range env.tables {
+		for _, t := range tables {
+			t.AllowRepeats()
+		}
+	}
 }
 
 // HelpOnlyAlone annotates commands whose exit code 0 tells a script that it has a lock. For them, -h and --help succeed

@@ -43,13 +43,14 @@ type Setting struct {
 	// Synonyms maps other spellings, in lower case, to the values of a Choice.
 	Synonyms map[string]string
 
-	hint     string             // describes a valid value, for error messages
-	many     bool               // a list: the file may give a sequence or a mapping
-	parse    func(string) error // validates the text and stores the value
-	section  *yaml.Node         // receives the value of a Section, unparsed
-	flagText *string            // value from the command line, if any
-	given    bool               // set explicitly by any source
-	tilde    bool               // the file has an unquoted ~, which is YAML's null
+	hint      string             // describes a valid value, for error messages
+	many      bool               // a list: the file may give a sequence or a mapping
+	parse     func(string) error // validates the text and stores the value
+	section   *yaml.Node         // receives the value of a Section, unparsed
+	flagText  *string            // value from the command line, if any
+	mayRepeat bool               // see Table.AllowRepeats
+	given     bool               // set explicitly by any source
+	tilde     bool               // the file has an unquoted ~, which is YAML's null
 }
 
 // Env is the name of the setting's environment variable.
