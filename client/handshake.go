@@ -50,7 +50,7 @@ func (e *movedError) Error() string {
 }
 
 // errTooOld is the result of a handshake with a node that refuses protocol version 2, that would close the session at
-// wire.OpReport, or that does not say in which term it leads. A closed connection is no sign of any of these: a full node
+// wire.OpRun, or that does not say in which term it leads. A closed connection is no sign of any of these: a full node
 // or a tunnel may close one at any moment.
 var errTooOld = unsupported("the node is too old for this client; upgrade it to release 0.20 or later")
 

@@ -54,8 +54,8 @@ If no node survives, give --from-backup in place of DATA-DIR, or --empty if ther
 is no backup either. Run that on one host only. The node's ID, address, cluster
 name and log store then come from its settings: the variables of "holdfast serve",
 and the file in HOLDFAST_CONFIG or else /etc/holdfast/holdfast.yaml. The pause
-lasts for their max-lease plus a minute. A backup whose locks do not fit in the
-node's memory budget is refused.
+lasts for their max-lease plus a minute. A backup whose locks exceed the node's
+memory budget by more than a tenth is refused.
 
 No file in DATA-DIR is modified, and NEW-DIR may be inside it. Set NEW-DIR as
 --data-dir on all nodes, so that none of them has to give up its old data.
