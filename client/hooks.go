@@ -99,6 +99,9 @@ func (c *Client) logUnlocked(level slog.Level, msg string, args ...any) {
 	c.logLocked(level, msg, args...)
 }
 
+// defaultLoggerPrefix tells the reader of the default logger where a warning comes from.
+const defaultLoggerPrefix = "holdfast client: "
+
 // warnVisibly logs a warning that must not go unseen, so it uses the default logger if the client has none.
 // Requires c.mu.
 func (c *Client) warnVisibly(msg string, args ...any) {
@@ -106,7 +109,7 @@ func (c *Client) warnVisibly(msg string, args ...any) {
 		c.logLocked(slog.LevelWarn, msg, args...)
 		return
 	}
-	c.mayBlock.Go(func() { slog.Warn("holdfast client: "+msg, args...) })
+	c.mayBlock.Go(func() { slog.Warn(defaultLoggerPrefix+msg, args...) })
 }
 
 // warnUnlocked is warnVisibly for callers that do not hold c.mu.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -103,14 +104,27 @@ const nextTickInterval = time.Minute
 func (c *Client) warnOfNextTick(run jobs.Run, done *jobs.Done) {
 	now := c.now()
 	warning := done.NextTickWarning(now-run.CalledAt, run.Period, "the period")
-
-	c.lock()
-	defer c.unlock()
-	if warning == "" || now < c.nextTickAfter {
+	if warning == "" {
 		return
 	}
-	c.nextTickAfter = now + nextTickInterval
-	c.warnVisibly("skipped the job, because another run has completed it; "+warning, "key", run.Key)
+
+	c.lock()
+	isTooSoon := now < c.nextTickAfter
+	if !isTooSoon {
+		c.nextTickAfter = now + nextTickInterval
+	}
+	c.unlock()
+	if isTooSoon {
+		return
+	}
+
+	// Unlike warnVisibly, this writes before it returns, because a program that cron has started exits right after a skip.
+	message := "skipped the job, because another run has completed it; " + warning
+	if c.cfg.hasLogger {
+		c.log.Warn(message, "key", run.Key)
+	} else {
+		slog.Warn(defaultLoggerPrefix+message, "key", run.Key)
+	}
 }
 
 // completeOnce records a success, and returns the result of Once.

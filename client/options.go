@@ -132,7 +132,7 @@ func WithClusterNameIfKnown(name string) Option { return WithClusterName(name) }
 // client logs only the warnings that must not go unseen, to [slog.Default]: for example that its TLS files have become
 // unusable (see [OpenFromEnv]), that a lost lock is still renewed (see [Client.Do]), or that [Client.Once] has probably
 // skipped a scheduled run.
-// A slow logger delays only its own records and the [Hooks].
+// A slow logger delays only its own records, the [Hooks], and a skip that it warns of.
 func WithLogger(l *slog.Logger) Option {
 	return func(c *config) {
 		c.log = l

@@ -145,7 +145,7 @@ func (x *exchange) skip(req *wire.Request, reply *wire.Reply) {
 	done := jobs.DoneOf(reply)
 	succeededAt := time.Now().Add(-done.Age).UTC().Truncate(time.Second)
 	text := fmt.Sprintf("%s has completed the job: skip this run", escape.Text(cmp.Or(done.Label, "another client")))
-	warning := done.NextTickWarning(millis(x.waiting.soFarMS()), millis(req.PeriodMS), "once")
+	warning := done.NextTickWarning(millis(x.waiting.soFarMS()), millis(req.PeriodMS), "the period")
 	if warning != "" {
 		text += "; warning: " + warning
 	}

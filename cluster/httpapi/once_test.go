@@ -247,7 +247,7 @@ func TestSkipOfTheNextTickWarns(t *testing.T) {
 		time.Sleep(8 * time.Second)
 		s.do("acquire", jobCall).fails(completed, ordinary)
 		time.Sleep(time.Second)
-		s.do("acquire", jobCall).fails(completed, "was due 9s earlier, so if this is the next scheduled run, lower once")
+		s.do("acquire", jobCall).fails(completed, "was due 9s earlier, so if this is the next scheduled run, lower the period")
 		s.do(withWaited("acquire", 9*time.Second), jobCall).fails(completed, ordinary)
 
 		// A call of the same tick waits for longer than the period.

@@ -331,3 +331,27 @@ func TestSkipsOfTheNextTickWarnOnceAMinute(t *testing.T) {
 		wantAfter(3*time.Minute, 3)
 	})
 }
+
+// slowWriter takes a second for each write.
+type slowWriter struct{ io.Writer }
+
+func (w slowWriter) Write(p []byte) (int, error) {
+	time.Sleep(time.Second)
+	return w.Writer.Write(p)
+}
+
+// A program may exit as soon as Once returns, without closing its client.
+func TestWarningOfTheNextTickIsWrittenBeforeTheSkipReturns(t *testing.T) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		_, err := c.Client().Once(t.Context(), "job", oncePeriod, succeed)
+		check(t, err)
+		time.Sleep(oncePeriod - 3*time.Second)
+
+		var log clustertest.Log
+		logger := slog.New(slog.NewTextHandler(slowWriter{&log}, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		ran, err := c.Client(client.WithLogger(logger)).Once(t.Context(), "job", oncePeriod, succeed)
+		if ran || err != nil || !log.Has("was due") {
+			t.Errorf("ran %v, error %v, log %q", ran, err, &log)
+		}
+	})
+}

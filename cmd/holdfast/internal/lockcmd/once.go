@@ -82,15 +82,17 @@ func (l *onceLocker) skip(done *jobs.Done) error {
 	if done.CallAge > 0 {
 		when = " (started " + time.Now().Add(-done.CallAge).Round(time.Second).UTC().Format(time.RFC3339) + ")"
 	}
+	notice := fmt.Sprintf("%q: skipped, because %q has completed it%s", l.cfg.name(), cmp.Or(done.Label, "another client"), when)
 	// A rerun under --once would record a success, which would skip a tick that comes within the period.
-	notice := fmt.Sprintf("%q: skipped, because %q has completed it%s; to run it again, replace --once with --wait 1h",
-		l.cfg.name(), cmp.Or(done.Label, "another client"), when)
+	const rerun = "to run it again, replace --once with --wait 1h"
 
 	warning := done.NextTickWarning(l.cfg.now()-l.cfg.calledAt, l.cfg.once, "--once")
 	switch {
 	case warning != "":
-		notice = fmt.Sprintf("warning: %s; %s", notice, warning)
-	case !noticesAreHarmless(l.env):
+		notice = fmt.Sprintf("warning: %s; %s; %s", notice, warning, rerun)
+	case noticesAreHarmless(l.env):
+		notice += "; " + rerun
+	default:
 		notice = ""
 	}
 	return &exit.Error{Code: exit.OK, Text: notice}
