@@ -118,24 +118,21 @@ func jobLines(list jobindex.List) []string {
 		if run := j.LastRun; run != nil {
 			ended = localTime(run.EndedAt)
 			result = run.ResultText()
-			holder = holderName(run.Holder)
+			holder = clientName(run.HolderLabel, run.HolderIdentity, run.HolderAddr)
 			if run.DurationMS != nil {
 				duration = activity.FormatMillis(*run.DurationMS)
 			}
 		}
+		now := activityOf(j)
 		if j.Current != nil {
-			holder = holderName(*j.Current)
+			now += " on " + cmp.Or(j.Current.HolderLabel, j.Current.HolderAddr)
 		}
 		if j.LastSuccessAt != nil {
 			success = localTime(*j.LastSuccessAt)
 		}
-		t.Add(j.Key, activityOf(j), ended, result, duration, holder, success)
+		t.Add(j.Key, now, ended, result, duration, holder, success)
 	}
 	return t.Lines(0)
-}
-
-func holderName(h jobindex.Holder) string {
-	return clientName(h.HolderLabel, h.HolderIdentity, h.HolderAddr)
 }
 
 func activityOf(j jobindex.Job) string {

@@ -90,7 +90,7 @@ func TestJobsCommand(t *testing.T) {
 		for _, o := range []operator{all, all.at(c.Others(c.Leader())[0])} {
 			o.exits(0, "jobs", `\AKEY +NOW +LAST-RUN +RESULT +DURATION +HOLDER +LAST-SUCCESS\n`+
 				`digest\\u\{1b\}\[2J +idle +`+date+` +succeeded +1s +web1/test/1 \S+ +`+date+`\n`+
-				`report +running for 2m0s +`+date+` +failed with exit code 3 +1s .* `+date+`\n\z`)
+				`report +running for 2m0s on [\d.:]+ +`+date+` +failed with exit code 3 +1s +web1/test/1 .* `+date+`\n\z`)
 			o.exits(0, "jobs --prefix rep -o json", `"running": true`, `"exit_code": 3`)
 			o.exits(0, "jobs report --max-age 1h", `\Aok: "report": last success 2m3s ago; last run 2m2s ago: failed with exit code 3; running for 2m0s\n\z`)
 			o.exits(1, "jobs report --max-age 1m", `\Aoverdue: "report": no success within 1m; last success 2m3s ago`)
