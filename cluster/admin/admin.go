@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -247,6 +248,11 @@ func (h *handler) routes() http.Handler {
 		i := slices.IndexFunc(endpoints, func(e endpoint) bool {
 			return e.path == route && (direct || e.relayable())
 		})
+		if i < 0 && route != "//" && slices.Contains(pagePaths, strings.TrimSuffix(route, "/")) {
+			// The page's links are relative, so it cannot be served under both paths.
+			redirect(w, r, withQuery(strings.TrimSuffix(r.URL.EscapedPath(), "/"), r.URL.Query()))
+			return
+		}
 		if i < 0 {
 			writeError(w, http.StatusNotFound, "unknown path %s: valid paths are %v", printable(r.URL.Path), typedPaths(endpoints))
 			return

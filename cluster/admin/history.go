@@ -101,7 +101,7 @@ func (h *handler) history(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	list, err := h.listHistory(r, q)
+	list, err := h.listHistory(r, q, "--ended")
 	writeResult(w, list, err)
 }
 
@@ -114,7 +114,8 @@ func (h *handler) recorder() (*history.Recorder, error) {
 	return nil, &statusError{http.StatusConflict, text}
 }
 
-func (h *handler) listHistory(r *http.Request, q history.Query) (list history.List, err error) {
+// listHistory answers a query. endedName is how the sender selects an ending, for the advice in an error.
+func (h *handler) listHistory(r *http.Request, q history.Query, endedName string) (list history.List, err error) {
 	status := h.cfg.Node.Status()
 	list = history.List{Node: status.NodeID, Stale: status.Role != cluster.RoleLeader, Held: []history.Grant{}}
 	if q.Visible, err = h.keysToQuery(r, q.Key); err != nil {
@@ -133,7 +134,7 @@ func (h *handler) listHistory(r *http.Request, q history.Query) (list history.Li
 	// Read the holders first: one that ends meanwhile is then in both lists, and not in neither.
 	if includesHolders {
 		if err := checkReplayed(status); err != nil {
-			return list, fmt.Errorf("%w; to list only grants that have ended, say how they ended (--ended)", err)
+			return list, fmt.Errorf("%w; to list only grants that have ended, say how they ended with %s", err, endedName)
 		}
 		end := uint64(math.MaxUint64)
 		if !q.Until.IsZero() {

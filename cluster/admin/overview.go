@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -183,7 +184,7 @@ func assessHealth(o adminapi.Overview, known quorum.View) adminapi.Health {
 	case o.Status.Role == string(cluster.RoleSuperseded):
 		return newHealth("bad", "This node is superseded", "It neither votes nor grants locks.")
 	case voters == 0:
-		return newHealth("warn", "No cluster yet", "This node is waiting for "+o.Status.Waiting)
+		return newHealth("warn", "No cluster yet", "This node is waiting for "+cmp.Or(o.Status.Waiting, "its own start to complete")+".")
 	case reachable < needed:
 		return newHealth("bad", "No quorum visible from this node", fmt.Sprintf("%s%s sees %d of %d voters, and a quorum is %d. The other nodes may still have a quorum: check their status pages before you start a recovery. "+
 			"Without a quorum, locks are neither granted nor revoked.", detail, o.Status.Node, reachable, voters, needed))

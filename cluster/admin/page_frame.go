@@ -30,10 +30,11 @@ type frame struct {
 	JSON     string // the URL of the page's data
 	OnLeader string // the URL of the same page on the leader; empty unless another node leads
 
-	Identity    string
-	CanSignIn   bool
-	Restriction string // which keys the page leaves out for the identity
-	QueriesSome bool   // the identity may not query all the keys that the page selects
+	Identity       string
+	CanSignIn      bool
+	SignInObstacle string // why a sender without an identity can never sign in on this port
+	Restriction    string // which keys the page leaves out for the identity
+	QueriesSome    bool   // the identity may not query all the keys that the page selects
 }
 
 // pauseNotice describes the cluster's pause of grants.
@@ -75,6 +76,10 @@ func (h *handler) frameOf(r *http.Request, o adminapi.Overview, tab string) fram
 		Status: o.Status, Health: o.Health, Now: time.Now().UTC(),
 		Tab: tab, Base: baseOf(r), Root: "./", JSON: "v1/overview", SignIn: h.signInURL(r),
 		Identity: scope.Identity, CanSignIn: h.offersSignIn(),
+	}
+
+	if h.cfg.Access != nil && f.Identity == "" && !f.CanSignIn {
+		f.SignInObstacle = h.signInObstacle(r)
 	}
 
 	// A node stays ready until a timeout after it has lost its quorum, which new connections can show sooner.

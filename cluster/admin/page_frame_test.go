@@ -118,3 +118,35 @@ func TestNodeWithoutALeaderSpeaksOnlyForItself(t *testing.T) {
 		}
 	}
 }
+
+func TestPagesSayThatSigningInNeedsTLS(t *testing.T) {
+	s := newSite(t)
+	s.record()
+	explains := func(who, path string) bool {
+		_, page := s.getAs(who, path)
+		hint := matches(page, `id="no-sign-in">([^<]*)`)
+		return len(hint) == 1 && strings.Contains(hint[0], "Signing in requires TLS")
+	}
+	if explains("", "/jobs") {
+		t.Error("the page asks for a sign-in without an access file")
+	}
+
+	s.rules()
+	for _, path := range pagePaths {
+		if !explains("", path) || explains("boss", path) {
+			t.Errorf("%s explains it without an identity: %v, and with one: %v", path, explains("", path), explains("boss", path))
+		}
+	}
+}
+
+func TestBannerOfANodeWithoutAClusterHasWholeSentences(t *testing.T) {
+	s := newSite(t)
+	s.node.roster.Members = nil
+	s.node.ready = errors.New("not started")
+	for waiting, want := range map[string]string{"": "waiting for its own start to complete. Not started.", "n2, n3": "waiting for n2, n3. Not"} {
+		s.node.status.Waiting = waiting
+		if page := s.get("/", http.StatusOK); !strings.Contains(page, want) {
+			t.Errorf("the banner is %q", matches(page, `(?s)aria-label="Health">(.*?)</section>`))
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
@@ -33,6 +34,7 @@ type historyData struct {
 	Params url.Values
 	Key    string // if empty, the page has only the timeline
 
+	Job        jobindex.List // it has the key's job, if there is one
 	Holders    section[[]lockRow]
 	HolderN    int
 	Waiters    section[activity.WaiterList]
@@ -40,19 +42,22 @@ type historyData struct {
 	Timeline   section[timeline]
 
 	Newest, Older string // URLs; empty if there is no such page
+	Elsewhere     []link // the same page on the other members, if this one has a gap
 }
 
 // historyPage serves the page of one key, or the history of all keys with a prefix.
 func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {
-	data := historyData{frame: h.newFrame(r, "history"), Params: r.URL.Query()}
+	overview := h.newOverview(r)
+	data := historyData{frame: h.frameOf(r, overview, "history"), Params: r.URL.Query()}
+	params := withWholeDay(r.URL.Query(), data.Now)
 	code := http.StatusOK
 	var list history.List
-	q, err := parseHistoryQuery(data.Params, false)
+	q, err := parseHistoryQuery(params, false)
 	if err != nil { // show it beside the form
 		code = http.StatusBadRequest
 	} else {
 		data.Period = history.DescribePeriod(q.Since, q.Until, time.UTC)
-		list, err = h.listHistory(r, q)
+		list, err = h.listHistory(r, q, "the field End")
 	}
 	data.Timeline = newSection(newTimeline(list, data.Now), err)
 
@@ -61,7 +66,7 @@ func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {
 		h.describeKey(r, &data)
 	}
 
-	link := func(before string) string {
+	pageURL := func(before string) string {
 		params := r.URL.Query()
 		params.Del("before")
 		if before != "" {
@@ -69,19 +74,39 @@ func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {
 		}
 		return withQuery("history", params)
 	}
-	data.JSON = withQuery("v1/history", data.Params)
+	data.JSON = withQuery("v1/history", params)
 	if data.Params.Get("before") != "" {
-		data.Newest = link("")
+		data.Newest = pageURL("")
 	}
 	if list.Next != "" {
-		data.Older = link(list.Next)
+		data.Older = pageURL(list.Next)
+	}
+	for _, m := range memberRows(overview) {
+		if len(list.Gaps) > 0 && m.Node != data.Status.Node { // a cursor is valid only on its own node
+			data.Elsewhere = append(data.Elsewhere, link{m.Node, data.NodeURL(m.Node) + pageURL("")})
+		}
 	}
 
 	h.render(w, code, "history.html", data)
 }
 
-// describeKey adds the holders, the queue and the contention of data.Key.
+// withWholeDay moves the parameter until to the end of the day if since is the same date. In a form, that pair means the
+// day, and not its first instant. Equal times of day still ask who held a key at that instant.
+func withWholeDay(params url.Values, now time.Time) url.Values {
+	// Only a date can be followed by a time of day.
+	since, sinceErr := history.ParseSince(params.Get("since")+" 00:00", now)
+	until, untilErr := history.ParseSince(params.Get("until")+" 00:00", now)
+	areGiven := strings.TrimSpace(params.Get("since")) != "" && strings.TrimSpace(params.Get("until")) != ""
+	if areGiven && sinceErr == nil && untilErr == nil && since.Equal(until) {
+		params.Set("until", until.AddDate(0, 0, 1).Format(time.RFC3339))
+	}
+	return params
+}
+
+// describeKey adds the job, the holders, the queue and the contention of data.Key.
 func (h *handler) describeKey(r *http.Request, data *historyData) {
+	data.Job, _ = h.jobsForPage(r) // the other sections show the same error
+
 	if !h.keyFilter(r)(data.Key) {
 		_, err := h.keysToQuery(r, data.Key)
 		data.Holders = newSection[[]lockRow](nil, err)

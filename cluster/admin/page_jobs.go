@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"math"
 	"net/http"
 	"slices"
@@ -26,6 +27,7 @@ type jobsTable struct {
 }
 
 // newJobsTable returns the page that follows offset jobs. The failing jobs come first, and then the running ones.
+// Of each, the one that has been running longest comes first, because it may hang.
 func newJobsTable(list jobindex.List, offset int) jobsTable {
 	t := jobsTable{List: list, Total: len(list.Jobs)}
 	var failing, running, others []*jobindex.Job // pointers, because only one page of the jobs is needed
@@ -45,6 +47,9 @@ func newJobsTable(list jobindex.List, offset int) jobsTable {
 		}
 	}
 	t.Failing = len(failing)
+	longestFirst := func(a, b *jobindex.Job) int { return cmp.Compare(b.RunningMS, a.RunningMS) }
+	slices.SortStableFunc(failing, longestFirst)
+	slices.SortStableFunc(running, longestFirst)
 
 	skipped := min(offset, t.Total)
 	t.First = skipped + 1
@@ -68,12 +73,16 @@ func (h *handler) jobsPage(w http.ResponseWriter, r *http.Request) {
 	params.Del("offset")
 	data.JSON = withQuery("v1/jobs", params)
 
-	// Until the node has replayed its log, its records are as old as the last time that it saved them.
-	var list jobindex.List
-	err = checkReplayed(h.cfg.Node.Status())
-	if err == nil {
-		list, err = h.listJobs(r)
-	}
+	list, err := h.jobsForPage(r)
 	data.Jobs = newSection(newJobsTable(list, offset), err)
 	h.render(w, http.StatusOK, "jobs.html", data)
+}
+
+// jobsForPage is listJobs, but fails until the node has replayed its log. Its records are then as old as the last time
+// that it saved them.
+func (h *handler) jobsForPage(r *http.Request) (jobindex.List, error) {
+	if err := checkReplayed(h.cfg.Node.Status()); err != nil {
+		return jobindex.List{}, err
+	}
+	return h.listJobs(r)
 }

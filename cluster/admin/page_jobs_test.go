@@ -36,7 +36,7 @@ func TestJobsPagesListFailingAndThenRunningJobsFirst(t *testing.T) {
 	for next := []string{"jobs"}; len(next) > 0; {
 		page := s.get(resolve(t, "/jobs", next[0]), http.StatusOK)
 		above, _, _ := strings.Cut(page, "<table")
-		if !strings.Contains(above, ">500<") || !strings.Contains(above, "1 failing and 1 running") || strings.Contains(page, "<b>") {
+		if !strings.Contains(above, ">500<") || !strings.Contains(above, "1 failing and 1 running") || !strings.Contains(above, "paging can miss") || strings.Contains(page, "<b>") {
 			t.Fatalf("%s is\n%.6000s", next[0], page)
 		}
 		s.get(resolve(t, "/jobs", matches(page, `href="([^"]*)">JSON`)[0]), http.StatusOK)
@@ -47,7 +47,7 @@ func TestJobsPagesListFailingAndThenRunningJobsFirst(t *testing.T) {
 		t.Errorf("the pages list %q", got)
 	}
 
-	if page := s.get("/jobs?prefix=z", http.StatusOK); strings.Contains(page, "a/0") || strings.Contains(page, "Next") {
+	if page := s.get("/jobs?prefix=z", http.StatusOK); strings.Contains(page, "a/0") || strings.Contains(page, "Next") || strings.Contains(page, "paging") {
 		t.Errorf("the page of a prefix is\n%s", page)
 	}
 	if page := s.get("/jobs?offset=500", http.StatusOK); strings.Contains(page, "No result") || !strings.Contains(page, ">First</a>") {
@@ -103,8 +103,8 @@ func TestRunningJobShowsItsHolderAndNoFalseAge(t *testing.T) {
 		if got := matches(page, `>running</span>([^<]*)`); !slices.Equal(got, []string{want}) {
 			t.Errorf("the job is running %q, want %q", got, want)
 		}
-		if got := matches(page, `data-label="Holder"[^>]*><bdi>([^<]*)`); !slices.Equal(got, []string{"web2"}) {
-			t.Errorf("the holder is %q", got)
+		if got := matches(page, `(?s)data-label="(?:Now|Last run)".*?<bdi>([^<]*)`); !slices.Equal(got, []string{"web2", "web1"}) {
+			t.Errorf("the holders of the current and of the last run are %q", got)
 		}
 	}
 }
@@ -126,5 +126,30 @@ func TestJobsPageReportsAnEviction(t *testing.T) {
 	run(jobindex.MaxScheduled)
 	if above, _, _ := strings.Cut(s.get("/jobs", http.StatusOK), "<table"); !strings.Contains(above, notice) {
 		t.Errorf("above the table, the page has\n%s", above)
+	}
+}
+
+// tokenAgeMonitor makes each grant a second older than the next one.
+type tokenAgeMonitor struct{ Monitor }
+
+func (tokenAgeMonitor) GrantAge(token uint64) (time.Duration, bool) {
+	return time.Hour - time.Duration(token)*time.Second, true
+}
+
+func TestLongestRunComesFirst(t *testing.T) {
+	s := newSite(t)
+	s.record()
+	s.srv.h.cfg.Monitor = tokenAgeMonitor{fakeMonitor{}}
+	s.runJob("failed", "web1", jobs.Result{Kind: jobs.Failed})
+	s.runJob("retried", "web1", jobs.Result{Kind: jobs.Failed})
+	s.startJob("z/hung", "web2")
+	for i := range 300 {
+		s.startJob(fmt.Sprint("a/", i), "web2")
+	}
+	s.applyRecorded(fsm.Op{Kind: fsm.KindGrant, Key: "retried", Lease: time.Minute})
+
+	got := matches(s.get("/jobs", http.StatusOK), `class="mono key"><a [^>]*><bdi>([^<]*)`)
+	if want := []string{"retried", "failed", "z/hung", "a/0", "a/1", "a/2"}; !slices.Equal(got[:len(want)], want) {
+		t.Errorf("the page begins with %q, want %q", got[:len(want)], want)
 	}
 }

@@ -67,3 +67,18 @@ func TestExamplesOfTheHistorysFieldsAreAccepted(t *testing.T) {
 		s.get("/history?"+url.Values{field: {example}}.Encode(), http.StatusOK)
 	}
 }
+
+func TestFinalSlashLeadsToThePage(t *testing.T) {
+	s := newSite(t)
+	for _, page := range pagePaths[1:] {
+		for _, node := range []string{"", "/nodes/n2"} {
+			asked := node + page + "/?prefix=a%2F"
+			code, _, header := s.do(http.MethodGet, asked)
+			if got := resolve(t, asked, header.Get("Location")); code != http.StatusSeeOther || got != node+page+"?prefix=a%2F" {
+				t.Errorf("%s: status %d, which leads to %s", asked, code, got)
+			}
+		}
+	}
+	s.get("/v1/locks/", http.StatusNotFound)
+	s.get("//", http.StatusNotFound)
+}

@@ -51,6 +51,17 @@ func (l lockRow) MarkedJob() string {
 	return ""
 }
 
+// MarkerResult says how the run has ended that a marker records.
+func (l lockRow) MarkerResult() string {
+	switch {
+	case l.ValueHidden:
+		return "marker"
+	case jobs.IsOverrun(l.Value):
+		return jobs.Overran.String()
+	}
+	return jobs.Succeeded.String()
+}
+
 // BreakCommand returns the shell command that breaks this grant and no other, or "" if no argument can hold the key.
 // The break is graceful, unless the grant can no longer be renewed. The pages are read-only, so they offer no button.
 func (l lockRow) BreakCommand() string {

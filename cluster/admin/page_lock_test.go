@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
@@ -63,6 +64,7 @@ func TestGrantThatRunsOutIsShownAsTaken(t *testing.T) {
 	s.grant(time.Hour, "job", time.Minute) // the cluster clock is not 0
 	lock := s.list("/v1/locks").Locks[0]
 	s.apply(time.Hour, fsm.Op{Kind: fsm.KindRelease, Key: lock.Key, Token: s.table.LastToken(), Delay: 10 * time.Minute})
+	s.clients.view.Hot = []frontend.HotKey{{Key: "job", Waiters: 1}} // otherwise the overview leaves it out
 
 	for _, path := range []string{"/", "/locks", "/history?key=job"} {
 		earliest := time.Now().Add(10 * time.Minute).Truncate(time.Millisecond)
@@ -157,5 +159,42 @@ func TestContentionDoesNotReadAsFailedRuns(t *testing.T) {
 		if page := s.get(path, http.StatusOK); !strings.Contains(page, want) || strings.Contains(strings.ToLower(page), "failed") {
 			t.Errorf("%s is\n%s", path, page)
 		}
+	}
+}
+
+func TestMinimumHoldsDoNotFillHeldLongest(t *testing.T) {
+	s := newSite(t)
+	for i := range stuckRows {
+		s.share(fmt.Sprint("digest", i), 1, "")
+	}
+	s.share("pool", 2, "")
+	for _, l := range s.list("/v1/locks").Locks {
+		s.release(l, time.Minute)
+	}
+	s.share("held", 1, "")
+	s.share("pool", 2, "")
+
+	got := matches(s.get("/", http.StatusOK), `href="history\?key=([^"]*)"`)
+	if want := []string{"held", "pool"}; !slices.Equal(got, want) {
+		t.Errorf("the overview lists %q, want %q", got, want)
+	}
+}
+
+func TestMarkersShowTheirResultAndNoWarning(t *testing.T) {
+	s := newSite(t)
+	s.share("a"+jobs.MarkerSuffix, 1, jobs.Completion{}.MarkerValue())
+	s.share("b"+jobs.MarkerSuffix, 1, jobs.Completion{Overran: true}.MarkerValue())
+	s.share("c"+jobs.MarkerSuffix, 1, "an ordinary key")
+	for _, l := range s.list("/v1/locks").Locks {
+		s.release(l, time.Minute)
+	}
+
+	const tags = `<span class="(?:kind|mode ending)">(\w+)`
+	if got := matches(s.get("/locks", http.StatusOK), tags); !slices.Equal(got, []string{"succeeded", "overran", "not"}) {
+		t.Errorf("the tags begin with %q", got)
+	}
+	s.rules()
+	if _, page := s.getAs("oncall", "/locks"); !slices.Equal(matches(page, tags), []string{"marker", "marker", "marker"}) {
+		t.Errorf("an operator who may not see the values gets the tags %q", matches(page, tags))
 	}
 }

@@ -115,11 +115,11 @@ func (h *handler) stuckLocks(r *http.Request, f frame, stuck []adminapi.HotKey, 
 }
 
 // longestHeld returns the oldest grant of each of the stuckRows visible keys that have been held longest. It leaves
-// out the markers of --once, which are meant to be held for their whole period.
+// out the grants that end by themselves: the markers of --once, and delayed releases such as a minimum hold.
 func longestHeld(view *fsm.Frozen, visible func(key string) bool) (oldest []fsm.Grant) {
 	for g := range view.Grants {
 		amongOldest := len(oldest) < stuckRows || g.Token < oldest[stuckRows-1].Token
-		if !amongOldest || g.Deadline <= view.Clock() || !visible(g.Key) || recordsSuccess(g.Key, g.Value) {
+		if !amongOldest || g.Released || g.Deadline <= view.Clock() || !visible(g.Key) || recordsSuccess(g.Key, g.Value) {
 			continue
 		}
 

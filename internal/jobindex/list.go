@@ -81,6 +81,9 @@ func (j Job) Failing() bool {
 	return j.LastRun != nil && j.LastRun.Result != jobs.Succeeded.String() && j.LastRun.Result != Unknown
 }
 
+// HadNoGrant reports whether the job's last run could not start, and has reported that without taking the key.
+func (j Job) HadNoGrant() bool { return j.LastRun != nil && j.LastRun.Token == NoToken }
+
 // IsRunning reports whether the job is known to run now.
 func (j Job) IsRunning() bool { return j.Running != nil && *j.Running }
 

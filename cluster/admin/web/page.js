@@ -59,11 +59,12 @@ function patchAroundFocus(page) {
   (moved ?? fallback)?.focus({preventScroll: true});
 }
 
-// standIn returns a row for a job that has moved to another page, or was forgotten. Its old cells may be out of date.
+// standIn returns a row in place of one that has left the page. Its old cells may be out of date.
 function standIn(row) {
   const copy = row.cloneNode(true);
+  const colSpan = row.closest('table').tHead.rows[0].cells.length - 1;
   copy.replaceChildren(copy.cells[0]);
-  Object.assign(copy.insertCell(), {colSpan: 6, className: 'quiet', textContent: 'no longer on this page'});
+  Object.assign(copy.insertCell(), {colSpan, className: 'quiet', textContent: 'no longer on this page'});
   return copy;
 }
 
@@ -77,16 +78,18 @@ function scrollRowTo(row, top) {
   scrollBy(0, distance());
 }
 
-// patchAroundPointer is patchAroundFocus, but keeps the job under the pointer in its place. Jobs change places when they
-// start or fail, and a click must not open another job than the one that the user has pointed at.
+// patchAroundPointer is patchAroundFocus, but keeps the row under the pointer in its place. Rows change places when jobs
+// and grants start or end, and a click must not open another key than the one that the user has pointed at.
 function patchAroundPointer(page) {
-  const pointed = document.querySelector('#jobs tbody tr:hover');
+  const pointed = document.querySelector('tr[data-row]:hover');
   const top = pointed?.getBoundingClientRect().top;
   Object.assign(document.documentElement.style, {paddingTop: '', minHeight: ''}); // undoes scrollRowTo
 
-  const body = page.querySelector('#jobs tbody');
-  const searchOf = root => root.getElementById('prefix').defaultValue;
-  if (!pointed || !body || searchOf(page) !== searchOf(document)) {
+  const section = pointed?.closest('section').id;
+  const bodyOf = root => root.getElementById(section)?.querySelector('tbody');
+  const searchOf = root => root.getElementById('prefix')?.defaultValue;
+  const body = pointed && bodyOf(page);
+  if (!body || searchOf(page) !== searchOf(document)) {
     patchAroundFocus(page);
     return;
   }
@@ -95,7 +98,7 @@ function patchAroundPointer(page) {
   const others = [...body.rows].filter(row => row !== same);
   body.replaceChildren(...others.toSpliced(pointed.sectionRowIndex, 0, same));
   patchAroundFocus(page);
-  scrollRowTo(document.querySelector('#jobs tbody').rows[same.sectionRowIndex], top); // what is above it can change its height
+  scrollRowTo(bodyOf(document).rows[same.sectionRowIndex], top); // what is above it can change its height
 }
 
 // showState writes what only this script knows into a page: that updates are paused, or that the node is silent.

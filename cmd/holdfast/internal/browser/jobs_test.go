@@ -22,13 +22,13 @@ func runJob(t *testing.T, c *clustertest.Cluster, want int, args ...string) {
 	}
 }
 
-// pointAt moves the pointer onto the link of a job. It returns a function that fails the test if that job has moved away.
+// pointAt moves the pointer onto the first link of a key. It returns a function that fails the test if that key has moved away.
 func (b *browser) pointAt(key string) (checkStays func(after string)) {
 	b.t.Helper()
-	const corner = `(box => [box.x + 5, box.y + 5])(document.querySelector('[data-row=%q] a').getBoundingClientRect())`
+	const corner = `(box => [box.x + 5, box.y + 5])(document.querySelector('[data-row] a[href$="key=%s"]').getBoundingClientRect())`
 	at := get(b, chromedp.Evaluate[[2]float64](fmt.Sprintf(corner, key)))
 	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
-	b.shows("#jobs tr:hover", key)
+	b.shows("tr:hover", key)
 
 	return func(after string) {
 		b.t.Helper()
@@ -62,6 +62,33 @@ func TestJobStaysUnderThePointer(t *testing.T) {
 	b.shows("#jobs tbody tr", "job-b")
 	b.checkAccessibleNames()
 	b.checkWidths(t, "jobs")
+	b.checkClean()
+}
+
+func TestGrantStaysUnderThePointer(t *testing.T) {
+	c := clustertest.Start(t, 1)
+	node := c.WaitLeader()
+	conn := node.Dial()
+	b := openBrowser(t)
+	for _, key := range []string{"ended-a", "ended-b", "ended-c"} {
+		conn.Release(key, conn.Lock(key, longest))
+	}
+
+	b.do(chromedp.Navigate("http://" + node.Admin + "/history?limit=3"))
+	checkStays := b.pointAt("ended-b")
+	for _, key := range []string{"ended-d", "ended-e", "ended-f"} { // the second one pushes it off the page
+		conn.Release(key, conn.Lock(key, longest))
+		b.shows("#history", key)
+		checkStays("the end of " + key)
+	}
+
+	token := conn.Lock("held-b", longest)
+	b.do(chromedp.Navigate("http://" + node.Admin + "/locks"))
+	checkStays = b.pointAt("held-b")
+	conn.Lock("held-a", longest)
+	conn.Release("held-b", token)
+	b.shows("#locks", "no longer on this page")
+	checkStays("its release")
 	b.checkClean()
 }
 
@@ -130,6 +157,10 @@ func TestPagesOfAScheduledJob(t *testing.T) {
 	b.do(chromedp.Navigate("http://" + node.Admin + "/history?key=nightly.holdfast-once"))
 	b.shows("#locks", "the job will run again")
 	b.checkWidths(t, "marker")
+	b.do(chromedp.Navigate("http://" + node.Admin + "/history?key=nightly"))
+	b.shows("#job", "succeeded")
+	b.checkAccessibleNames()
+	b.checkWidths(t, "job")
 
 	// A node that starts alone does not know how the job has fared since.
 	for _, n := range c.Nodes {
