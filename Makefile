@@ -227,11 +227,10 @@ image: build ## the container image of the working tree, as IMAGE
 	$(PACKAGE) -arch $(IMAGE_ARCH) image '$(IMAGE)'
 deb: build ## the Debian package of the working tree
 	$(PACKAGE) -arch $(shell $(GO) env GOARCH) deb '$(abspath $(BIN)).deb'
-site: ## the manual as a site with search, in bin/site; needs Python, and fails at a broken link
+site: ## the manual as a site with search, in bin/site; needs Python, and fails at a broken link or wrong nesting
 	rm -rf bin/manual
 	$(PACKAGE) manual '$(abspath bin/manual)'
-	cp deploy/site/zensical.toml bin
-	python=$$(.ci/venv deploy/site/requirements.txt) && cd bin && "$$python" -m zensical build --strict --clean
+	deploy/site/build bin
 	@echo 'To read it at http://127.0.0.1:8000/, run: $(PYTHON) -m http.server --bind 127.0.0.1 --directory bin/site'
 release: ## every release artifact of the current commit
 	$(PACKAGE) -python '$(PYTHON)' -platforms '$(PLATFORMS)' all
