@@ -135,7 +135,8 @@ class APScheduler(Machines):
 
     def adapt(self):
         self.replace('print("writing the report")', "job.run()")
-        self.replace("def stop(*_):", 'def stop(*_):\n    work.record("stopping")')
+        self.replace("stop.put(True)", '(stop.put(True), work.record("signaled"))')
+        self.replace("scheduler.pause()", 'scheduler.pause(); work.record("stopping")')
 
 
 class AsyncIOScheduler(APScheduler):

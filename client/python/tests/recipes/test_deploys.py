@@ -5,6 +5,8 @@ left to take over.
 """
 
 import pytest
+from conftest import until
+from harness import Project
 from machines import APScheduler, AsyncIOScheduler, Celery
 
 pytestmark = pytest.mark.nightly
@@ -65,9 +67,33 @@ def test_a_second_signal_changes_nothing(machines):
         holder, _ = machines.start_run()
         process = machines.processes[holder]
         machines.terminate(holder)
-        machines.terminate(holder)
+        process.terminate()
+        until(lambda: machines.project.events().count("signaled") == 2, 120)
     assert process.wait(120) == 0
     assert machines.runs() == [holder] and machines.completions() == 1
+
+
+@pytest.mark.parametrize("step", [
+    pytest.param("scheduler.get_jobs()[0].modify(name='renamed')", id="its scheduler"),
+    pytest.param("import concurrent.futures as f; f.ThreadPoolExecutor().submit(int).result()", id="a thread pool"),
+])
+def test_a_job_that_finishes_after_the_signal_can_use(tmp_path, cluster, client, key, step):
+    with APScheduler(tmp_path, cluster, client, key) as machines:
+        machines.replace("job.run()", f"job.run(); {step}")
+        machines.start("a")
+        with machines.project.blocked():
+            machines.tick()
+            until(machines.runs, 120)
+            machines.terminate("a")
+        assert machines.processes["a"].wait(60) == 0
+        assert cluster.job(key)["last_run"]["result"] == "succeeded"
+
+
+def test_a_signal_just_before_the_scheduler_starts_ends_the_program(tmp_path, cluster):
+    project = Project(tmp_path, cluster)
+    project.replace("clock.py", "scheduler.start()", "signal.raise_signal(signal.SIGTERM); scheduler.start()")
+    with project.started("{python} clock.py") as process:
+        assert process.wait(60) == 0
 
 
 def test_a_deploy_after_a_success(machines, cluster):
