@@ -144,6 +144,17 @@ for (const program of ["plain.mjs", "pooled.mjs"]) {
         await assertExit(holder, waiter);
         await site.assertNextTick(successors);
       });
+
+      // A wrapper may pass on a signal that its whole process group has got. The test's own listener is gone by then.
+      it(`through a second ${name}`, async (t) => {
+        const { site, holder, waiter } = await Site.duringRun(t, program);
+        await Promise.all([signal(holder, name), signal(waiter, name)]);
+        for (const { child } of [holder, waiter]) child.kill(name);
+
+        site.finishRuns();
+        await assertExit(holder, waiter);
+        site.assertRuns({ started: 1, completed: 1 });
+      });
     }
 
     it("through a deploy after a success", async (t) => {
