@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,9 +21,11 @@ import (
 type curlJob struct {
 	shell       string // sh by default
 	key, addr   string
-	job         string // the body of export.sh
-	credentials string // stands for /etc/holdfast
-	variables   string // replace those of holdfast.env
+	job         string   // the body of export.sh
+	credentials string   // stands for /etc/holdfast
+	variables   string   // replace those of holdfast.env
+	redirection string   // of the script's input
+	edits       []string // pairs of a text in the script and its replacement
 }
 
 func (j curlJob) start(t *testing.T) *clustertest.Process {
@@ -35,6 +38,9 @@ func (j curlJob) start(t *testing.T) *clustertest.Process {
 		"/etc/holdfast", j.credentials, "10.0.0.1:7423", j.addr, "billing/export", j.key,
 		"./export.sh", "sh export.sh", "\ntls=", "\n"+j.variables+"\ntls=",
 	).Replace(jobRecipe(t, "docs/reference/http-api.md", "Complete a job once", "sh"))
+	for edit := range slices.Chunk(j.edits, 2) {
+		script = replaceOnce(t, script, edit[0], edit[1])
+	}
 
 	temporary := t.TempDir()
 	t.Cleanup(func() {
@@ -42,7 +48,8 @@ func (j curlJob) start(t *testing.T) *clustertest.Process {
 			t.Errorf("the script has left %v", left)
 		}
 	})
-	return clustertest.StartProcess(t, []string{"TMPDIR=" + temporary}, "env", "-C", dir, cmp.Or(j.shell, "sh"), "-c", script)
+	return clustertest.StartProcess(t, []string{"TMPDIR=" + temporary}, "env", "-C", dir, "--default-signal=INT",
+		"sh", "-c", `exec "$0" -c "$1" `+j.redirection, cmp.Or(j.shell, "sh"), script)
 }
 
 // ends checks a script's exit code, and that its job has printed exactly the output.
@@ -92,6 +99,23 @@ func TestOnceOverHTTPSFailsAtOnceWithABadCertificate(t *testing.T) {
 	}
 }
 
+func TestOnceOverHTTPSFailsAtOnceIfMisconfigured(t *testing.T) {
+	t.Parallel()
+	c, credentials := startSecuredCluster(t, 1)
+	plain := clustertest.StartHTTP(t, 1).WaitReady()
+	for name, job := range map[string]curlJob{
+		"no credentials":       {addr: c.Nodes[0].HTTP, credentials: t.TempDir()},
+		"http at a TLS port":   {addr: c.Nodes[0].HTTP, credentials: credentials, edits: []string{"https://", "http://"}},
+		"https at a plain one": {addr: plain.HTTP, credentials: credentials},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			job.key, job.job = "billing/export", "echo ran"
+			ends(t, job.start(t), 1, "")
+		})
+	}
+}
+
 // A node that stops ends TLS connections in ways that resemble a refused certificate.
 func TestOnceOverHTTPSOutlastsARestart(t *testing.T) {
 	t.Parallel()
@@ -110,6 +134,10 @@ func TestOnceOverHTTPSOutlastsARestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitMatch(t, holder.Err, `curl: \(7\)`)
+
+	// The job is complete, so a deploy must not keep the script from recording that.
+	holder.Signal(syscall.SIGTERM)
+	holder.Signal(syscall.SIGHUP)
 
 	// A balancer without a healthy node accepts connections, and closes them during the handshake.
 	balancer, err := net.Listen("tcp", node.HTTP)

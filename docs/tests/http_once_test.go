@@ -25,8 +25,8 @@ func TestOnceOverHTTP(t *testing.T) {
 	code := strings.SplitN(codeBlocks(section, "sh")[0].code, "\n", 3)[2] // as the page says for a cluster without TLS
 
 	// A function replaces timeout, which would move the job out of the process group that the test cleans up.
-	// It also gives the job the script's input, whose end lets the job exit.
-	const web1 = "set +e; exec 3<&0; uname() { echo web1; }; timeout() { shift 3; \"$@\" <&3; }; sleep() { :; }\n"
+	// The job exits at the end of the script's input.
+	const web1 = "set +e; uname() { echo web1; }; timeout() { shift 2; \"$@\"; }; sleep() { :; }\n"
 	// recipeFor returns a script that prints the recipe's errors, and then its exit code.
 	recipeFor := func(key, addr string, replacements ...string) string {
 		names := strings.NewReplacer(append(replacements, "billing/export", key, "https://10.0.0.1:7423", "http://"+addr)...)
