@@ -141,7 +141,7 @@ var exitCodes = []struct {
 	{exit.Busy, "busy: rejected because a capacity limit was reached or grants are paused"},
 	{exit.Lost, "the lock was lost while the command ran, regardless of its exit code,\nor the command was terminated by --at-most"},
 	{exit.Timeout, "timeout: the lock was not acquired within --wait;\nbreak: it is in force, but the lease lasts for over 5 minutes"},
-	{exit.Indeterminate, "indeterminate: the request may or may not have taken effect;\njobs --max-age: the records cannot tell"},
+	{exit.Indeterminate, "indeterminate: the request may or may not have taken effect;\nlock --once: the success could not be recorded, or the command\nexited with 0 after holdfast was told to stop, or nothing ran because\nthe leader cannot tell whether the job is due;\njobs --max-age: the records cannot tell"},
 	{exit.Refused, "refused: the request was invalid or not permitted, authentication failed,\nthe node belongs to another cluster, or the cluster is too old for it"},
 	{exit.Config, "invalid configuration"},
 	{exit.CannotRun, "lock: the command is not executable"},
