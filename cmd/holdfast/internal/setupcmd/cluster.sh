@@ -39,7 +39,8 @@ Manage the hosts of cluster $cluster over ssh.
   on NODE COMMAND    Run a command as root on a node's host, as for --cut-cmd
 
 Without names, a command applies to all. It stops at the first failure, and is
-safe to repeat.
+safe to repeat. If ssh fails at a client's host, push first goes on to the other
+hosts of clients, and then exits with 255 and names those that it missed.
 
 start runs "holdfast init" for a new cluster. Once push, start or restart has
 seen a ready node, the hosts get join-only, and start never does so again. To
@@ -159,6 +160,7 @@ retry() {
 }
 
 # send NAME DIRECTORY HOST installs a directory on a host. The copy there has a private key, so it is always deleted.
+# The result is 255 only if ssh itself has failed.
 send() {
 	[ -f "$2/holdfast.env" ] || fail 78 "$2 is missing or incomplete: run $setup"
 	say "pushing $1 to $3"
@@ -166,7 +168,9 @@ send() {
 	receive='copy=$(mktemp -d) && trap "rm -rf \"\$copy\"" EXIT && trap "exit 1" HUP INT PIPE TERM &&'
 	# shellcheck disable=SC2016
 	unpack='mkdir "$copy/files" && tar -xmf - -C "$copy/files" && $sudo "$program" install "$copy/files"'
-	tar -chf - -C "$2" . | remote "$3" "$locate $receive $unpack$install_flags" || step_failed $? "push $1 to $3"
+	# shellcheck disable=SC2016
+	reserve_255='|| exit $(($? == 255 ? 1 : $?))'
+	tar -chf - -C "$2" . | remote "$3" "$locate $receive $unpack$install_flags $reserve_255"
 }
 
 # settings reads a holdfast.yaml, and prints each setting once, without comments, quotes and spaces.
@@ -234,7 +238,7 @@ becomes_ready() {
 
 push_node() {
 	find_node "$1"
-	send "$1" "$dir/nodes/$1" "$node_host"
+	send "$1" "$dir/nodes/$1" "$node_host" || step_failed $? "push $1 to $node_host"
 	if [ -n "$formed" ]; then
 		set_join_only "$1" || step_failed $? "set join-only on $1"
 	elif becomes_ready "$1" 0; then
@@ -242,15 +246,29 @@ push_node() {
 	fi
 }
 
+# push_client CLIENT adds a host that ssh cannot reach to $missed and goes on, because the other hosts need their files
+# before the nodes revoke the old ones. Any other failure may mean an outdated directory, which must not spread.
 push_client() {
 	for host in $(hosts_of "$1"); do
-		send "$1" "$dir/clients/$1" "$host"
+		code=0
+		send "$1" "$dir/clients/$1" "$host" || code=$?
+		case $code in
+		0) ;;
+		255) missed="${missed:+$missed, }$1 on $host" ;;
+		*) step_failed "$code" "push $1 to $host" ;;
+		esac
 	done
+}
+
+# fail_if_missed [REMARK] ends a push that has missed a client's host.
+fail_if_missed() {
+	[ -n "$missed" ] || return 0
+	fail 255 "push missed $missed${1-}: ssh failed; check that each host is up, and repeat this push"
 }
 
 # push_to_host CLIENT HOST lists the host only once it has the files, so that a mistyped one is not kept.
 push_to_host() {
-	send "$1" "$dir/clients/$1" "$2"
+	send "$1" "$dir/clients/$1" "$2" || step_failed $? "push $1 to $2"
 	if contains "$2" "$(hosts_of "$1")"; then
 		return
 	fi
@@ -292,7 +310,25 @@ push_all() {
 	[ -z "$unlisted" ] || warn "not pushed, because $dir/client-hosts lists no host for them:$unlisted"
 }
 
+# push_named stops before a node once it has missed a client's host, whose jobs the node's new files may shut out.
+push_named() {
+	for name; do
+		if contains "$name" "$clients" && [ -z "$(hosts_of "$name")" ]; then
+			fail 64 "$dir/client-hosts lists no host for $name: add --host HOST"
+		fi
+	done
+	for name; do
+		if contains "$name" "$clients"; then
+			push_client "$name"
+		else
+			fail_if_missed ", and stopped before $name"
+			push_node "$name"
+		fi
+	done
+}
+
 push() {
+	trap 'exit 130' INT # ssh answers Ctrl-C with 255, and bash would then go on to the next host
 	check_client_hosts
 	if [ -n "$new_host" ]; then
 		if [ $# != 1 ] || ! contains "$1" "$clients"; then
@@ -304,16 +340,10 @@ push() {
 	if [ $# = 0 ]; then
 		[ -z "$owner" ] || fail 64 "--user needs the names of the nodes or clients to push"
 		push_all
-		return
+	else
+		push_named "$@"
 	fi
-	for name; do
-		if contains "$name" "$clients" && [ -z "$(hosts_of "$name")" ]; then
-			fail 64 "$dir/client-hosts lists no host for $name: add --host HOST"
-		fi
-	done
-	for name; do
-		if contains "$name" "$clients"; then push_client "$name"; else push_node "$name"; fi
-	done
+	fail_if_missed
 }
 
 start_node() {
@@ -682,7 +712,7 @@ self=$0
 dir=$(dirname -- "$self")
 setup="\"holdfast setup $dir\""
 node_ids=$(say "$nodes" | awk 'NF { printf "%s ", $1 }')
-names='' new_host='' owner='' install_flags='' formed=''
+names='' new_host='' owner='' install_flags='' formed='' missed=''
 if is_recorded; then formed=yes; fi
 
 for word; do

@@ -48,7 +48,7 @@ func TestScriptCommands(t *testing.T) {
 		{"SSH_CONFIG='connecttimeout 60'", "push n1", 0, "", "-T, " + n1 + "install"},
 		{"SSH_CONFIG='proxyjump bastion'", "push n1", 0, "", "-T, " + n1 + "install"},
 
-		// Nothing follows a failure.
+		// Nothing follows these failures.
 		{"FAIL='ssh fd*' CODE=255", "push", 255, "push n2 to fd00::2: ssh failed", n1 + "install, ssh fd00::2"},
 		{"FAIL=install CODE=78", "push billing n1", 78, "push billing to app@web1: failed", "ssh app@web1, install"},
 		{"FAIL=install", "start", 1, "", n1 + "install"},
@@ -94,6 +94,44 @@ func TestScriptCommands(t *testing.T) {
 			s.shell(c.code, c.env+" bash "+script+" "+c.args, c.output, c.calls)
 		}
 	}
+}
+
+// A client's host that is down must not keep the other hosts from their files. Every other failure ends the push.
+func TestScriptPushesPastAMissedClientHost(t *testing.T) {
+	const (
+		nodes            = "ssh 10.0.0.1, install, ssh fd00::2, install, ssh c.test, install, "
+		web1, web2, web3 = "ssh web1, install", "ssh web2, install", "ssh web3, install"
+		hosts            = "billing web1\nbilling web2\nreports web1\nreports web3\n"
+	)
+	s := newScriptSite(t)
+	s.check(os.WriteFile("prod/client-hosts", []byte(hosts), 0o600))
+	s.check(os.WriteFile("bin/ssh", []byte(toolHeader+`case $* in *" ${DOWN-none} "*) FAIL='ssh *' CODE=255 ;; esac
+case $* in -T*" ${INTERRUPTED-none} "*) trap 'exit 255' INT; kill -s INT 0 ;; esac
+`+scriptTools["ssh"]+"\n"), 0o755))
+	for _, c := range []struct {
+		env, args     string
+		code          int
+		output, calls string
+	}{
+		{"DOWN=web1", "push billing", 255, "missed billing on web1: ssh failed", "ssh web1, " + web2},
+		{"DOWN=web2", "push billing", 255, "missed billing on web2: ssh failed", web1 + ", ssh web2"},
+		{"DOWN=web2", "push billing reports", 255, "missed billing on web2: ", web1 + ", ssh web2, " + web1 + ", " + web3},
+		{"DOWN=web1", "push", 255, "missed billing on web1, reports on web1: ", nodes + "ssh web1, " + web2 + ", ssh web1, " + web3},
+		{"FAIL='ssh web*' CODE=255", "push billing", 255, "missed billing on web1, billing on web2: ", "ssh web1, ssh web2"},
+		{"", "push billing", 0, "to web2\n$", web1 + ", " + web2},
+
+		{"DOWN=web1", "push billing n1 reports", 255, "missed billing on web1, and stopped before n1: ", "ssh web1, " + web2},
+		{"DOWN=10.0.0.1", "push n1 billing", 255, "push n1 to 10.0.0.1: ssh failed", "ssh 10.0.0.1"},
+		{"DOWN=web1 FAIL=install CODE=78", "push billing reports", 78, "billing to web2: failed", "ssh web1, " + web2},
+		{"FAIL=install CODE=255", "push billing", 1, "billing to web1: failed", web1},
+		{"DOWN=web4", "push billing --host web4", 255, "billing to web4: ssh failed", "ssh web4"},
+		{"INTERRUPTED=web1", "push billing", 130, "to web1\n$", ""},
+	} {
+		for _, shell := range []string{"sh", "bash"} {
+			s.shell(c.code, fmt.Sprintf("exec env %s %s %s %s", c.env, shell, script, c.args), c.output, c.calls)
+		}
+	}
+	s.has("prod/client-hosts", "^"+hosts+"$")
 }
 
 // quorumTools model a cluster whose hosts are named like their nodes. A node runs if up/ has its file, and is ready if

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
@@ -86,6 +87,7 @@ func (s site) shell(code int, line, pattern, wantCalls string) {
 	s.Helper()
 	s.check(os.WriteFile("calls", nil, 0o600))
 	cmd := exec.Command("sh", "-c", line)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a tool may signal its process group, as Ctrl-C does
 	out, _ := cmd.CombinedOutput()
 	calls := strings.Join(slices.Compact(strings.Split(strings.TrimSpace(s.read("calls")), "\n")), ", ")
 	if got := cmd.ProcessState.ExitCode(); got != code || calls != wantCalls || !regexp.MustCompile(pattern).Match(out) {
