@@ -81,16 +81,38 @@ func TestCommandPagesWithTheRulesOfSetup(t *testing.T) {
 	}
 }
 
-// TestLongFreeze renews a freeze with the crontab's command, and ends the freeze as an admin. Anything that the command prints is cron's mail.
+const freezeHeading = "Freeze deploys"
+
+// TestLongFreeze runs each recipe for a freeze under the --max-lease that the production checklist gives it.
 func TestLongFreeze(t *testing.T) {
 	t.Parallel()
-	const heading = "Freeze deploys"
-	h := newJobHost(t)
-	freeze, _, _ := strings.Cut(jobRecipe(t, pipelinesPage, heading, "sh"), "\n")
+	freeze, _, _ := strings.Cut(jobRecipe(t, pipelinesPage, freezeHeading, "sh"), "\n")
+	longLease := matches(`(--lease \w+)`, freeze)[0]
+	shortLease := matches("freeze with `(--lease \\w+)`", sectionOf(read(t, pipelinesPage), freezeHeading))[0]
+	checklist := sectionOf(read(t, "docs/production.md"), "Lower the maximum lease")
+	for _, lease := range []string{longLease, shortLease} {
+		if !strings.Contains(checklist, "freeze with `"+lease+"`") {
+			t.Errorf("the checklist has no limit for a freeze with %s", lease)
+		}
+	}
+
+	renewAndEndFreeze(t, newJobHost(t), freeze)
+
+	lowered := newJobHost(t, "--max-lease", matches(`max-lease: (\w+)`, checklist)[0])
+	code, _, errors := lowered.run(asClient("billing", freeze))
+	if code == 0 || !strings.Contains(errors, "--max-lease") {
+		t.Errorf("%s under the lower limit: got exit code %d and %q, want a refusal that names the limit", longLease, code, errors)
+	}
+	renewAndEndFreeze(t, lowered, strings.Replace(freeze, longLease, shortLease, 1))
+}
+
+// renewAndEndFreeze renews a freeze with the crontab's command, and ends the freeze as an admin. Anything that the command prints is cron's mail.
+func renewAndEndFreeze(t *testing.T, h jobHost, freeze string) {
 	h.expect(0, "", asClient("billing", freeze+"\necho $token >token"))
+	h.expect(75, "", asClient("billing", "holdfast lock billing/production --wait 0s -- true"))
 	_, token, _ := h.run("printf %s $(cat token)")
 
-	crontab := jobRecipe(t, pipelinesPage, heading, "crontab")
+	crontab := jobRecipe(t, pipelinesPage, freezeHeading, "crontab")
 	command := matches(`(?m)^0 \* \* \* \* app ([^%]*)$`, crontab)[0]
 	renew := matches(`(?m)^(CREDENTIALS=.*\n)`, crontab)[0] + strings.Replace(command, "TOKEN", token, 1)
 	code, output, errors := h.run(renew)
@@ -99,7 +121,7 @@ func TestLongFreeze(t *testing.T) {
 	}
 
 	h.expect(77, "only the client that acquired the lock", asClient("ops", "holdfast release billing/production $1 2>&1"), token)
-	end := matches("`(holdfast break [^`]*)`", sectionOf(read(t, pipelinesPage), heading))[0]
+	end := matches("`(holdfast break [^`]*)`", sectionOf(read(t, pipelinesPage), freezeHeading))[0]
 	h.expect(0, "broke lock", asClient("ops", "token=$1\n"+end), token)
 
 	code, _, errors = h.run(renew)

@@ -27,8 +27,8 @@ type jobHost struct {
 	dir         string // the working directory
 }
 
-func newJobHost(t *testing.T) jobHost {
-	return jobHost{t: t, credentials: startSecured(t), dir: t.TempDir()}
+func newJobHost(t *testing.T, nodeFlags ...string) jobHost {
+	return jobHost{t: t, credentials: startSecured(t, nodeFlags...), dir: t.TempDir()}
 }
 
 // run runs a script with no environment but PATH, and returns its exit code, standard output and standard error.

@@ -147,13 +147,13 @@ func TestScheduledJobs(t *testing.T) {
 }
 
 // startSecured starts a node that requires the credentials from "holdfast setup", and returns their directory.
-func startSecured(t *testing.T) string {
-	_, dir := startSecuredCluster(t, 1)
+func startSecured(t *testing.T, flags ...string) string {
+	_, dir := startSecuredCluster(t, 1, flags...)
 	return dir
 }
 
 // startSecuredCluster is startSecured for any number of nodes, which also serve the HTTP API.
-func startSecuredCluster(t *testing.T, size int) (c *clustertest.Cluster, dir string) {
+func startSecuredCluster(t *testing.T, size int, flags ...string) (c *clustertest.Cluster, dir string) {
 	dir = filepath.Join(t.TempDir(), "prod")
 	c = clustertest.New(t, size)
 	c.HTTP = true
@@ -162,7 +162,7 @@ func startSecuredCluster(t *testing.T, size int) (c *clustertest.Cluster, dir st
 		first := testport.Reserve(t, 4) // "holdfast setup" wants room for the HTTP port too
 		n.Client, n.Peer, n.Admin = testport.Addr(first), testport.Addr(first+1), testport.Addr(first+2)
 		own := dir + "/nodes/" + n.ID + "/"
-		n.Flags = []string{"--access-file", own + "access.yaml"}
+		n.Flags = append([]string{"--access-file", own + "access.yaml"}, flags...)
 		for _, port := range []string{"--client", "--peer"} {
 			n.Flags = append(n.Flags, port+"-tls-cert", own+"cert.pem", port+"-tls-key", own+"key.pem", port+"-tls-ca", own+"ca.pem")
 		}

@@ -55,10 +55,16 @@ func (h *hosts) eventually(code int, pattern, script string) {
 // KEY.code gets the job's exit code. KEY.rival appears once the rival has run, and KEY.overlap if it ran beside the job.
 func (h *hosts) startJob(key, lease string) {
 	h.t.Helper()
-	start := func(script string) { StartProcess(h.t, h.env, "sh", "-c", `cd "$HOSTS"; `+asOps+script, key, lease) }
-	start(`holdfast lock $0 --lease $1 -- flock $0.busy sh -c "touch $0.runs; until [ -e finish ]; do sleep 0.2; done"; echo $? >$0.code`)
+	h.startJobWith(asOps, key, lease)
+}
+
+// startJobWith is startJob with a script that prepares the job's shell.
+func (h *hosts) startJobWith(prepare, key, lease string) {
+	h.t.Helper()
+	start := func(script string) { StartProcess(h.t, h.env, "sh", "-c", `cd "$HOSTS"; `+script, key, lease) }
+	start(prepare + `holdfast lock $0 --lease $1 -- flock $0.busy sh -c "touch $0.runs; until [ -e finish ]; do sleep 0.2; done"; echo $? >$0.code`)
 	h.eventually(0, "", "test -e "+key+".runs")
-	start(`until holdfast lock $0 --wait 2s -- sh -c "flock -n $0.busy true || touch $0.overlap; touch $0.rival"; do sleep 0.5; done`)
+	start(asOps + `until holdfast lock $0 --wait 2s -- sh -c "flock -n $0.busy true || touch $0.overlap; touch $0.rival"; do sleep 0.5; done`)
 }
 
 // expectStopped waits until a job has been told that its lock is lost. Its rival must still be waiting.
@@ -78,7 +84,7 @@ func (h *hosts) expectRivals(kept string, stopped ...string) {
 	for _, key := range stopped {
 		h.eventually(0, "", "test -e "+key+".rival")
 	}
-	h.expect(0, "^$", "find . -maxdepth 1 -name '*.overlap'")
+	h.expect(0, "^$", "find . -maxdepth 2 -name '*.overlap'")
 }
 
 // Scripts for the hosts of startRecoveryHosts.

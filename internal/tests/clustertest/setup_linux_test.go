@@ -50,7 +50,7 @@ func shellBlocks(t *testing.T, page, heading string) (blocks []string) {
 	return blocks
 }
 
-// A procedure is a section of the manual with one example for users of "holdfast setup".
+// A procedure is a section of the manual with an example for users of "holdfast setup".
 type procedure struct {
 	page, heading string
 	then          string // the script that the test runs after the example
@@ -59,6 +59,9 @@ type procedure struct {
 func (p procedure) example(t *testing.T) string {
 	t.Helper()
 	blocks := shellBlocks(t, p.page, p.heading)
+	if p.heading == replaceCertificates {
+		blocks = blocks[afterLeak:]
+	}
 	if len(blocks) != 1 {
 		t.Fatalf("%q in %s has %d examples, want 1", p.heading, p.page, len(blocks))
 	}
@@ -96,7 +99,7 @@ done`},
 	{"settings.md", "Change what a client may do", ""},
 	{"security.md", "Access rules", ""},
 	{"production.md", "Lower the maximum lease", `
-holdfast lock too-long --lease 3h -- true 2>&1 | grep -e --max-lease
+holdfast lock too-long --lease 3h1s -- true 2>&1 | grep -e --max-lease
 console 10.0.0.3 'echo --leader-handover=true >serve-flags' # from the next restart; the jobs need this default when n3 moves`},
 	{"settings.md", "Change the nodes' settings", "grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml"},
 	{"operations.md", "Reboot the hosts", ""},
@@ -118,7 +121,9 @@ for host in 10.0.0.8 10.0.0.9; do
 	ssh app@$host '. /etc/holdfast/clients/billing/holdfast.env && holdfast lock billing/check -- true'
 	grep ENDPOINTS.*10.0.0.8 $host/etc/holdfast/clients/billing/holdfast.env
 done`},
-	{"certificates.md", "Replace the CA", `
+	{"certificates.md", trustBothCAs, ""},
+	{"certificates.md", replaceCertificates, ""},
+	{"certificates.md", removeOldCA, `
 rm -r old
 until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 [ $(holdfast status --secret-file outdated/secret | grep -c refused) = 3 ]
@@ -168,14 +173,17 @@ read count <count; count=$((count + 1)); echo $count >count
 echo $0 $*; [ $failing = 0 ] || [ $count -lt $failing ]
 `
 	dir := t.TempDir()
-	runTool(t, "install", "-D", "/dev/null", dir+"/prod/clients/ops/holdfast.env")
+	for _, cluster := range []string{"/prod", "/staging"} {
+		runTool(t, "install", "-D", "/dev/null", dir+cluster+"/clients/ops/holdfast.env")
+	}
 	runTool(t, "sh", "-c", `cd "$0" && printf %s "$1" >step && chmod +x step && mkdir prod2 && touch locks.tar &&
-ln step prod/cluster.sh && ln step prod2/cluster.sh`, dir, step)
+ln step prod/cluster.sh && ln step prod2/cluster.sh && ln step staging/cluster.sh`, dir, step)
 	var blocks []string
 	for _, p := range setupProcedures {
 		blocks = append(blocks, p.example(t))
 	}
-	blocks = slices.Concat(blocks,
+	blocks = slices.Concat(blocks, shellBlocks(t, "certificates.md", replaceCertificates)[:afterLeak],
+		shellBlocks(t, "operations.md", stopCluster), shellBlocks(t, "backups.md", cloneCluster),
 		shellBlocks(t, "manual-recovery.md", withoutScript), shellBlocks(t, "manual-recovery.md", noSurvivor),
 		shellBlocks(t, "recovery.md", finishRecovery), shellBlocks(t, "pause.md", endPause))
 	for _, block := range blocks {
