@@ -19,6 +19,17 @@ func installRestricted(r *liveRelease) {
 	r.await("kubectl -n $ns get statefulset/$name -o jsonpath='{.metadata.generation}'", "^1$")
 }
 
+// stopAndStart repeats each step, and then requires that Helm still manages the release.
+func stopAndStart(r *liveRelease) {
+	for _, step := range r.scripts("kubernetes.md", "## Stop the whole cluster") {
+		r.run(step)
+		r.run(step)
+	}
+	r.checkCluster()
+	r.await(r.commands(kubernetesPage, "### Read the logs"), `(?s)(\[pod/locks-holdfast-\d/.*){3}`)
+	r.run("apply")
+}
+
 func reinstallWithoutFirstClaim(r *liveRelease) {
 	r.run(uninstallCommand)
 	r.run("kubectl -n $ns delete pvc data-$name-0")

@@ -55,6 +55,7 @@ func TestLive(t *testing.T) {
 		r.set(quickRollouts)
 		r.step("install", installRestricted)
 		r.step("start a job with a long lease", startLongJob)
+		r.whileHeld("stop the whole cluster", stopAndStart)
 		r.whileHeld("install again without the first claim", reinstallWithoutFirstClaim)
 		r.step("lose every claim", loseEveryClaim)
 		r.step("start over", resetOnPurpose)

@@ -81,6 +81,17 @@ func TestCommandPagesWithTheRulesOfSetup(t *testing.T) {
 	}
 }
 
+// The nodes do not check their clocks, so the checklist must lead to the rule that depends on them.
+func TestChecklistHasTheClocks(t *testing.T) {
+	const heading = "How the leader decides on a run"
+	if !strings.Contains(sectionOf(read(t, "docs/reference/jobs.md"), heading), "clocks must agree") {
+		t.Fatalf("%q no longer has the rule for the clocks", heading)
+	}
+	if len(matches(`(?m)^\d+\. .*clocks.*(#how-the-leader-decides-on-a-run)`, read(t, "docs/production.md"))) == 0 {
+		t.Error("the checklist has no item for the clocks")
+	}
+}
+
 const freezeHeading = "Freeze deploys"
 
 // TestLongFreeze runs each recipe for a freeze under the --max-lease that the production checklist gives it.
