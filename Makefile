@@ -137,7 +137,7 @@ test-redis-libraries: build ## Redis libraries for Java and Node.js, against the
 	cd cmd/holdfast/internal/redisgateway/libraries && $(INTEGRATION) -tags $(TAGS),integration,nightly -run 'Test(Node|Java)Libraries'
 test-generated-clients: build ## HTTP clients from openapi-generator, against a cluster
 	cd deploy && $(INTEGRATION) -tags $(TAGS),integration,nightly -run TestGeneratedClients ./tests
-SLOW_PROCESS_TESTS = ^Test(SecuredSetup|RecoveryPage|RecoverySlips|RebuildFromBackup|RebuildWithoutScript|NodesPage|ReplicasPage|ReplicasPageWithoutPause|BootWithoutVolumes|FirstStartByHand|DrillOnHosts|FencingADatabase|TestingExamples|MemoryStaysBounded|JobsAfterCompaction)$$
+SLOW_PROCESS_TESTS = ^Test(SecuredSetup|RecoveryPage|RecoverySlips|RebuildFromBackup|RebuildWithoutScript|NodesPage|ReplicasPage|ReplicasPageWithoutPause|BootWithoutVolumes|FirstStartByHand|DrillOnHosts|FencingADatabase|TestingExamples|MemoryStaysBounded|JobsAfterCompaction|CertificatesPage|PlannedStop|CloneACluster)$$
 test-runbooks: build ## the manual's longer procedures on hosts and databases, the bounds on memory, and a full compaction
 	$(INTEGRATION) -short -run '$(SLOW_PROCESS_TESTS)' ./internal/tests/clustertest ./docs/tests
 test-slips: build ## every slip in a recovery, and cluster.sh after mishaps
