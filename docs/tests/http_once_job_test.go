@@ -53,8 +53,10 @@ func TestOnceOverHTTPSKeepsTheKeyForAChild(t *testing.T) {
 				// The child holds a file lock for as long as it lives. It ends with the test's directory at the latest.
 				job.job = dir + `(trap '' TERM; flock 9; echo started; while [ -d "$dir" ] && [ ! -e "$dir/done" ]; do sleep 0.1; done) 9>"$dir/child" &` + "\n" + run.rest
 
-				// The script's pauses show that it waits for the child. They last no time once the test has created "late".
-				job.variables = dir + `sleep() { echo pause >&2; [ -e "$dir/late" ] || command sleep "$@"; }`
+				// The script's pauses show that it waits for the child. Once the test has created "late", they last no time,
+				// and the limit has passed.
+				job.variables = dir + `sleep() { echo pause >&2; [ -e "$dir/late" ] || command sleep "$@"; }
+					date() { [ -e "$dir/late" ] && echo 2000 || echo 1000; }`
 				holder := job.start(t)
 				awaitMatch(t, holder.Out, "started")
 
@@ -84,6 +86,22 @@ func TestOnceOverHTTPSKeepsTheKeyForAChild(t *testing.T) {
 	}
 }
 
+// Background work that ends within the limit is part of a successful run, even if it outlasts the minute that a stop gives it.
+func TestOnceOverHTTPSWaitsForBackgroundWork(t *testing.T) {
+	t.Parallel()
+	c, credentials := startSecuredCluster(t, 1)
+	done := filepath.Join(t.TempDir(), "done")
+	job := curlJob{key: "billing/export", addr: c.Nodes[0].HTTP, credentials: credentials}
+	job.job = "(until [ -e " + done + " ]; do sleep 0.1; done; echo uploaded) &"
+	job.variables = `pauses=0; sleep() { pauses=$((pauses + 1)); [ $pauses -lt 100 ] || touch ` + done + `; }`
+	ends(t, job.start(t), 0, "uploaded\n")
+
+	// After a failure, that work is told to stop.
+	job.key, job.variables = "billing/failing", ""
+	job.job = "mkfifo ready; (trap 'echo stopped; exit' TERM; echo >ready; while :; do sleep 0.1; done) & read line <ready; exit 3"
+	ends(t, job.start(t), 1, "stopped\n")
+}
+
 func TestOnceOverHTTPSPassesItsInputOn(t *testing.T) {
 	t.Parallel()
 	c, credentials := startSecuredCluster(t, 1)
@@ -93,6 +111,10 @@ func TestOnceOverHTTPSPassesItsInputOn(t *testing.T) {
 		ends(t, job.start(t), 0, "rows\nran\n")
 
 		job.key, job.redirection = "billing/closed-"+shell, "<&-"
+		ends(t, job.start(t), 0, "ran\n")
+
+		// Nothing is ever typed on this new terminal, so a job that read from it would hang.
+		job.key, job.redirection = "billing/terminal-"+shell, "</dev/ptmx"
 		ends(t, job.start(t), 0, "ran\n")
 	}
 }

@@ -4,6 +4,8 @@ The recipes cancel nothing at SIGTERM, not even a call that only waits: if the h
 left to take over.
 """
 
+import signal
+
 import pytest
 from conftest import until
 from harness import Project
@@ -58,7 +60,8 @@ def test_a_restart_of_all_during_a_run(machines, cluster):
 
 
 @pytest.mark.parametrize("machines", [APScheduler], indirect=True)
-def test_a_second_signal_changes_nothing(machines):
+@pytest.mark.parametrize("second", [signal.SIGTERM, signal.SIGINT])
+def test_a_second_signal_changes_nothing(machines, second):
     """A wrapper may pass on a signal that its whole process group has got.
 
     An exception of the handler would end the main thread, after which the job could submit no work to a pool.
@@ -67,7 +70,7 @@ def test_a_second_signal_changes_nothing(machines):
         holder, _ = machines.start_run()
         process = machines.processes[holder]
         machines.terminate(holder)
-        process.terminate()
+        process.send_signal(second)
         until(lambda: machines.project.events().count("signaled") == 2, 120)
     assert process.wait(120) == 0
     assert machines.runs() == [holder] and machines.completions() == 1
