@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/jobs"
@@ -64,7 +63,6 @@ func TestGrantThatRunsOutIsShownAsTaken(t *testing.T) {
 	s.grant(time.Hour, "job", time.Minute) // the cluster clock is not 0
 	lock := s.list("/v1/locks").Locks[0]
 	s.apply(time.Hour, fsm.Op{Kind: fsm.KindRelease, Key: lock.Key, Token: s.table.LastToken(), Delay: 10 * time.Minute})
-	s.clients.view.Hot = []frontend.HotKey{{Key: "job", Waiters: 1}} // otherwise the overview leaves it out
 
 	for _, path := range []string{"/", "/locks", "/history?key=job"} {
 		earliest := time.Now().Add(10 * time.Minute).Truncate(time.Millisecond)
@@ -164,18 +162,22 @@ func TestContentionDoesNotReadAsFailedRuns(t *testing.T) {
 
 func TestMinimumHoldsDoNotFillHeldLongest(t *testing.T) {
 	s := newSite(t)
-	for i := range stuckRows {
-		s.share(fmt.Sprint("digest", i), 1, "")
+	s.record()
+	grant := func(key string) uint64 {
+		s.applyRecorded(fsm.Op{Kind: fsm.KindGrant, Key: key, Lease: time.Hour})
+		return s.table.LastToken()
 	}
-	s.share("pool", 2, "")
-	for _, l := range s.list("/v1/locks").Locks {
-		s.release(l, time.Minute)
-	}
-	s.share("held", 1, "")
-	s.share("pool", 2, "")
+	listed := func() []string { return matches(s.get("/", http.StatusOK), `href="history\?key=([^"]*)"`) }
 
-	got := matches(s.get("/", http.StatusOK), `href="history\?key=([^"]*)"`)
-	if want := []string{"held", "pool"}; !slices.Equal(got, want) {
+	// Nothing says that this holder has stopped.
+	s.applyRecorded(fsm.Op{Kind: fsm.KindRelease, Key: "delayed", Token: grant("delayed"), Delay: time.Hour})
+	for i := range stuckRows {
+		key := fmt.Sprint("digest", i)
+		release := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: grant(key), Delay: time.Hour}
+		s.applyRecorded(fsm.ResultNote(jobs.Result{Kind: jobs.Succeeded, Scheduled: true}.Pack()), release)
+	}
+	grant("held")
+	if got, want := listed(), []string{"held", "delayed"}; !slices.Equal(got, want) {
 		t.Errorf("the overview lists %q, want %q", got, want)
 	}
 }

@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/adminapi"
+	"github.com/holdfast-lock/holdfast/internal/jobindex"
 	"github.com/holdfast-lock/holdfast/internal/monitor/activity"
 )
 
@@ -107,19 +109,33 @@ func (h *handler) stuckLocks(r *http.Request, f frame, stuck []adminapi.HotKey, 
 		view := h.cfg.Locks.Freeze()
 		defer view.Release()
 		for _, g := range longestHeld(view, h.keyFilter(r)) {
-			add(g, none)
+			if !h.isFinishedRun(g) {
+				add(g, none)
+			}
 		}
 		return nil
 	})
 	return rows[:min(len(rows), stuckRows)], err
 }
 
+// isFinishedRun reports whether a grant only keeps the minimum hold of a job that has reported its result. The holder of a
+// broken grant may still be running.
+func (h *handler) isFinishedRun(g fsm.Grant) bool {
+	recorder := h.cfg.Node.History()
+	if !g.Released || recorder == nil {
+		return false
+	}
+	return slices.ContainsFunc(recorder.Job(g.Key).Jobs, func(j jobindex.Job) bool {
+		return j.LastRun != nil && j.LastRun.Token == strconv.FormatUint(g.Token, 10) && j.LastRun.Result != jobindex.Broken
+	})
+}
+
 // longestHeld returns the oldest grant of each of the stuckRows visible keys that have been held longest. It leaves
-// out the grants that end by themselves: the markers of --once, and delayed releases such as a minimum hold.
+// out the markers of --once, which are meant to be held for their whole period.
 func longestHeld(view *fsm.Frozen, visible func(key string) bool) (oldest []fsm.Grant) {
 	for g := range view.Grants {
-		amongOldest := len(oldest) < stuckRows || g.Token < oldest[stuckRows-1].Token
-		if !amongOldest || g.Released || g.Deadline <= view.Clock() || !visible(g.Key) || recordsSuccess(g.Key, g.Value) {
+		amongOldest := len(oldest) < stuckRows || compareStuck(g, oldest[stuckRows-1]) < 0
+		if !amongOldest || g.Deadline <= view.Clock() || !visible(g.Key) || recordsSuccess(g.Key, g.Value) {
 			continue
 		}
 
@@ -127,17 +143,25 @@ func longestHeld(view *fsm.Frozen, visible func(key string) bool) (oldest []fsm.
 		sameKey := slices.IndexFunc(oldest, func(o fsm.Grant) bool { return o.Key == g.Key })
 		if sameKey < 0 {
 			oldest = append(oldest, g)
-		} else if g.Token < oldest[sameKey].Token {
+		} else if compareStuck(g, oldest[sameKey]) < 0 {
 			oldest[sameKey] = g
 		}
-		slices.SortFunc(oldest, compareTokens)
+		slices.SortFunc(oldest, compareStuck)
 		oldest = oldest[:min(len(oldest), stuckRows)]
 	}
 	return oldest
 }
 
-// compareTokens orders grants by age, because tokens increase.
-func compareTokens(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) }
+// compareStuck orders grants by age, but puts those last that cannot be renewed, because they end by themselves.
+func compareStuck(a, b fsm.Grant) int {
+	switch {
+	case a.Released == b.Released:
+		return cmp.Compare(a.Token, b.Token) // tokens increase
+	case a.Released:
+		return 1
+	}
+	return -1
+}
 
 // listTenants returns the identities whose clients the sender may list, those nearest to a quota first. What
 // they use is counted in the lock table, so it returns none while that is incomplete.

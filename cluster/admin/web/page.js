@@ -63,6 +63,7 @@ function patchAroundFocus(page) {
 function standIn(row) {
   const copy = row.cloneNode(true);
   const colSpan = row.closest('table').tHead.rows[0].cells.length - 1;
+  copy.removeAttribute('style'); // the policy forbids it as an attribute, which patch would copy
   copy.replaceChildren(copy.cells[0]);
   Object.assign(copy.insertCell(), {colSpan, className: 'quiet', textContent: 'no longer on this page'});
   return copy;
@@ -82,7 +83,7 @@ function scrollRowTo(row, top) {
 // and grants start or end, and a click must not open another key than the one that the user has pointed at.
 function patchAroundPointer(page) {
   const pointed = document.querySelector('tr[data-row]:hover');
-  const top = pointed?.getBoundingClientRect().top;
+  const {top, height} = pointed?.getBoundingClientRect() ?? {};
   Object.assign(document.documentElement.style, {paddingTop: '', minHeight: ''}); // undoes scrollRowTo
 
   const section = pointed?.closest('section').id;
@@ -98,7 +99,11 @@ function patchAroundPointer(page) {
   const others = [...body.rows].filter(row => row !== same);
   body.replaceChildren(...others.toSpliced(pointed.sectionRowIndex, 0, same));
   patchAroundFocus(page);
-  scrollRowTo(bodyOf(document).rows[same.sectionRowIndex], top); // what is above it can change its height
+
+  // The row and those above it can change their heights, and the link is in the middle of its row.
+  const row = bodyOf(document).rows[same.sectionRowIndex];
+  if (getComputedStyle(row).display === 'table-row') row.style.height = `${height}px`;
+  scrollRowTo(row, top);
 }
 
 // showState writes what only this script knows into a page: that updates are paused, or that the node is silent.

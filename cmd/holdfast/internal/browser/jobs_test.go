@@ -25,7 +25,7 @@ func runJob(t *testing.T, c *clustertest.Cluster, want int, args ...string) {
 // pointAt moves the pointer onto the first link of a key. It returns a function that fails the test if that key has moved away.
 func (b *browser) pointAt(key string) (checkStays func(after string)) {
 	b.t.Helper()
-	const corner = `(box => [box.x + 5, box.y + 5])(document.querySelector('[data-row] a[href$="key=%s"]').getBoundingClientRect())`
+	const corner = `(box => [box.x + 5, box.bottom - 2])(document.querySelector('[data-row] a[href$="key=%s"]').getBoundingClientRect())`
 	at := get(b, chromedp.Evaluate[[2]float64](fmt.Sprintf(corner, key)))
 	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
 	b.shows("tr:hover", key)
@@ -117,7 +117,7 @@ func TestJobThatLeavesThePageStaysUnderThePointer(t *testing.T) {
 	c := clustertest.Start(t, 1)
 	node := c.WaitLeader()
 	for _, key := range []string{"job-a", "job-b", "other"} {
-		runJob(t, c, 0, key, "--", "true")
+		runJob(t, c, 0, key, "--label", strings.Repeat("long ", 50), "--", "true") // the rows are taller than a line
 	}
 
 	b := openBrowser(t)
