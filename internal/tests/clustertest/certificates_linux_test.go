@@ -151,9 +151,9 @@ func replaceCAWithSlips(h *hosts, reason int) {
 	h.blockSSH(web1, false)
 	h.expect(0, sampleOf(h.t, page, trustBothCAs), round1)
 
-	// Round 3 without round 2 changes no host, and says how to go on.
-	h.expect(78, "copy a node's ca.pem to prod/certs/old-ca.pem", round3)
-	h.expect(0, "", "cp prod/nodes/n1/ca.pem prod/certs/old-ca.pem; holdfast setup prod")
+	// Without old-ca.pem, a round 2 that followed would drop the old CA before a missed host has its new certificate.
+	h.expect(2, "verification failed", round3)
+	h.expect(0, "", "test -e prod/certs/old-ca.pem")
 
 	rest := interrupt(round2)
 	h.expect(0, "", "if {\n"+impatient+round3+"}; then exit 1; fi; test -e prod/certs/old-ca.pem")

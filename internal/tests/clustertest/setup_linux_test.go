@@ -166,7 +166,7 @@ func followSetupProcedures(t *testing.T, h *hosts) {
 func TestSetupPageStopsAtAFailure(t *testing.T) {
 	t.Parallel()
 	const tools = `echo 0 >count; export failing=%d
-for tool in holdfast ssh rm cp mkdir; do eval "$tool() { ./step $tool \"\$@\"; }"; done
+for tool in holdfast openssl ssh rm cp mkdir; do eval "$tool() { ./step $tool \"\$@\"; }"; done
 `
 	const step = `#!/bin/sh
 read count <count; count=$((count + 1)); echo $count >count
