@@ -25,9 +25,9 @@ jobs:
         targets:
           - lint api site
           - vulncheck
-          - test test-virtual
+          - test test-system test-race
           - test-processes
-          - test-conformance test-client-conformance
+          - test-conformance
           - test-python test-typescript test-java
           - test-deploy test-modules
     uses: ./.github/workflows/debian.yml
@@ -41,18 +41,16 @@ jobs:
       fail-fast: false
       matrix:
         targets:
-          - test-race-clusters
-          - test-processes-race test-drill-rules
-          - test-runbooks
-          - test-slips test-releases test-drill test-conformance-suite
-          - test-bench test-scaling test-packaging
-          - test-mutants
-          - test-seeds
-          - test-jobs
-          - test-programs
-          - test-generated-clients
+          - test-hosts
+          - test-rollouts
+          - test-packaging
           - test-recipes
-          - test-redis-libraries test-bun-deno
+          - test-jobs
+          - test-cases
+          - test-seeds
+          - test-races
+          - test-mutants
+          - stress-new
     uses: ./.github/workflows/debian.yml
     with:
       targets: ${{ matrix.targets }}

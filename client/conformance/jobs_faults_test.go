@@ -18,7 +18,7 @@ type jobFault struct {
 	name   string
 	inject func(*testbed)
 
-	eachChange bool // runs without -all-faults
+	eachChange bool // TestJobs runs it even without -adapter
 	mayStop    bool // the cluster is down, or the job is starved, for so long that it may be told to stop
 	partition  bool // needs proxies between the nodes
 }

@@ -16,12 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/tests/clustertest"
 )
 
-var (
-	allFaultsFlag = flag.Bool("all-faults", false, "run every row of TestJobs, as -adapter does")
-	clientsFlag   = flag.String("clients", "", "comma-separated `names` of the columns of TestJobs; the default is all")
-)
-
-func wholeTable() bool { return *allFaultsFlag || *adapterFlag != "" }
+var clientsFlag = flag.String("clients", "", "comma-separated `names` of the columns of TestJobs; the default is all")
 
 // A jobClient is a column of the table.
 type jobClient struct {
@@ -67,7 +62,10 @@ var rowSlots = make(chan struct{}, 4)
 
 // TestJobs checks "One job at a time" in docs/guarantees.md for all clients side by side, and prints a table.
 // It is not parallel: the clients have their default time limits, which the load of the other tests could exceed.
-func TestJobs(t *testing.T) {
+func TestJobs(t *testing.T) { runJobs(t, *adapterFlag != "") }
+
+// runJobs runs the whole table, or only the rows for each change, and those more briefly.
+func runJobs(t *testing.T, wholeTable bool) {
 	skipWithoutOwnDNS(t)
 	if *adapterFlag != "" {
 		skipWithoutJobSupport(t, *adapterFlag)
@@ -76,7 +74,7 @@ func TestJobs(t *testing.T) {
 	var rows []jobFault
 	var names []string
 	for _, f := range jobFaults {
-		if f.eachChange || wholeTable() {
+		if f.eachChange || wholeTable {
 			rows = append(rows, f)
 			names = append(names, f.name)
 		}
@@ -85,7 +83,7 @@ func TestJobs(t *testing.T) {
 	table := make([][]outcome, len(rows))
 	concurrently(t, rowSlots, names, func(t *testing.T, i int) {
 		defer reportFailure(t)
-		for _, k := range runRow(t, rows[i], clients) {
+		for _, k := range runRow(t, rows[i], clients, wholeTable) {
 			table[i] = append(table[i], k.outcome)
 			stoppedNeedlessly := k.stopped && !rows[i].mayStop
 			if k.overlap || k.starved > 0 || stoppedNeedlessly {
@@ -112,14 +110,14 @@ func skipWithoutJobSupport(t *testing.T, adapterCommand string) {
 }
 
 // runRow takes one contest per client through a fault.
-func runRow(t *testing.T, f jobFault, clients []jobClient) []*contest {
+func runRow(t *testing.T, f jobFault, clients []jobClient, wholeTable bool) []*contest {
 	b := startTestbed(t, f.partition)
 	b.waitReady()
 	contests := startContests(b, clients)
 
 	f.inject(b)
 	b.waitReady()
-	if wholeTable() {
+	if wholeTable {
 		time.Sleep(succession)
 	} else {
 		waitForRenewals(b, len(contests))

@@ -64,7 +64,7 @@ func TestRoutesAreDescribed(t *testing.T) {
 }
 
 // A reference or a union becomes a type of its own in a generated client. openapi-generator assigns it the bare
-// default, which does not compile in Go or Java. "make test-generated-clients" runs the generator itself.
+// default, which does not compile in Go or Java. "make test-rollouts" runs the generator itself.
 func TestOnlyPlainFieldsHaveDefaults(t *testing.T) {
 	var check func(path string, value any)
 	check = func(path string, value any) {

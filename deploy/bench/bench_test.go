@@ -1,4 +1,4 @@
-//go:build integration
+//go:build integration && nightly
 
 package main
 
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	if holdfastPath == "" { // Use bin/holdfast, which "make test-bench" has built already.
+	if holdfastPath == "" { // Use bin/holdfast, which "make test-packaging" has built already.
 		if out, err := exec.Command("make", "-s", "-C", "../..", "build").CombinedOutput(); err != nil {
 			panic(string(out))
 		}

@@ -1,3 +1,5 @@
+//go:build integration && nightly
+
 package tests
 
 import (
@@ -17,13 +19,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-lock/holdfast/client"
-)
-
-const (
-	applicationDir     = "kubernetes/application"
-	applicationPage    = applicationDir + "/README.md"
-	credentialsHeading = "## Give it access"
-	deployHeading      = "## Deploy the application"
 )
 
 // application runs the pods of kubernetes/application beside a secured release.

@@ -1,3 +1,5 @@
+//go:build integration
+
 package tests
 
 import (
@@ -9,6 +11,13 @@ import (
 const (
 	installPage            = "../docs/kubernetes-install.md"
 	ownCertificatesHeading = "## Install without cert-manager"
+)
+
+const (
+	applicationDir     = "kubernetes/application"
+	applicationPage    = applicationDir + "/README.md"
+	credentialsHeading = "## Give it access"
+	deployHeading      = "## Deploy the application"
 )
 
 // The first values that a reader copies need no insecure setting, and the page shows the notes that they give.

@@ -1,4 +1,4 @@
-//go:build kubernetes
+//go:build integration && nightly && kubernetes
 
 package tests
 

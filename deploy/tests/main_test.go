@@ -1,7 +1,9 @@
+//go:build integration
+
 // Package tests runs or validates the files in deploy, which install, run and monitor a cluster. All paths in
 // these tests are relative to deploy.
 //
-// Measurements, and tests that this machine cannot run, are listed at the end of the output. Run "go test" in
+// Measurements, and tests that this machine cannot run, are listed at the end of the output. Run "go test -tags integration" in
 // this directory without arguments: given a package list, go test hides the output of passing tests.
 package tests
 

@@ -1,3 +1,5 @@
+//go:build integration
+
 package tests
 
 import (
@@ -34,12 +36,6 @@ func promtool(t *testing.T, args ...string) {
 	if out, err := exec.Command("promtool", args...).CombinedOutput(); err != nil || bytes.Contains(out, []byte("FAILED")) {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
-}
-
-func TestAlerts(t *testing.T) {
-	t.Parallel()
-	promtool(t, "check", "config", "monitoring/prometheus.yaml")
-	promtool(t, "test", "rules", "monitoring/alerts_test.yaml", "monitoring/alerts_long_test.yaml")
 }
 
 // alertTests returns the text of the alerts' unit tests.

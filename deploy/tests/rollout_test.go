@@ -1,3 +1,5 @@
+//go:build integration && nightly
+
 package tests
 
 import (
@@ -8,7 +10,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,28 +27,6 @@ const (
 )
 
 var dnsCache = flag.Duration("dns-cache", hostsFileCache, "how long TestRolloutWithStaleDNS serves old addresses; in Kubernetes it is 30s")
-
-// fixAddresses recreates the set's network so that containers can choose their addresses. It returns a function
-// that gives a new address on each call. The subnet is from the range for benchmarks, which Docker never assigns
-// to the networks of other tests.
-func (s *podSet) fixAddresses() (next func() string) {
-	name := s.prefix + "net"
-	docker(s.t, "network", "rm", name)
-	var addr netip.Addr
-	for i := 0; ; i++ {
-		addr = netip.AddrFrom4([4]byte{198, 18, byte(i), 0})
-		_, err := tryDocker("network", "create", "--subnet", addr.String()+"/24", name)
-		if err == nil {
-			break
-		} else if i == 255 || !strings.Contains(err.Error(), "overlaps") {
-			s.t.Fatal(err)
-		}
-	}
-	for range 100 { // above the gateway and the addresses that Docker assigns
-		addr = addr.Next()
-	}
-	return func() string { addr = addr.Next(); return addr.String() }
-}
 
 // staleDNS gives each pod its own view of the pods' addresses, in a file that is mounted as /etc/hosts.
 type staleDNS struct {

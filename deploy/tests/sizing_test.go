@@ -1,3 +1,5 @@
+//go:build integration
+
 package tests
 
 import (
@@ -23,7 +25,7 @@ import (
 var sizing = flag.Int("sizing", 0, "hold this many locks and print each node's memory and disk use, for docs/performance.md")
 
 // TestSizing prints each node's memory and disk use while many locks are held, for capacity planning:
-// go test -run Sizing -args -sizing 1000000
+// go test -tags integration -run Sizing -args -sizing 1000000
 func TestSizing(t *testing.T) {
 	if *sizing == 0 {
 		t.Skip("only with -sizing")

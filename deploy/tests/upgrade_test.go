@@ -1,3 +1,5 @@
+//go:build integration && nightly
+
 package tests
 
 import (
@@ -38,13 +40,6 @@ func TestUpgradeFromRelease(t *testing.T) {
 			u.finish()
 		})
 	}
-}
-
-// jobPrograms returns a directory with the program "scheduler", which runs until it is stopped.
-func jobPrograms(t *testing.T) (dir string) {
-	dir = t.TempDir()
-	shell(t, `CGO_ENABLED=0 go build -o "$0/scheduler" ./tests/internal/job; chmod -R a+rX "$0"`, dir)
-	return dir
 }
 
 // upgrade is a site under load, with a job and its rival.

@@ -25,10 +25,12 @@ func runMake(t *testing.T, args ...string) string {
 }
 
 func TestMakeHelpListsEachTargetOnce(t *testing.T) {
-	listed := matches(`(?m)^  ([a-z-]+) +\S`, runMake(t, "help"))
+	help := runMake(t, "help")
+	parts := strings.Fields(strings.Join(matches(`(?m)^    (.*)`, help), " "))
+	listed := append(matches(`(?m)^  ([a-z-]+) +\S`, help), parts...)
 	for _, target := range makeTargets(t) {
 		if !slices.Contains(listed, target) {
-			t.Errorf(`"make help" lacks %s: end the line of its rule with "## " and a description`, target)
+			t.Errorf(`"make help" lacks %s: end the line of its rule with "## " and a description, or make it a part of a tier`, target)
 		}
 	}
 	if len(listed) > len(makeTargets(t)) {
@@ -58,11 +60,11 @@ func TestOnlyLocalFastTestsAreCached(t *testing.T) {
 // Each pair of targets divides the packages, so a change to one must not leave a package to neither.
 func TestTargetsDivideThePackages(t *testing.T) {
 	packages := func(target string) []string {
-		return matches(`(?:holdfast-lock/holdfast| \.)/(\S+)`, runMake(t, "-s", target, "GOTEST=echo"))
+		return matches(`(?:holdfast-lock/holdfast| \.)/(\S+)`, runMake(t, "-s", "--old-file=build", target, "GOTEST=echo"))
 	}
 	for _, c := range []struct{ target, other, has, lacks string }{
 		{"test", "test-system", "cluster/frontend", "cluster"},
-		{"test-race", "test-race-clusters", "cluster/frontend", "cmd/holdfast/internal/redisgateway"},
+		{"test-race", "test-races", "cluster/frontend", "internal/tests/systemtest"},
 	} {
 		first, second := packages(c.target), packages(c.other)
 		if !slices.Contains(first, c.has) || slices.Contains(first, c.lacks) || !slices.Contains(second, c.lacks) || slices.Contains(second, c.has) {

@@ -1,4 +1,4 @@
-//go:build integration
+//go:build integration && nightly
 
 package clustertest
 
@@ -7,20 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-)
-
-// Headings of the page on certificates.
-const (
-	revokeClient        = "Revoke a client's credentials"
-	trustBothCAs        = "Round 1: Trust both CAs"
-	replaceCertificates = "Round 2: Replace the certificates"
-	removeOldCA         = "Round 3: Remove the old CA"
-)
-
-// The blocks of replaceCertificates.
-const (
-	afterExpiry = iota
-	afterLeak
 )
 
 // The hosts of the client reports, in the order of client-hosts. The client billing has only web2.

@@ -36,7 +36,13 @@
 //	go test -tags hashicorpmetrics,integration -v ./internal/tests/clustertest -run TestFaults/power_cut -rounds 50
 //	go test -tags hashicorpmetrics,integration -v ./internal/tests/clustertest -run TestNemesis -seed 4711 -artifacts
 //
-// Scenarios run over plain TCP or mutual TLS, and -transport (plain or tls) forces one.
+// Scenarios run over plain TCP or mutual TLS. The default scale divides them between the two, larger ones run each on
+// both, and -transport (plain or tls) forces one. The tests of bad input, limits and memory use TLS only with that flag,
+// so set it after a change to how sessions read or write. A partition needs plain peer ports, because its proxy reads
+// which node dialed. With TLS, "leader cut off" therefore secures only the other ports, and TestNemesis injects no partition.
+//
+// The check for late expiries cannot tell idle clients from an outage, and excuses both. The long outage therefore keeps
+// a client busy, as "holdfast drill" does.
 //
 // A seed reproduces the sequence of faults, but not the timing. A history with violations is saved as a
 // test artifact, with a visualization of each key that is not linearizable.
@@ -47,9 +53,6 @@
 // it jump every second. CLUSTERTEST_SAMPLE_PERIOD=1s makes it hash its lock table that often, and
 // CLUSTERTEST_SIGN_IN_LIFE=5s shortens the sign-ins of its status page. Tests with
 // a [Disk] or a mount namespace need root, and are skipped with a message without it.
-//
-// A new concurrent test should pass ".ci/shake -count 100 -run NAME ./PACKAGE", which perturbs the
-// scheduler at every mutex.
 //
 // # Specification and compatibility tests
 //

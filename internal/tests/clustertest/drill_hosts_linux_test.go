@@ -1,10 +1,9 @@
-//go:build integration
+//go:build integration && nightly
 
 package clustertest
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -17,54 +16,66 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-var wholeDrillFlag = flag.Bool("whole-drill", false, "run every example of TestDrillOnHosts under jobs, not only the partition")
-
-// TestDrillOnHosts runs the manual's drills on a cluster with mutual TLS, with real firewall rules.
-func TestDrillOnHosts(t *testing.T) {
-	t.Parallel()
-	if !inNetworkNamespace(t, fmt.Sprint("-whole-drill=", *wholeDrillFlag)) {
-		return
-	}
+// startDrillHosts starts a cluster with mutual TLS, with real firewall rules.
+func startDrillHosts(t *testing.T) *hosts {
 	h := startHosts(t, 1, 2, 3)
 	for _, heading := range []string{"Write the files", "Start the nodes"} {
 		h.expect(0, "", shellBlocks(t, "setup.md", heading)[0])
 	}
-	drill := func(heading, flags, want string) {
-		script := strings.ReplaceAll(shellBlocks(t, "drills.md", heading)[0], "--allow 500ms", "--allow 20s "+flags)
-		p := StartProcess(t, h.env, "sh", "-ec", "cd \"$HOSTS\"\n"+script)
-		code := p.Wait(10 * Patience)
-		t.Log(p.Out, p.Err)
-		if code != 0 || !regexp.MustCompile(want).MatchString(p.Out.String()) {
-			t.Fatalf("%s: exit code %d, want 0 and %s", heading, code, want)
-		}
-		sample := drillSample(t)
-		if strings.Contains(script, "cluster.sh drill") && !regexp.MustCompile(sample).MatchString(p.Out.String()) {
-			t.Errorf("%s: the output does not match the manual's sample %s", heading, sample)
-		}
-		if strings.Contains(p.Err.String(), "the drill would restart it") {
-			t.Errorf("%s: the script takes the running version for another", heading)
-		}
+	return h
+}
+
+// drill runs the drill under a heading of the manual, and expects output that matches want.
+func (h *hosts) drill(heading, flags, want string) {
+	t := h.t
+	script := strings.ReplaceAll(shellBlocks(t, "drills.md", heading)[0], "--allow 500ms", "--allow 20s "+flags)
+	p := StartProcess(t, h.env, "sh", "-ec", "cd \"$HOSTS\"\n"+script)
+	code := p.Wait(10 * Patience)
+	t.Log(p.Out, p.Err)
+	if code != 0 || !regexp.MustCompile(want).MatchString(p.Out.String()) {
+		t.Fatalf("%s: exit code %d, want 0 and %s", heading, code, want)
 	}
-	eachVoter := shellBlocks(t, "drills.md", "Test each voter")[0]
-	if !*wholeDrillFlag {
-		h.on("10.0.0.2", 0, `clients not tested: n., n., n.; the leader is n. \(cluster prod\)\n$`, eachVoter)
-		drill("Cut off the leader", "--scenarios partition-leader", "cut off n")
-		h.on("10.0.0.1", 0, "", "echo 'max-sesions: 5' >>/etc/holdfast/holdfast.yaml")
-		h.expect(69, "(?s)max-sesions.*n1 could not start again", "prod/cluster.sh drill")
+	sample := drillSample(t)
+	if strings.Contains(script, "cluster.sh drill") && !regexp.MustCompile(sample).MatchString(p.Out.String()) {
+		t.Errorf("%s: the output does not match the manual's sample %s", heading, sample)
+	}
+	if strings.Contains(p.Err.String(), "the drill would restart it") {
+		t.Errorf("%s: the script takes the running version for another", heading)
+	}
+}
+
+func TestDrillOnHosts(t *testing.T) {
+	t.Parallel()
+	if !inNetworkNamespace(t) {
 		return
 	}
+	h := startDrillHosts(t)
+	eachVoter := shellBlocks(t, "drills.md", "Test each voter")[0]
+	h.on("10.0.0.2", 0, `clients not tested: n., n., n.; the leader is n. \(cluster prod\)\n$`, eachVoter)
+	h.drill("Cut off the leader", "--scenarios partition-leader", "cut off n")
+	h.on("10.0.0.1", 0, "", "echo 'max-sesions: 5' >>/etc/holdfast/holdfast.yaml")
+	h.expect(69, "(?s)max-sesions.*n1 could not start again", "prod/cluster.sh drill")
+}
+
+// TestDrillsUnderJobs runs every drill of the manual. It is not parallel, because its 200 jobs need the cores.
+func TestDrillsUnderJobs(t *testing.T) {
+	if !inNetworkNamespace(t) {
+		return
+	}
+	h := startDrillHosts(t)
+	eachVoter := shellBlocks(t, "drills.md", "Test each voter")[0]
 
 	// The namespace leaves the default ports free for the cluster of "make run".
 	StartProcess(t, nil, Binary(t), "dev", "--data-dir", h.dir+"/dev")
 	h.expect(0, "", "ln -s . bin")
-	drill("On your machine", "--data-dir dev", "0 of 4 jobs")
+	h.drill("On your machine", "--data-dir dev", "0 of 4 jobs")
 
 	h.startSSH()
 	defer startContestedJobs(t, filepath.Join(h.dir, "prod/clients/billing"), 200)()
 	const unharmed = "held 200 grants before the drill; 0 expired"
-	drill("Cut off the leader", "", "(?s)kill -9 n.*cut off n.*"+unharmed)
+	h.drill("Cut off the leader", "", "(?s)kill -9 n.*cut off n.*"+unharmed)
 	const ops = "prod/clients/ops/"
-	drill("With your own commands", "--tls-ca "+ops+"ca.pem --tls-cert "+ops+"cert.pem --tls-key "+ops+"key.pem", unharmed)
+	h.drill("With your own commands", "--tls-ca "+ops+"ca.pem --tls-cert "+ops+"cert.pem --tls-key "+ops+"key.pem", unharmed)
 
 	// Only the drills' own locks have expired.
 	h.on("10.0.0.1", 0, "\ndrill/", "holdfast history --ended expired")

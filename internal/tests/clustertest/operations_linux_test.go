@@ -1,13 +1,8 @@
-//go:build integration
+//go:build integration && nightly
 
 package clustertest
 
 import "testing"
-
-const (
-	stopCluster  = "Stop the whole cluster"
-	cloneCluster = "Clone a cluster"
-)
 
 // TestPlannedStop stops and starts the cluster under a job whose lease outlasts the stop, and one whose lease does not.
 func TestPlannedStop(t *testing.T) {

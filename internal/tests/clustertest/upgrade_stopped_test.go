@@ -3,7 +3,6 @@
 package clustertest
 
 import (
-	"flag"
 	"fmt"
 	"path/filepath"
 	"testing"
@@ -11,16 +10,14 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-var allReleasesFlag = flag.Bool("all-releases", false, "build every release for TestUpgradeOfAStoppedCluster, not only the first")
-
-// TestUpgradeOfAStoppedCluster follows the upgrade from a release that cannot run beside this version: it stops all three
-// nodes, and starts this version on their data. One node has missed the latest grants.
 func TestUpgradeOfAStoppedCluster(t *testing.T) {
 	t.Parallel()
-	from := releases(t)
-	if !*allReleasesFlag {
-		from = from[:1]
-	}
+	upgradeStoppedClusters(t, releases(t)[:1])
+}
+
+// upgradeStoppedClusters follows the upgrade from releases that cannot run beside this version: it stops all three
+// nodes, and starts this version on their data. One node has missed the latest grants.
+func upgradeStoppedClusters(t *testing.T, from []release) {
 	for _, r := range from {
 		t.Run(r.String(), func(t *testing.T) {
 			program := r.binary(t) // before Parallel, so that no build starves a running cluster

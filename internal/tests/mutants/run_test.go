@@ -1,4 +1,4 @@
-//go:build integration
+//go:build integration && nightly
 
 package mutants
 
@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const tags = "hashicorpmetrics,integration"
+const tags = "hashicorpmetrics,integration,nightly"
 
 // TestMutants compiles each mutant with a build overlay, leaving the sources untouched, and runs its
 // test.

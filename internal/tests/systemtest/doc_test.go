@@ -4,7 +4,7 @@
 // documentation has an example and the rules for a test that cannot flake. failover_test.go is a good first read.
 //
 // Tests share no state, so begin each with t.Parallel. "make test-system" passes -short, with which the slowest tests omit
-// cases that only vary another one. "make test-seeds" runs all cases every night.
+// cases that only vary another one. "make test-cases" runs all cases every night.
 //
 // # Fault tests
 //

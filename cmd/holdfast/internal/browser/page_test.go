@@ -1,3 +1,5 @@
+//go:build integration
+
 // Package browser tests the status page and the drill report in headless Chromium. It is a separate
 // module to keep chromedp out of the root go.mod.
 package browser

@@ -1,4 +1,4 @@
-//go:build integration
+//go:build integration && nightly
 
 package rotation
 
@@ -101,10 +101,6 @@ func (f fleet) start(s *site, seed int) {
 }
 
 func TestHealthyFleets(t *testing.T) {
-	if testing.Short() {
-		t.Skip("each rule has a faster test")
-	}
-
 	for name, f := range map[string]fleet{
 		"workers":     {client.DefaultLease, 8, 0.5, 10},
 		"redis-py":    {30*time.Second + time.Millisecond, 50, 1, 20},
