@@ -60,14 +60,16 @@ func stress(tests []test, args []string) error {
 
 	b := binaries{dir: dir, built: make(map[string]string)}
 	left := *budget
+	var failures []error
 	for i, group := range groups {
 		spent, err := repeat(group, *count, left/time.Duration(len(groups)-i), b.runBatch)
 		if err != nil {
 			return err
 		}
 		left -= spent
+		failures = append(failures, report(group))
 	}
-	return report(slices.Concat(groups...))
+	return errors.Join(failures...)
 }
 
 // runTier returns the tier with whose tags the test runs.
