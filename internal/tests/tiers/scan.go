@@ -115,7 +115,14 @@ func testsIn(file string, source []byte) (tests []test, err error) {
 
 // tierOf returns the first tier whose tags compile a file on Linux.
 func tierOf(file string, source []byte) (tier, error) {
-	for _, t := range tiers {
+	candidates := tiers
+	if path.Dir(file) == "client/conformance" {
+		// The authors of other clients run the suite without a tag, so its files have none. Its TestMain runs no test
+		// unless it has their adapter or the tag.
+		candidates = tiers[1:]
+	}
+
+	for _, t := range candidates {
 		context := build.Context{GOOS: "linux", GOARCH: "amd64", BuildTags: t.tags(), ReleaseTags: build.Default.ReleaseTags}
 		context.OpenFile = func(string) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(source)), nil }
 		matches, err := context.MatchFile(path.Split(file))

@@ -49,7 +49,7 @@ func stress(tests []test, args []string) error {
 	for _, tier := range []tier{fast, integration, nightly} {
 		var group []*tally
 		for _, t := range changed {
-			if t.runTier() == tier {
+			if t.tier == tier {
 				group = append(group, &tally{test: t})
 			}
 		}
@@ -70,14 +70,6 @@ func stress(tests []test, args []string) error {
 		failures = append(failures, report(group))
 	}
 	return errors.Join(failures...)
-}
-
-// runTier returns the tier with whose tags the test runs.
-func (t test) runTier() tier {
-	if t.tier == fast && slices.Contains(t.targets(), "test-conformance") {
-		return integration
-	}
-	return t.tier
 }
 
 // repeat shares a budget among tests: the one that has had the least time runs next. runBatch runs a test n times, and
@@ -108,14 +100,14 @@ type binaries struct {
 }
 
 func (b binaries) of(t test) (string, error) {
-	key := t.dir() + " " + string(t.runTier())
+	key := t.dir() + " " + string(t.tier)
 	if binary, exists := b.built[key]; exists {
 		return binary, nil
 	}
 
 	// The perturbed scheduler slows each mutex down, which the tests of later tiers would notice in real time.
 	command := []string{"go", "test"}
-	if t.runTier() == fast {
+	if t.tier == fast {
 		shake, err := filepath.Abs(".ci/shake")
 		if err != nil {
 			return "", err
@@ -125,7 +117,7 @@ func (b binaries) of(t test) (string, error) {
 
 	fmt.Println("building", key)
 	binary := filepath.Join(b.dir, fmt.Sprint(len(b.built), ".test"))
-	cmd := exec.Command(command[0], append(command[1:], "-c", "-vet=off", "-o", binary, "-tags", strings.Join(t.runTier().tags(), ","), t.pkg())...)
+	cmd := exec.Command(command[0], append(command[1:], "-c", "-vet=off", "-o", binary, "-tags", strings.Join(t.tier.tags(), ","), t.pkg())...)
 	cmd.Dir = t.module
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w\n%s", key, err, out)

@@ -16,8 +16,6 @@ type route struct {
 // routes is searched in order. The last route of each tier takes every directory, so each test has a target.
 var routes = []route{
 	{"test-system", fast, []string{"cluster", "internal/tests/systemtest"}},
-	// The authors of other clients run the conformance suite without a build tag, so its TestMain tests for the tag.
-	{"test-conformance", fast, []string{"client/conformance"}},
 	{"test", fast, []string{"..."}},
 
 	{"test-conformance", integration, []string{"client/conformance"}},

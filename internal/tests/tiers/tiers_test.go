@@ -70,17 +70,18 @@ func TestEveryTestBelongsToATargetThatRuns(t *testing.T) {
 
 func TestFileAndDirectoryDecideTheTarget(t *testing.T) {
 	tests, err := scan(fstest.MapFS{
-		"new/a_test.go":            goFile("", "func TestA() {}; func FuzzB() {}; func Example() {}; func TestMain() {}; func Testimony() {}"),
-		"new/b_linux_test.go":      goFile("integration", "func TestC() {}"),
-		"new/c_test.go":            goFile("integration && nightly && unix", "func TestD() {}"),
-		"new/testdata/a_test.go":   goFile("typo", "func TestIgnored() {}"),
-		"short/a_test.go":          goFile("", "func TestE() {}"),
-		"short/helper_test.go":     goFile("", "var few = testing."+"Short()"),
-		"cluster/a_test.go":        goFile("", "func TestF() {}"),
-		"cluster/inner/a_test.go":  goFile("", "func TestG() {}"),
-		"deploy/go.mod":            {},
-		"deploy/tests/a_test.go":   goFile("integration", "func TestH() {}"),
-		"deploy/tests/old_test.go": goFile("kubernetes", "func TestI() {}"),
+		"new/a_test.go":                goFile("", "func TestA() {}; func FuzzB() {}; func Example() {}; func TestMain() {}; func Testimony() {}"),
+		"new/b_linux_test.go":          goFile("integration", "func TestC() {}"),
+		"new/c_test.go":                goFile("integration && nightly && unix", "func TestD() {}"),
+		"new/testdata/a_test.go":       goFile("typo", "func TestIgnored() {}"),
+		"short/a_test.go":              goFile("", "func TestE() {}"),
+		"short/helper_test.go":         goFile("", "var few = testing."+"Short()"),
+		"cluster/a_test.go":            goFile("", "func TestF() {}"),
+		"cluster/inner/a_test.go":      goFile("", "func TestG() {}"),
+		"client/conformance/a_test.go": goFile("linux", "func TestSuite() {}"),
+		"deploy/go.mod":                {},
+		"deploy/tests/a_test.go":       goFile("integration", "func TestH() {}"),
+		"deploy/tests/old_test.go":     goFile("kubernetes", "func TestI() {}"),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -91,6 +92,7 @@ func TestFileAndDirectoryDecideTheTarget(t *testing.T) {
 		got = append(got, test.name+" "+strings.Join(test.targets(), ",")+" "+strings.Join(arguments(tests[len(got):][:1])[2:], " "))
 	}
 	want := []string{
+		"TestSuite test-conformance -run ^(TestSuite)$ ./client/conformance",
 		"TestF test-system ./cluster", "TestG test ./cluster/inner",
 		"TestH test-deploy -run ^(TestH)$ ./tests", "TestI test-kubernetes -run ^(TestI)$ ./tests",
 		"TestA test ./new", "FuzzB test ./new", "Example test ./new",
